@@ -8,6 +8,7 @@ import importlib.util
 import os
 import re
 import shutil
+import socket
 import subprocess
 import sys
 from itertools import groupby
@@ -18,20 +19,20 @@ from kazoo.client import KazooClient
 
 from tests import debian
 from tests.pages import PAGES, ROOT, example, examples
+from tests.waiting import until
 from zkpy.cli.main import COMMANDS, zkpy
 from zkpy.config import parse, read_properties
-from zkpy.testing.realserver import HOST, RealServer, free_ports
+from zkpy.testing.realserver import HOST, RealServer, free_ports, opens_session
 
 RUN_ELSEWHERE = {
-    "README.md: scripts/serve": "tests/test_serve_script.py",
-    "README.md: scripts/serve -D": "tests/test_serve_script.py",
+    "README.md: scripts/serve": "tests/test_packaging.py",
     "README.md: pip install .": "tests/test_packaging.py",
     "README.md: KazooClient": "tests/recipes/test_docs.py",
     "docs/recipes/": "tests/recipes/test_docs.py",
     "docs/calls.md: opentelemetry-instrument": "tests/programs/test_calls.py",
     "docs/calls.md: import": "tests/recipes/calls/test_docs.py",
-    "docs/etcd.md: make-mirror": "tests/programs/test_etcd.py",
     "docs/etcd.md: snapshot save": "tests/programs/test_etcd.py",
+    "docs/moving.md: --dry-run": "tests/cli/test_transfer.py",
     "docs/moving.md: zkpy migrate": "tests/moving/run.py",
     "docs/moving.md: --keep-sessions": "tests/moving/run.py",
     "docs/operations/authentication.md: apt-get install": "tests/kerberos/install.py",
@@ -44,7 +45,7 @@ RUN_ELSEWHERE = {
     "README.md: zkpy run": "tests/cli/test_run.py",
     "docs/testing.md: zkpy run": "tests/cli/test_run.py",
     "docs/testing.md: ": "tests/test_packaging.py",
-    ": zkpy serve -D": "tests/cli/test_serve.py",
+    ": zkpy serve -D": "tests/test_examples.py",
 }
 """Page and part of an example -> the test that runs it, or does the same."""
 NOT_RUN = {
@@ -125,6 +126,24 @@ def test_lines_for_zoo_cfg_bring_no_warning(each):
     needed |= {f"server.{number}": f"zk{number}:2888:3888" for number in (1, 2, 3)}
     more = "".join(f"{key}={value}\n" for key, value in needed.items() if key not in each.text)
     assert parse(read_properties(more + each.text, str(each)), str(each), 1).warnings == ()
+
+
+@pytest.mark.served
+@pytest.mark.parametrize("each", [each for each in EVERY if "zkpy serve -D" in each.text], ids=str)
+def test_a_server_of_a_page_opens_its_ports(each, tmp_path):
+    named = re.findall(r"Port=(\d+)", each.text)
+    port, *others = free_ports(1 + len(named))
+    ports = dict(zip(named, others, strict=True))
+    words = re.sub(r"(?<=Port=)\d+", lambda found: str(ports[found[0]]), each.text).split()
+    command = [sys.executable, "-m", *words, f"--port={port}", "-Dadmin.enableServer=false"]
+    with subprocess.Popen(command, cwd=tmp_path) as server:
+        try:
+            until(lambda: server.poll() is not None or opens_session(port))
+            for other in others:
+                socket.create_connection((HOST, other)).close()
+        finally:
+            server.terminate()
+    assert server.returncode == 0
 
 
 @pytest.fixture(scope="module")

@@ -16,8 +16,10 @@ from pathlib import Path
 import attrs
 import pytest
 
+from tests.pages import example
+from tests.waiting import until
 from zkpy.compiled import COMPILED
-from zkpy.testing.realserver import RealServer
+from zkpy.testing.realserver import HOST, RealServer, free_ports, opens_session
 
 ROOT = Path(__file__).resolve().parent.parent
 EXAMPLE = re.compile(r"^```python\n(.*?)^```$", re.DOTALL | re.MULTILINE)
@@ -131,3 +133,22 @@ def test_examples_of_the_testing_page_pass_under_tox(checkout, tmp_path):
     printed = run(sys.executable, "-m", "tox", cwd=tmp_path)
     tests = [name for name in files if name.startswith("test_")]
     assert f" {len(tests)} passed" in printed
+    assert "(plain Python)" in run(tmp_path / ".tox/py/bin/zkpy", "--version", cwd=tmp_path)
+
+
+def test_the_first_start_of_the_readme_serves_in_a_fresh_clone(checkout, tmp_path):
+    """With the sources: nothing compiles in the background."""
+    clone = tmp_path / "clone"
+    run("git", "clone", "-q", checkout, clone, cwd=tmp_path)
+    shutil.copytree(ROOT / "scripts", clone / "scripts")
+    port, etcd, catalog = free_ports(3)
+    line = example("README.md", "scripts/serve -D", {"=2379": f"={etcd}", "=8500": f"={catalog}"})
+    command = [*line.split(), f"--port={port}", "-Dadmin.enableServer=false"]
+    with subprocess.Popen(command, cwd=clone, env=CLEAN | {"ZKPY_NO_EXTENSIONS": "1"}) as server:
+        try:
+            until(lambda: server.poll() is not None or opens_session(port), 600)
+            run(".venv/bin/zkpy", "status", f"{HOST}:{port}", cwd=clone)
+        finally:
+            server.terminate()
+    assert server.returncode == 0
+    assert (clone / "data").is_dir()

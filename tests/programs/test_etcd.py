@@ -12,6 +12,8 @@ import pytest
 from tests import debian
 from tests.bench.etcd import build, start_etcd, start_zkpy
 from tests.differential.etcd import compare, compare_users
+from tests.pages import example
+from tests.waiting import until
 from zkpy.testing import Server
 from zkpy.testing.realserver import HOST, free_ports
 
@@ -81,6 +83,28 @@ def test_random_requests_are_answered_as_by_etcd(tmp_path):
         ports = [int(each.endpoints.rpartition(":")[2]) for each in (ours, theirs)]
         assert compare(ports, seed=1, count=500) == []
         assert compare_users(ports, seed=1, count=200) == []
+
+
+def test_make_mirror_copies_keys_and_changes_from_etcd(etcdctl, tmp_path):
+    program = debian.install("etcd-server", lambda: shutil.which("etcd"))
+    if program is None:
+        pytest.skip("etcd is missing: it is Debian's package etcd-server")
+    with ExitStack() as stack:
+        old = start_etcd(stack, tmp_path, 1, program).endpoints
+        new = stack.enter_context(Server()).etcd
+        etcdctl("put", "before", "1", "--dial-timeout=60s", "--command-timeout=60s", at=old)
+        line = example("docs/etcd.md", "make-mirror", {"OLD:2379": old, "NEW:2379": new})
+        mirror = stack.enter_context(subprocess.Popen(["env", "ETCDCTL_API=3", *line.split()]))
+        stack.callback(mirror.terminate)
+
+        def copied():
+            assert mirror.poll() is None
+            return etcdctl("get", "--prefix", "", at=new).split()
+
+        until(lambda: copied() == ["before", "1"])
+        etcdctl("put", "after", "2", at=old)
+        etcdctl("del", "before", at=old)
+        until(lambda: copied() == ["after", "2"])
 
 
 def test_etcd_goes_on_from_a_snapshot(etcdctl, tmp_path):
