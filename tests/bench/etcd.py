@@ -15,7 +15,8 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from tests.bench.figures import shown, table
-from tests.bench.readers import cpu_seconds, memory_mib
+from tests.bench.peers import cpu_seconds
+from tests.bench.readers import memory_mib
 from tests.real_ensemble import RealEnsemble
 from zkpy.testing.realserver import HOST, RealServer, free_ports
 

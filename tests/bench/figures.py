@@ -18,6 +18,8 @@ Pair = Mapping[str, Report]
 ZKPY: Final = "zkpy"
 ZOOKEEPER: Final = "zookeeper"
 THROUGHPUT: Final = "ops/s"
+CPU: Final = "cpu_us"
+"""The processor time of all servers for one request, which `run` adds to a report."""
 LATENCIES: Final = ("p50", "p99", "p999", "max")
 TROUBLES: Final = (
     *("errors", "wrong", "disconnects", "connect_failures", "unanswered"),
@@ -59,7 +61,7 @@ STANDALONE: Final[dict[str, list[Target]]] = {
     "get-1x1": [Target("p50", at_most=0.6), NO_SLOWER],
     "get-16x1": _faster(2),
     "get-16x16": _faster(4),
-    "set-64x1": _faster(1),
+    "set-64x1": _faster(1.3),
     "set-16x16": _faster(1.6),
     "mix-64x1": _faster(1.5),
     "connect-16": [Target(THROUGHPUT, at_least=1.5)],
@@ -92,7 +94,9 @@ def targets_of(servers: int) -> dict[str, list[Target]]:
 
 
 def figure_of(report: Report, figure: str) -> float:
-    """Operations per second, or a latency in microseconds."""
+    """Operations per second, or a time in microseconds."""
+    if figure == CPU:
+        return float(report[CPU])
     if figure == THROUGHPUT:
         return float(report["ops_per_s"])
     return float(report["latency_us"][figure])
@@ -137,17 +141,17 @@ def troubles_of(pairs: Sequence[Pair]) -> str:
 
 LOAD_HEADINGS: Final = (
     *("load", "zkpy/s", "ZooKeeper/s", "ratio"),
-    *("p50 us", "p99 us", "max us", "targets, as ratios"),
+    *("p50 us", "p99 us", "max us", "cpu us", "targets, as ratios"),
 )
 
 
 def load_row(name: str, pairs: Sequence[Pair], targets: Sequence[Target]) -> list[str]:
     throughput = (shown(summary_of(pairs, each, THROUGHPUT)) for each in (ZKPY, ZOOKEEPER))
-    latencies = (_with_theirs(pairs, each) for each in ("p50", "p99", "max"))
+    times = (_with_theirs(pairs, each) for each in ("p50", "p99", "max", CPU))
     verdicts = [target.verdict(ratio_of(pairs, target.figure)) for target in targets]
     troubles = troubles_of(pairs)
     notes = "; ".join([*verdicts, *([f"TROUBLE {troubles}"] if troubles else [])])
-    return [name, *throughput, shown(ratio_of(pairs, THROUGHPUT)), *latencies, notes]
+    return [name, *throughput, shown(ratio_of(pairs, THROUGHPUT)), *times, notes]
 
 
 def _with_theirs(pairs: Sequence[Pair], figure: str) -> str:

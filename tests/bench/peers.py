@@ -11,7 +11,7 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -150,6 +150,10 @@ class Peer:
         """The resident memory of all its servers together."""
         return sum(resident_mib(server.process.pid) for server in self.servers)
 
+    def cpu_seconds(self) -> float:
+        """The processor time of all its servers together."""
+        return cpu_seconds([server.process.pid for server in self.servers])
+
     def version(self) -> str:
         return self.servers[0].version()
 
@@ -170,6 +174,12 @@ def _await_session(server: Server, deadline: float) -> None:
         if server.process.poll() is not None or time.monotonic() > deadline:
             raise DoesNotServe(server.log_tail())
         time.sleep(_POLL_S)
+
+
+def cpu_seconds(pids: Sequence[int]) -> float:
+    """The processor time of these processes with all their threads, also in the kernel."""
+    fields = [Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split() for pid in pids]
+    return sum(int(each[11]) + int(each[12]) for each in fields) / os.sysconf("SC_CLK_TCK")
 
 
 def resident_mib(pid: int) -> float:

@@ -14,7 +14,7 @@ from typing import Any, Final
 from tests.bench.big import MILLION_ROOT, VALUE, Session, creating, million_paths
 from tests.bench.figures import THROUGHPUT, Report, figure_of, median, shown, table
 from tests.bench.loads import LOADS, Generator
-from tests.bench.peers import Peer
+from tests.bench.peers import Peer, cpu_seconds
 from zkpy.server.readers.supervisor import RENEW_S
 from zkpy.wire.codes import OpCode
 
@@ -27,7 +27,6 @@ HEADINGS: Final = (
 MEMORY_HEADINGS: Final = ("MiB", "main process", "template", "a reader", "all")
 WARMUP_S: Final = 2.0
 POLL_S: Final = 0.1
-TICKS_PER_S: Final = os.sysconf("SC_CLK_TCK")
 
 
 def generators() -> int:
@@ -45,11 +44,6 @@ def processes_of(peer: Peer) -> dict[str, list[int]]:
 
 def children_of(pid: int) -> Iterator[int]:
     return map(int, Path(f"/proc/{pid}/task/{pid}/children").read_text().split())
-
-
-def cpu_seconds(pids: Sequence[int]) -> float:
-    fields = [Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split() for pid in pids]
-    return sum(int(each[11]) + int(each[12]) for each in fields) / TICKS_PER_S
 
 
 def memory_mib(pids: Sequence[int]) -> float:

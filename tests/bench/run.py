@@ -44,6 +44,8 @@ from tests.differential.run import install
 ROOT: Final = Path(__file__).resolve().parents[2]
 SETTLE_S: Final = 3.0
 STARTS: Final = 3
+RUN_S_MIN: Final = 0.1
+"""The shortest run of the generator."""
 MILLION_HEAP: Final = "4g"
 WHICH_READS: Final = {SAME: "", RANDOM: " of all at random"}
 DEFAULT_LOADS: Final = tuple(name for name in LOADS if name != "create-16x16")
@@ -196,7 +198,7 @@ class Bench:
         rows = [figures.load_row(each, pairs[each], targets.get(each, ())) for each in pairs]
         self._report(
             f"loads-{self._options.servers}-{self._options.observers}",
-            figures.table(figures.LOAD_HEADINGS, rows) + "\n(ZooKeeper's latencies in brackets)",
+            figures.table(figures.LOAD_HEADINGS, rows) + "\n(ZooKeeper's times in brackets)",
             figures.table(figures.FACT_HEADINGS, figures.fact_rows(facts, targets)),
         )
 
@@ -210,10 +212,12 @@ class Bench:
         return found
 
     def _warm(self, running: Iterable[Peer]) -> None:
+        if not self._options.warm:
+            return
+        seconds = max(RUN_S_MIN, self._options.warm / len(WARMING))
         for peer in running:
             say(f"warming up {peer.name}")
             for name in WARMING:
-                seconds = self._options.warm / len(WARMING)
                 self._generator.run(peer.hosts, LOADS[name].options, seconds, warmup=0)
 
     def _measure_pairs(self, running: Sequence[Peer]) -> dict[str, list[Pair]]:
@@ -226,7 +230,16 @@ class Bench:
 
     def _measure(self, name: str) -> Callable[[Peer], dict[str, Any]]:
         options, seconds = LOADS[name].options, self._options.seconds
-        return lambda peer: self._generator.run(peer.hosts, options, seconds)
+        warmup = min(1.0, seconds)
+
+        def measure(peer: Peer) -> dict[str, Any]:
+            """The processor time includes the warm-up, whose requests are estimated."""
+            before = peer.cpu_seconds()
+            report = self._generator.run(peer.hosts, options, seconds, warmup)
+            requests = max(1.0, throughput(report) * (seconds + warmup))
+            return report | {figures.CPU: (peer.cpu_seconds() - before) * 1e6 / requests}
+
+        return measure
 
     # --- reader processes ---
 

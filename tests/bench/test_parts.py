@@ -27,6 +27,7 @@ def report(rate: float, p99: float = 100.0, **troubles: int) -> dict[str, Any]:
     return {
         "ops_per_s": rate,
         "latency_us": latencies,
+        "cpu_us": 1e4 / max(rate, 1),
         **dict.fromkeys(figures.TROUBLES, 0),
         **troubles,
     }
@@ -70,6 +71,7 @@ def test_one_server_alone_has_no_ratio() -> None:
     assert figures.ratio_of([pair(10, 0)], THROUGHPUT) is None
     row = figures.load_row("get-1x1", pairs, figures.STANDALONE["get-1x1"])
     assert row[1:4] == ["1,000", "-", "-"]
+    assert row[-2] == "10"
     assert row[-1] == "p50 <= 0.6: not measured; p99 <= 1: not measured"
 
 
