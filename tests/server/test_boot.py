@@ -15,7 +15,6 @@ from zkpy.offline.data import open_storage
 from zkpy.offline.startup_checks import refuse_hopeless, refuse_without_room
 from zkpy.replica.clients.digest_md5 import secret_of
 from zkpy.server.boot import (
-    WINDOW_ALONE_BYTES,
     build_authenticator,
     build_replica,
     cannot_listen,
@@ -31,7 +30,7 @@ MEMBERS = f"{MEMBER}\nserver.2=b:2888:3888\nserver.3=c:2888:3888"
 
 @pytest.mark.parametrize(
     ("text", "window_bytes"),
-    [(ALONE, WINDOW_ALONE_BYTES), (MEMBER, None), (MEMBERS, None)],
+    [(ALONE, 0), (MEMBER, None), (MEMBERS, None)],
     ids=["alone", "one member", "three members"],
 )
 def test_a_server_alone_keeps_no_entries_for_others(text, window_bytes):
@@ -116,7 +115,7 @@ def test_nonces_and_session_passwords_come_from_the_operating_system(monkeypatch
 
     class Source(random.SystemRandom):
         def getrandbits(self, bits):
-            return 42 if bits == 63 else super().getrandbits(bits)
+            return 42 if bits == 62 else super().getrandbits(bits)
 
     monkeypatch.setattr(random, "SystemRandom", Source)
     config = parse(read_properties(ALONE, "zoo.cfg"), "zoo.cfg", 1)

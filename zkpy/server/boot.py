@@ -43,8 +43,6 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("zkpy.server")
 
-WINDOW_ALONE_BYTES: Final = 1024 * 1024
-"""Committed entries that a server alone keeps in memory: it has no learners to send them to."""
 ELECTION_KEY_BYTES_MIN: Final = 16
 
 
@@ -208,12 +206,12 @@ def find_rules(config: Config) -> Rules:
 
 def limits_of(config: Config) -> Limits:
     """The limits of the configuration, for this volume; a server alone keeps no entries for
-    learners."""
+    learners.  Their memory is then used again while the processor's cache has it."""
     limits = config.limits
     return attrs.evolve(
         limits,
         snap_bytes=fit_volume(limits.snap_bytes, config.log_dir),
-        window_bytes_max=limits.window_bytes_max if config.is_ensemble else WINDOW_ALONE_BYTES,
+        window_bytes_max=limits.window_bytes_max if config.is_ensemble else 0,
     )
 
 

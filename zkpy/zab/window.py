@@ -257,7 +257,7 @@ class Window:
         """
         if self.held_bytes <= self.bytes_max:
             return
-        limit = self.position(min(floor, self.applied, self.saved))
+        limit = self.position(min(floor, min(self.applied, self.saved)))  # mypyc knows pairs
         goal = self.bytes_max * 3 // 4
         count = 0
         held = self.held_bytes
