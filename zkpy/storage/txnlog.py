@@ -43,7 +43,7 @@ _ZEROS: Final = bytes(64 * 1024)
 """The most zeros that a batch writes after itself."""
 
 
-@attrs.frozen
+@attrs.define
 class Write:
     """Bytes that make a batch durable once they are written there and the file is synced."""
 

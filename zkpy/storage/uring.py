@@ -25,6 +25,8 @@ import mmap
 import os
 import struct
 import sys
+from collections.abc import Callable
+from functools import partial
 from typing import Final, Self
 
 import attrs
@@ -90,6 +92,8 @@ class KernelSync:
     event: int
     """An eventfd: readable when there is a result."""
     _ring: int
+    _submit: Callable[[], int]
+    """Gives the kernel both entries; returns how many it took."""
     _shared: mmap.mmap
     _entries: mmap.mmap
     _layout: _Layout
@@ -111,7 +115,7 @@ class KernelSync:
         if not sys.platform.startswith(_SYSTEM):
             return None
         params = ctypes.create_string_buffer(_PARAMS.size)
-        ring = _call(_SETUP, 2, ctypes.byref(params))
+        ring = _system_call(_SETUP, 2, ctypes.byref(params))()
         if ring < 0:
             return None
         event = -1
@@ -133,13 +137,14 @@ class KernelSync:
         layout = _Layout(sq[1], sq[6], cq[0], cq[1], cq_entries, cq[5])
         size = max(sq[6] + 4 * sq_entries, cq[5] + _RESULT.size * cq_entries)
         descriptor = ctypes.c_int(event)
-        if _call(_REGISTER, ring, _REGISTER_EVENTFD, ctypes.byref(descriptor), 1) < 0:
+        if _system_call(_REGISTER, ring, _REGISTER_EVENTFD, ctypes.byref(descriptor), 1)() < 0:
             raise OSError(ctypes.get_errno(), "no eventfd")
         shared = mmap.mmap(ring, size, mmap.MAP_SHARED)
         entries = mmap.mmap(ring, _ENTRY.size * sq_entries, mmap.MAP_SHARED, offset=_SQES_AT)
         for number in range(sq_entries):
             _U32.pack_into(shared, layout.sq_array + 4 * number, number)
-        return cls(event, ring, shared, entries, layout, bool(features & _SKIPS_RESULTS))
+        submit = _system_call(_ENTER, ring, 2, 0, 0, None, 0)
+        return cls(event, ring, submit, shared, entries, layout, bool(features & _SKIPS_RESULTS))
 
     @property
     def busy(self) -> bool:
@@ -149,14 +154,14 @@ class KernelSync:
         """Start to write `data` and sync the file; False if the kernel refuses the request."""
         assert not self._due, "one write at a time"
         self._data = ctypes.c_char_p(data)
-        address, size = ctypes.cast(self._data, ctypes.c_void_p).value, len(data)
+        address, size = int.from_bytes(self._data, sys.byteorder), len(data)
         flags = _LINKED | _BY_WORKER | (_SILENT if self._silent else 0)
         entries = self._entries  # of which there are two: each request has them to itself
         _ENTRY.pack_into(entries, 0, _WRITE, flags, 0, descriptor, offset, address, size, 0, size)
         _ENTRY.pack_into(entries, _ENTRY.size, _FSYNC, 0, 0, descriptor, 0, 0, 0, _DATASYNC, 0)
         submitted = (self._submitted + 2) & _U32_MAX
         _U32.pack_into(self._shared, self._layout.sq_tail, submitted)
-        taken = _enter(_ENTER, self._ring, 2, 0, 0, None, 0)
+        taken = self._submit()
         if taken <= 0:
             _U32.pack_into(self._shared, self._layout.sq_tail, self._submitted)
             return False
@@ -210,15 +215,9 @@ def _failure_of(result: int, size: int) -> OSError | None:
 
 # PyDLL: none of these calls blocks, so the interpreter need not be let go for them.
 _libc: Final = ctypes.PyDLL(None, use_errno=True)
-# Declared, so that its arguments, once per batch, need no objects of their own.
-_enter: Final = ctypes.PyDLL(None)["syscall"]
-_enter.argtypes = (
-    *(ctypes.c_long, ctypes.c_long, ctypes.c_long, ctypes.c_long, ctypes.c_long),
-    *(ctypes.c_void_p, ctypes.c_size_t),
-)
-_enter.restype = ctypes.c_long
 
 
-def _call(number: int, *arguments: object) -> int:
+def _system_call(*arguments: object) -> Callable[[], int]:
+    """The call with that number and these arguments, which are converted only once."""
     wide = [ctypes.c_long(each) if isinstance(each, int) else each for each in arguments]
-    return int(_libc.syscall(ctypes.c_long(number), *wide))
+    return partial(_libc.syscall, *wide)

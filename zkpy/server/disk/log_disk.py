@@ -122,10 +122,10 @@ class LogDisk:
             return False
         self._begun_ns = monotonic_ns()
         write = self._disk.begin(batch)
-        if write is None or write.file.descriptor is None:
+        if write is None or (descriptor := write.file.descriptor) is None:
             return False
         self._batch, self._path = batch, write.file.path
-        return self._kernel.begin(write.file.descriptor, write.offset, write.data)
+        return self._kernel.begin(descriptor, write.offset, write.data)
 
     def _on_event(self) -> None:
         assert self._kernel is not None
