@@ -15,7 +15,7 @@ See "Versions" in `wire.peer` before you change the format.
 """
 
 import struct
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Container, Iterable
 from dataclasses import dataclass, field, replace
 from typing import Final, Self
 
@@ -44,26 +44,27 @@ class Members:
         counting = [group for group in groups.values() if any(group.values())]
         object.__setattr__(self, "_groups", counting)
 
-    def agreed(self, values: Mapping[int, int]) -> int:
+    def agreed(self, values: dict[int, int]) -> int:
         """The greatest value that a quorum has reached; a voter without a value counts as 0."""
-        reached = sorted((_agreed_in(group, values) for group in self._groups), reverse=True)
-        return reached[len(reached) // 2] if reached else 0
+        reached = [_agreed_in(group, values) for group in self._groups]
+        reached.sort()
+        return reached[(len(reached) - 1) // 2] if reached else 0
 
     def won(self, yes: Container[int]) -> bool:
         """Whether these servers are a quorum."""
         return 2 * sum(_won_in(group, yes) for group in self._groups) > len(self._groups)
 
 
-def _agreed_in(weights: dict[int, int], values: Mapping[int, int]) -> int:
-    if len(weights) == 1:
-        (sid,) = weights
-        return values.get(sid, 0)
-    left = sum(weights.values()) // 2
-    for value, weight in sorted(((values.get(s, 0), w) for s, w in weights.items()), reverse=True):
-        left -= weight
-        if left < 0:
-            return value
-    raise AssertionError("a group without weight has no quorum")
+def _agreed_in(weights: dict[int, int], values: dict[int, int]) -> int:
+    """The greatest value that more than half of the weight has reached; no value is negative."""
+    agreed = 0
+    for candidate in weights:
+        value, balance = values.get(candidate, 0), 0
+        for sid, weight in weights.items():
+            balance += weight if values.get(sid, 0) >= value else -weight
+        if balance > 0 and value > agreed:
+            agreed = value
+    return agreed
 
 
 def _won_in(weights: dict[int, int], yes: Container[int]) -> bool:
@@ -121,7 +122,7 @@ class VoterSet:
         """Whether this one server is a quorum."""
         return self.joining is None and self.members.won((sid,))
 
-    def agreed(self, values: Mapping[int, int]) -> int:
+    def agreed(self, values: dict[int, int]) -> int:
         """The greatest value that a quorum, of both sets if joint, has reached."""
         reached = self.members.agreed(values)
         return min(reached, self.joining.agreed(values)) if self.joining else reached
