@@ -141,7 +141,7 @@ class AdminText:
     text: bytes
 
 
-@mypyc_attr(free_list_len=1)  # the last one freed is used again, in a third of the time
+@mypyc_attr(acyclic=True, free_list_len=1)  # see setup.py
 @dataclass(init=False, slots=True)
 class Request:
     """`body` is None for operations without one, and for opcodes that are not in REQUESTS."""

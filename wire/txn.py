@@ -42,6 +42,7 @@ from librt.strings import (
     write_i64_be,
     write_u64_be,
 )
+from mypy_extensions import mypyc_attr
 
 from zkpy.wire.errors import RemoteProtocolError
 from zkpy.wire.records import ACL, OPEN_ACL
@@ -52,6 +53,7 @@ NO_NUMBER: Final = 0
 """The number of a request that no client waits for."""
 
 
+@mypyc_attr(acyclic=True)  # see setup.py
 @dataclass(init=False, slots=True)
 class TxnHeader:
     """Origin and time of a request. (origin, incarnation, number) names the waiting request.
@@ -81,6 +83,7 @@ class TxnHeader:
         self.time_ms = time_ms
 
 
+@mypyc_attr(acyclic=True)  # see setup.py
 @dataclass(init=False, slots=True)
 class CreateTxn:
     """`owner` is an ephemeralOwner. `parent_cversion` is the parent's internal cversion after this
@@ -103,6 +106,7 @@ class CreateTxn:
         self.parent_cversion = parent_cversion
 
 
+@mypyc_attr(acyclic=True)  # see setup.py
 @dataclass(init=False, slots=True)
 class DeleteTxn:
     path: str
@@ -112,6 +116,7 @@ class DeleteTxn:
         self.path = path
 
 
+@mypyc_attr(acyclic=True)  # see setup.py
 @dataclass(init=False, slots=True)
 class SetDataTxn:
     """`version` is the new one."""
@@ -274,8 +279,16 @@ def _explain(data: bytes, error: Exception) -> str:
 _MALFORMED: Final = (IndexError, KeyError, ValueError)
 """ValueError: wrong counts, or text that is not UTF-8."""
 
-_CREATE, _DELETE, _SET_DATA, _SET_ACL, _CHECK, _CREATE_SESSION = 1, 2, 3, 4, 5, 6
-_CLOSE_SESSION, _ERROR, _MULTI, _KEYS = 7, 8, 9, 10
+_CREATE: Final = 1
+_DELETE: Final = 2
+_SET_DATA: Final = 3
+_SET_ACL: Final = 4
+_CHECK: Final = 5
+_CREATE_SESSION: Final = 6
+_CLOSE_SESSION: Final = 7
+_ERROR: Final = 8
+_MULTI: Final = 9
+_KEYS: Final = 10
 _NONE: Final = -1
 
 

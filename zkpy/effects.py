@@ -14,6 +14,7 @@ from enum import IntEnum
 from typing import Any, Final
 
 from librt.strings import BytesWriter, write_i64_be
+from mypy_extensions import mypyc_attr
 
 from zkpy.crc import crc32_behind
 
@@ -37,6 +38,7 @@ class EntryKind(IntEnum):
     after its return is committed without it; where no client writes, the leader proposes this."""
 
 
+@mypyc_attr(acyclic=True)  # see setup.py
 @dataclass(init=False, slots=True)
 class Entry:
     """One entry of the replicated log."""

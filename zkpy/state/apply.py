@@ -43,7 +43,7 @@ from zkpy.wire.txn import (
 )
 
 
-@mypyc_attr(free_list_len=1)  # the last one freed is used again, in a third of the time
+@mypyc_attr(acyclic=True, free_list_len=1)  # see setup.py
 @dataclass(eq=False, init=False, slots=True)
 class Applied:
     """What one transaction did.

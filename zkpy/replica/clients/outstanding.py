@@ -101,10 +101,11 @@ class Outstanding:
         A write of a local session travels with the negative of its number."""
         if number < 0:
             number = -number
-        waiting = self._writes.pop(number, None)
+        waiting = self._writes.get(number)
         if waiting is None:
             self.bytes -= self._orphans.pop(number, 0)
         else:
+            del self._writes[number]  # mypyc has no fast `pop`
             self.bytes -= waiting.size
         return waiting
 

@@ -12,6 +12,8 @@ A multi that fails half-way is undone here, and nowhere else.
 from dataclasses import dataclass
 from typing import Final
 
+from mypy_extensions import mypyc_attr
+
 from zkpy.state.digest import Change
 from zkpy.state.paths import is_within, lineage
 from zkpy.state.tree import DataTree
@@ -20,6 +22,7 @@ from zkpy.wire.records import ACL
 from zkpy.wire.txn import CreateSessionTxn
 
 
+@mypyc_attr(acyclic=True)  # see setup.py
 @dataclass(eq=False, init=False, slots=True)
 class NodeView:
     """The facts of one znode that checks need.  Do not modify it after `put`."""
@@ -69,6 +72,7 @@ class NodeView:
 _UNSEALED: Final = 1 << 62
 
 
+@mypyc_attr(acyclic=True)  # see setup.py
 class _Change:
     """What a transaction makes of one znode."""
 
