@@ -6,7 +6,9 @@ installation always runs the sources.
 
 The modules that run for each request are compiled.  `zkpy.wire.peer` is not, since it reads
 annotations at run time.  mypyc leaves an `__init__` that `dataclass` generates interpreted, so the
-classes that each request creates have a written one.
+classes that each request creates have a written one.  Those that are never part of a cycle are
+`acyclic`, which hides them from the garbage collector.  With a `free_list_len`, the last object
+that was freed is used again, in a third of the time.
 """
 
 import gc
@@ -73,30 +75,40 @@ NOT_COMPILED = (
 """File names that no pattern means.  `status.py` has attrs classes.  All others together run less
 than 1 % of the lines of any benchmark."""
 HOT = "zkpy/hot_functions.txt"
-"""The functions that take time under any load (`tests/bench/hot_functions.py`).  They and mypyc's
-own are optimised.  The others are four fifths of the code: gcc needs half the time for them now."""
+"""The functions that take time under any load, by their names in C: see
+`tests/bench/hot_functions.py`.  They and mypyc's own are optimised, which takes gcc three times as
+long for a line.  The others are five sixths of the code."""
+COMPILER = (os.environ.get("CC") or sysconfig.get_config_var("CC") or "cc").split()
 FAST = (
     "-O1",
     *("-finline-functions", "-finline-small-functions", "-findirect-inlining"),
     *("-freorder-blocks-and-partition", "-freorder-blocks-algorithm=stc"),
-    "-foptimize-sibling-calls",
+    *("-foptimize-sibling-calls", "-fno-plt"),
 )
-"""-O1 and some of -O2, for two thirds of the time that -O2 takes."""
+"""-O1 and some of -O2, for two thirds of the time that -O2 takes.  Only gcc knows them all."""
+QUICK = (
+    *("-Wno-all", "-Wno-error", "-Werror=implicit-function-declaration"),
+    "--param=ggc-min-heapsize=500000",
+)
+"""To look for reasons to warn doubles gcc's time, and to collect its garbage adds a tenth.  mypyc
+asks for -Werror, but a newer compiler may warn of more than it knows.  A call without a declaration
+is an error of `divide`."""
 OPT_LEVEL = os.environ.get("MYPYC_OPT_LEVEL")
 """For all functions, in place of these; 0 is the fastest way to a compiled core, for tests."""
 HOT_PART = "build/hot.c"
 PARTS = 4
-"""C files of the other functions, each of which takes one processor and 300 MB."""
-FUNCTION = re.compile(
-    r"^(?!static )\w[\w ]*[ *]CPy(?:Def|Py)_(\w+)\([^;{]*\) ?\{\n.*?^\}\n", re.M | re.S
-)
-"""One in C.  All that it uses is declared in the headers."""
+"""C files of the other functions, each of which takes one processor and 400 MB."""
+FUNCTION = re.compile(r"^(static )?(\w[\w ]*[ *\n](\w+)\([^;{]*\))(\s*\{\n.*?^\}\n)", re.M | re.S)
+"""One in C: whether it is static, its head with its name, and its body."""
 HEADERS = """\
 #include "__native_zkpy.h"
+#pragma GCC visibility push(hidden)
 #include "__native_internal_zkpy.h"
+#pragma GCC visibility pop
 void CPy_AddTraceback(const char *, const char *, int, PyObject *) __attribute__((cold));
 """
-"""Those of the hot functions.  What leads to a traceback is kept away from the rest."""
+"""Those of each part.  Hidden names need no look-up table, and code that leads to a traceback is
+kept away from the rest."""
 MODULE = """\
 #include <Python.h>
 static PyObject *create(PyObject *spec, PyModuleDef *definition)
@@ -129,17 +141,21 @@ class ZkpyDistribution(Distribution):
         """Why the core cannot or must not be compiled; empty if it is."""
         if os.environ.get("ZKPY_NO_EXTENSIONS", "0") not in ("", "0"):
             return "ZKPY_NO_EXTENSIONS is set"
-        compiler = (os.environ.get("CC") or sysconfig.get_config_var("CC") or "cc").split()
-        if shutil.which(compiler[0]) is None:
-            return f"there is no C compiler ({compiler[0]})"
-        with tempfile.TemporaryDirectory() as directory:
-            source = Path(directory, "uses_python.c")
-            source.write_text(USES_PYTHON)
-            include = f"-I{sysconfig.get_path('include')}"
-            command = [*compiler, include, "-c", source.name, "-o", "out.o"]
-            if subprocess.run(command, cwd=directory, stderr=subprocess.DEVNULL).returncode:
-                return f"{compiler[0]} finds no Python.h (on Debian: apt-get install python3-dev)"
+        if shutil.which(COMPILER[0]) is None:
+            return f"there is no C compiler ({COMPILER[0]})"
+        if not compiles():
+            return f"{COMPILER[0]} finds no Python.h (on Debian: apt-get install python3-dev)"
         return ""
+
+
+def compiles(*flags):
+    """Whether the compiler accepts a small program that uses Python."""
+    with tempfile.TemporaryDirectory() as directory:
+        source = Path(directory, "uses_python.c")
+        source.write_text(USES_PYTHON)
+        include = f"-I{sysconfig.get_path('include')}"
+        command = [*COMPILER, *flags, include, "-c", source.name, "-o", "out.o"]
+        return not subprocess.run(command, cwd=directory, stderr=subprocess.DEVNULL).returncode
 
 
 class BuildAnew(build):
@@ -173,9 +189,10 @@ class CompileCore(build_ext):
         """All cores take part: setuptools does extension modules at once, and this is one of many
         files."""
         compile_in_turn = self.compiler.compile
+        fast = FAST if compiles(*FAST) else ["-O1"]
 
         def compile_one(source, extra_postargs, **options):
-            flags = FAST if source == HOT_PART else ["-O0"]
+            flags = fast if source == HOT_PART else ["-O0"]
             flags = [f"-O{OPT_LEVEL}"] if OPT_LEVEL else flags
             options["extra_postargs"] = [*extra_postargs, *flags]
             return compile_in_turn([source], **options)
@@ -201,10 +218,12 @@ def translate():
     """Write the core as C; the extension modules to be made of it."""
     from mypyc.build import mypycify
 
+    gc.disable()  # a fifth of mypyc's time
     found = {path for pattern in COMPILED for path in Path().glob(pattern)}
     core, *modules = mypycify(
         [
             "--config-file=",
+            f"--cache-dir={os.devnull}",
             "--ignore-missing-imports",
             *sorted(str(path) for path in found if path.name not in NOT_COMPILED),
         ],
@@ -219,40 +238,38 @@ def translate():
     for module in modules:
         module.sources = [MODULE_FILE]
     for module in (core, *modules):
-        # mypyc asks for -Werror; a newer compiler may warn of more than it knows.  To look for
-        # reasons to warn doubles gcc's time.
-        module.extra_compile_args = [*module.extra_compile_args, "-Wno-error", "-Wno-all"]
+        module.extra_compile_args = [*module.extra_compile_args, *QUICK]
     return [core, *modules]
-
-
-def python_name(module, function):
-    """In C, a function's name begins with the last parts of its module's."""
-    path = module.split("___")
-    ends = ["___".join([*path[start:], ""]) for start in range(len(path))]
-    name = next(function.removeprefix(end) for end in ends if function.startswith(end))
-    return f"{module}___{name}".replace("___", ".")
 
 
 def divide(sources):
     """One file with the hot functions, and a few with all others: each file includes 900 kB of
     headers, which takes 0.14 s."""
     hot_functions = {*Path(HOT).read_text().split()}
-    hot, others = [HEADERS], []
+    hot, others = [], []
+
+    def sort_out(function):
+        """What stays in place of a function."""
+        static, head, name, body = function.groups()
+        if name in hot_functions:
+            hot.append(head + body)
+            return f"{head};\n"
+        # The headers declare all else that hot functions call.
+        if static and re.fullmatch(r"CPyDef_\w+_clear\w*", name):
+            hot.append(function[0])
+        elif not static and name.endswith("_setup"):
+            hot.append(f"{head};\n")
+        return function[0]
+
     for source in sources:
-        module = re.fullmatch(r"build/__native_(zkpy\w*)\.c", source)
-        if module is None:
+        if source.startswith("build/__native_zkpy"):
+            others.append(FUNCTION.sub(sort_out, Path(source).read_text()))
+        else:
             hot.append(f'#include "{os.path.relpath(source, "build")}"\n')
-            continue
-        text = Path(source).read_text()
-        for function in FUNCTION.finditer(text):
-            if python_name(module[1], function[1]) in hot_functions:
-                hot.append(function[0])
-                text = text.replace(function[0], "", 1)
-        others.append(text)
     others.sort(key=len)
     parts = {HOT_PART: hot} | {f"build/part{at}.c": others[at::PARTS] for at in range(PARTS)}
     for part, texts in parts.items():
-        Path(part).write_text("".join(texts))
+        Path(part).write_text("".join([HEADERS, *texts]))
     return [*parts]
 
 

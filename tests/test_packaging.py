@@ -106,6 +106,15 @@ def test_compiler_decides_what_is_installed(compiled, plain, tmp_path):
     assert "(plain Python)" in plain.version(tmp_path)
 
 
+def test_the_functions_to_optimise_are_in_the_core(compiled, tmp_path):
+    """A function with a new name would lose its optimisation: see CONTRIBUTING.md."""
+    (core,) = compiled.site.glob("zkpy__mypyc.*.so")
+    there = run("nm", "--defined-only", core, cwd=tmp_path).split()
+    listed = (ROOT / "zkpy" / "hot_functions.txt").read_text().split()
+    assert listed
+    assert sorted({*listed} - {*there}) == []
+
+
 def test_all_packages_and_the_licence_are_installed(installed):
     assert all((installed.site / name / "py.typed").is_file() for name in PACKAGES)
     assert not (installed.site / "tests").exists()

@@ -9,48 +9,42 @@ import re
 import subprocess
 import sys
 from collections import Counter
-from pathlib import Path
+from importlib.util import find_spec
 from typing import Final
 
-import zkpy
-
-SHARE: Final = 1 / 10_000
-"""A function is listed if it has this part of the core's time in a recording."""
-STATIC: Final = ("__top_level__", "_gen.")
+CORE: Final = "zkpy__mypyc"
+MADE: Final = re.compile(r"CPy(Def|Py)_\w+|\w+___\w+_dealloc")
+"""Functions of the sources, their wrappers for calls from Python, and destructors."""
+DENSITY: Final = 3
+"""A function is listed if its share of the core's time in a recording is so many times its share of
+the core's code.  The compiler's time grows with the code.  With 2 no load was faster, and
+with 5 sessions took 5 % longer."""
+STATIC: Final = ("__top_level__", "_setup", "_clear", "_clear_on_completion")
 """Functions that use what only their own C file knows stay there."""
 
 
-def modules() -> dict[str, str]:
-    """Compiled modules by all the names that mypyc may give them in C."""
-    root = Path(zkpy.__file__).parent
-    found = {}
-    for library in root.rglob("*.so"):
-        path = [*library.parent.relative_to(root.parent).parts, library.name.partition(".")[0]]
-        for start in range(len(path)):
-            found["___".join(path[start:])] = ".".join(path)
-    return found
+def sizes() -> dict[str, int]:
+    """The bytes of code of each function that mypyc has written, by its name in C."""
+    rows = run("nm", "--print-size", "--defined-only", find_spec(CORE).origin)
+    return {row[3]: int(row[1], 16) for row in rows if MADE.fullmatch(row[-1])}
 
 
-def functions(recording: str) -> set[str]:
-    """Those that the file shows often enough, by their names in C."""
-    command = ["perf", "script", "-i", recording, "-F", "ip,sym,dso"]
+def hot_in(recording: str, sizes: dict[str, int]) -> set[str]:
+    rows = run("perf", "script", "-i", recording, "-F", "ip,sym,dso")
+    samples = Counter(row[1] for row in rows if CORE in row[-1] and row[1] in sizes)
+    per_byte = DENSITY * samples.total() / sum(sizes.values())
+    return {name for name, count in samples.items() if count >= per_byte * sizes[name]}
+
+
+def run(*command: str) -> list[list[str]]:
     said = subprocess.run(command, capture_output=True, text=True, check=True).stdout
-    lines = [line.split() for line in said.splitlines() if "zkpy__mypyc" in line]
-    samples = Counter(line[1] for line in lines)
-    return {name for name, count in samples.items() if count >= len(lines) * SHARE}
+    return [line.split() for line in said.splitlines()]
 
 
 def main() -> None:
-    known = modules()
-    names = set()
-    for symbol in set().union(*map(functions, sys.argv[1:])):
-        name = re.match(r"CPy(?:Def|Py)_(\w+)", symbol)
-        parts = name[1].split("___") if name else []
-        for end in range(len(parts) - 1, 0, -1):
-            if module := known.get("___".join(parts[:end])):
-                names.add(".".join([module, *parts[end:]]))
-                break
-    print("\n".join(sorted(name for name in names if not any(each in name for each in STATIC))))
+    known = sizes()
+    names = {name for recording in sys.argv[1:] for name in hot_in(recording, known)}
+    print("\n".join(sorted(name for name in names if not name.endswith(STATIC))))
 
 
 if __name__ == "__main__":
