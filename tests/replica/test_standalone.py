@@ -4,6 +4,7 @@ import pytest
 
 from zkpy.effects import Ready
 from zkpy.replica.clients.identities import Authenticator, digest_id
+from zkpy.replica.clients.requests import REQUESTS_AT_ONCE
 from zkpy.replica.core import READ_ONLY_AFTER_MS
 from zkpy.replica.leader.prepare import Rules
 from zkpy.replica.status import status_of
@@ -671,14 +672,13 @@ class Counting(list):
 
 @pytest.mark.patches
 def test_a_thousand_reads_behind_a_write_leave_the_queue_together(world, client):
-    """Removed from it one by one, 10,000 would hold up all clients for 9 ms."""
     world.disk_works = False
     client.send(OpCode.CREATE, records.CreateRequest("/a", b"", list(OPEN_ACL), 0))
     for _ in range(1000):
         client.send(OpCode.GET_DATA, records.GetDataRequest("/a", False))
     world.run()
     link = world.replica.clients.links.by_id[client.link]
-    assert len(link.queue) == 1001
+    assert (len(link.queue), len(link.held)) == (REQUESTS_AT_ONCE, 1001 - REQUESTS_AT_ONCE)
     link.queue = queue = Counting(link.queue)
     world.save()
     world.run()

@@ -4,10 +4,12 @@ from itertools import pairwise
 
 from zkpy.replica.clients.events import WATCHES_AT_ONCE
 from zkpy.replica.clients.links import LINKS_PER_PASS
+from zkpy.replica.clients.requests import REQUESTS_AT_ONCE
 from zkpy.replica.core import APPLY_CHANGES_MAX
 from zkpy.replica.leader.backend import SCAN_NODES
 from zkpy.replica.leader.expiry import DUE_AT_ONCE
 from zkpy.simulator.single_server import Solo
+from zkpy.wire.client import Request
 from zkpy.wire.codes import EventType, OpCode
 from zkpy.wire.operations import MultiRequest
 from zkpy.wire.records import (
@@ -194,3 +196,67 @@ def test_an_event_with_many_watchers_leaves_room_for_other_clients(world, client
     world.run()
     assert max(after - before for before, after in pairwise(told)) <= LINKS_PER_PASS
     assert not client.replies[-1].error
+
+
+def test_a_reply_does_not_wait_for_the_events_of_all_others(world, client):
+    watching = [world.connect() for _ in range(LINKS_PER_PASS * 4)]
+    for each in watching:
+        each.send(OpCode.EXISTS, ExistsRequest("/", True))
+    other = world.connect()
+    client.send(OpCode.SET_DATA, SetDataRequest("/", b"1", -1))
+    while not watching[0].watch_events:
+        world.step()
+    assert passes_until(world, other, other.send(OpCode.EXISTS, ExistsRequest("/", False))) == 1
+    assert not all(each.watch_events for each in watching)
+    world.run()
+    assert all(len(each.watch_events) == 1 for each in watching)
+
+
+def send_together(client, requests):
+    """As one read from a socket; the xids count from 1."""
+    frames = [client.connection.send(Request(xid, *each)) for xid, each in enumerate(requests, 1)]
+    client.world.replica.receive_client(client.link, b"".join(frames), client.world.now)
+
+
+def answered_in_each_pass(client, count):
+    answered = [0]
+    while answered[-1] < count:
+        assert client.world.step() or client.world.replica.deadline() <= client.world.now
+        answered.append(len(client.replies))
+    assert [reply.xid for reply in client.replies] == list(range(1, count + 1))
+    return [after - before for before, after in pairwise(answered)]
+
+
+def test_many_small_requests_take_several_passes(world):
+    client, count = world.connect(), 10 * REQUESTS_AT_ONCE
+    send_together(client, [(OpCode.EXISTS, ExistsRequest("/", False))] * count)
+    assert world.replica.overloaded(client.link), "the server reads no more from it meanwhile"
+    assert max(answered_in_each_pass(client, count)) <= 2 * REQUESTS_AT_ONCE
+    assert not world.replica.overloaded(client.link)
+
+
+def test_many_reads_between_two_writes_take_several_passes_and_see_the_first(world):
+    client, count = world.connect(), 10 * REQUESTS_AT_ONCE
+    write = OpCode.SET_DATA, SetDataRequest("/", b"", -1)
+    reads = [(OpCode.EXISTS, ExistsRequest("/", False))] * count
+    world.disk_works = False
+    send_together(client, [write, *reads, write])
+    for _ in range(20):
+        world.step()
+    world.disk_works = True
+    assert max(answered_in_each_pass(client, count + 2)) <= 3 * REQUESTS_AT_ONCE
+    assert [reply.body.stat.version for reply in client.replies] == [1] * (count + 1) + [2]
+
+
+def test_the_writes_of_one_client_do_not_overload_the_server(world):
+    client, other = world.connect(), world.connect()
+    count = 5 * world.replica.options.limits.outstanding_max
+    world.disk_works = False
+    send_together(client, [(OpCode.SET_DATA, SetDataRequest("/", b"", -1))] * count)
+    for _ in range(20):
+        world.step()
+    assert not world.replica.overloaded(other.link)
+    assert world.replica.deadline() > world.now, "no pass is due before the disk has answered"
+    world.disk_works = True
+    answered_in_each_pass(client, count)
+    assert client.replies[-1].body.stat.version == count

@@ -82,8 +82,8 @@ READ_ONLY_AFTER_MS: Final = 2000
 elections are over by then."""
 APPLY_ENTRIES: Final = 4
 """Committed entries applied before their number of changes tells how many more may follow."""
-APPLY_CHANGES_MAX: Final = 4096
-"""A pass stops applying entries after this many changes, which take some 10 ms.  Without the bound,
+APPLY_CHANGES_MAX: Final = 2048
+"""A pass stops applying entries after this many changes, which take some 5 ms.  Without the bound,
 a thousand sessions that end together would delay all clients for seconds."""
 CHECK_MS: Final = 1000
 DIGEST_INTERVAL: Final = 128
@@ -571,6 +571,9 @@ class Replica(ClientServer):
                             self._behind = True
                             break
                         self._finish_long()
+                    if changes >= changes_max:
+                        self._behind = True
+                        break
             except Later:  # it has changed nothing
                 self._behind = True
             if done < len(entries):

@@ -30,8 +30,8 @@ LARGE_BYTES_PER_PASS: Final = 1024 * 1024
 """A pass sends no further large reply after this many bytes of them.  The kernel takes about 0.5 ms
 for a megabyte, and other clients are served between two passes."""
 
-LINKS_PER_PASS: Final = 1000
-"""A pass sends to so many links at most, at some 8 us for each.  An event may have 10,000
+LINKS_PER_PASS: Final = 400
+"""A pass sends to so many links at most, at 8 to 15 us for each.  An event may have 10,000
 watchers."""
 LARGE_BYTES_UNREAD: Final = 64 * 1024 * 1024
 """While clients have so much of their large replies still to read, further ones wait here, where
@@ -276,12 +276,15 @@ class LinkTable:
         since the last call.
 
         The output of some links may have to wait for the next call: behind that of many others, or
-        if it has a large reply."""
+        if it has a large reply.  Of many links, the first and the last ones are taken: a reply does
+        not wait until 10,000 other clients have an event."""
         clients: list[tuple[int, bytes]] = []
         updated: list[int] = []
         waiting: list[ClientLink] = []
-        later = self._dirty[LINKS_PER_PASS:]
-        for link in self._dirty[:LINKS_PER_PASS] if later else self._dirty:
+        later = self._dirty[LINKS_PER_PASS // 2 : -LINKS_PER_PASS // 2]
+        if later:
+            del self._dirty[LINKS_PER_PASS // 2 : -LINKS_PER_PASS // 2]
+        for link in self._dirty:
             out = link.out
             if not link.bodies:
                 clients.append((link.id, out[0] if len(out) == 1 else b"".join(out)))
@@ -303,7 +306,7 @@ class LinkTable:
             self.blocked = bool(waiting) and self._unread_bytes >= LARGE_BYTES_UNREAD
             self.delayed = bool(later) or (bool(waiting) and not self.blocked)
             self._large_taken = 0
-            closes = self._leave(closes)
+            closes = self._leave(closes) if closes else []
         return clients, updated, closes
 
     def _leave(self, closes: list[int]) -> list[int]:

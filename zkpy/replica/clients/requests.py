@@ -40,6 +40,9 @@ _PING: Final = int(OpCode.PING)
 _SESSION_MOVED: Final = int(ErrorCode.SESSION_MOVED)
 _BURST: Final = 16
 """Requests that arrive together and are served without measuring their replies."""
+REQUESTS_AT_ONCE: Final = 500
+"""Requests of one connection that are served in one pass, or that wait for one write.  They take 1
+to 3 ms; a single read from a socket may bring 10,000."""
 _BARRIERS: Final = (int(OpCode.AUTH), int(OpCode.SASL))
 """Requests that change the identities of a connection.  They wait for the connection's outstanding
 writes, and later requests wait for them, so that each is checked by the identities of its time."""
@@ -172,16 +175,23 @@ class Requests:
             link.resuming = False
 
     def _serve_held(self, link: ClientLink) -> None:
-        held, out, size = link.held, link.out, 0
+        held, out, size, count = link.held, link.out, 0, 0
         while held and not link.barred and not link.closed and link.id not in self.resting:
-            if self.outstanding.bytes > self._gate_bytes and not self._may_pass(link, held[0]):
+            is_gated = self.outstanding.bytes > self._gate_bytes
+            if self._has_enough(link) or (is_gated and not self._may_pass(link, held[0])):
                 self.resting[link.id] = link
                 return
             self._on_request(link, held.popleft())
             size += read_i32_be(out[-1], 0) if out else 0
-            if size > self._share_bytes_max:
+            count += 1
+            if size > self._share_bytes_max or count >= REQUESTS_AT_ONCE:
                 self.resting[link.id] = link
                 return
+
+    def _has_enough(self, link: ClientLink) -> bool:
+        """Whether the link has to wait for its writes.  With more of them, the server would be
+        overloaded, and read from no other client until all are committed."""
+        return bool(link.queue) and len(self.outstanding) >= self._outstanding_max
 
     # --- while a multi is applied in parts (see `zkpy.replica.long_txns`)
 
@@ -217,7 +227,7 @@ class Requests:
         """Whether the next pass can serve held requests."""
         if not self.resting or self.outstanding.bytes > self._bytes_max:
             return False
-        return any(not link.choked for link in self.resting.values())
+        return any(not link.choked and not self._has_enough(link) for link in self.resting.values())
 
     def serve_resting(self) -> None:
         """Serve held requests, in a new pass, of clients that read their replies."""
@@ -245,7 +255,12 @@ class Requests:
             if self._answers_ping(link, request):
                 return
             self.outstanding.admit_read(link, request)
-            link.barred = op is None or request.opcode in _BARRIERS or request.opcode in _LONG
+            link.barred = (
+                op is None
+                or request.opcode in _BARRIERS
+                or request.opcode in _LONG
+                or len(link.queue) >= REQUESTS_AT_ONCE  # reads behind a write are answered at once
+            )
         else:
             self._serve_local(link, request)
 
@@ -299,7 +314,7 @@ class Requests:
         while count < len(queue) and queue[count].number == NO_NUMBER:
             count += 1
         served = queue[:count]
-        del queue[:count]  # one by one, 10,000 reads would take 9 ms more
+        del queue[:count]
         for waiting in served:
             if link.closed:
                 return
