@@ -81,6 +81,20 @@ def test_other_clients_see_all_of_it_or_nothing(world, client):
     assert all(len(each.replies) == 2 for each in curious[:passes])
 
 
+@pytest.mark.parametrize("parent", ["/", "/a", "/a/b", "/ab"])
+def test_no_client_lists_any_of_its_parents_in_between(world, client, parent):
+    for path in ("/a", "/a/b", "/ab"):
+        client.create(path)
+    prefixes = ["/a/", "/a/b/", "/", "/ab/"]
+    curious = [world.connect() for _ in range(100)]
+    ops = [create(prefix + name) for prefix in prefixes for name in NAMES]
+    client.send(OpCode.MULTI, MultiRequest(ops))
+    for each in curious:
+        each.send(OpCode.GET_CHILDREN, GetChildrenRequest(parent, False))
+        world.step()
+    assert len({len(each.replies[0].body.children) for each in curious}) == 2
+
+
 def test_its_events_are_sent_in_parts_and_before_any_read(world, client):
     client.create("/parent")
     watcher, reader = world.connect(), world.connect()

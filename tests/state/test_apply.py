@@ -257,6 +257,7 @@ def test_walk_and_counts_of_descendants() -> None:
     tree = driver.state.tree
     assert sorted(tree.walk("/a")) == ["/a", "/a/b", "/a/b/c"]
     assert [tree.count_descendants(path) for path in ("/a", "/ab", "/none")] == [2, 0, 0]
+    assert tree.count_up_to("/a", 2) == 2 and tree.count_up_to("/a", 0) > 0
     assert tree.count_descendants("/") == len(list(tree.walk("/"))) - 1 == 7
 
 

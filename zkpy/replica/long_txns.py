@@ -17,8 +17,8 @@ from zkpy.state import paths
 from zkpy.state.apply import Applied, ReplicatedState
 from zkpy.wire.txn import LEADER, CreateTxn, DeleteTxn, MultiTxn, SetDataTxn, Txn, TxnHeader
 
-COUNTED: Final = 20
-"""Znodes that are counted in the time of one operation."""
+COUNTED: Final = 3
+"""Znodes that are found and counted in the time of one operation."""
 
 
 class LongTxns:
@@ -40,7 +40,8 @@ class LongTxns:
                 return self._apply_multi(zxid, header, txn)
         elif type(txn) is CreateTxn:
             root = self._state.quota.new_root(txn.path)
-            if root and self._state.tree.count_descendants(root) > COUNTED * self._at_once:
+            most = COUNTED * self._at_once
+            if root and self._state.tree.count_up_to(root, most) > most:
                 return self._set_first_quota(zxid, header, txn, root)
         return None
 
@@ -57,7 +58,9 @@ class LongTxns:
         for start in range(0, len(firings), 2 * at_once):
             clients.tell(zxid, applied, firings[start : start + 2 * at_once])
             yield
-        clients.applied_in_parts(zxid, header, applied)
+        request = [clients.applied_in_parts(zxid, header, applied)]
+        yield
+        request.clear()  # to free 20,000 operations takes as long as their reply
         changes, results = applied.changes, applied.results
         assert results is not None
         while changes:  # to free them all at once would take as long as a part
@@ -79,10 +82,14 @@ def _touched_by(txns: tuple[Txn, ...]) -> dict[str, None]:
     """The paths whose znodes these may change: also those of the parents, for their Stats and
     lists of children."""
     touched: dict[str, None] = {}
+    prefix = "-"  # that of the last parent; no path begins like this
     for txn in txns:
         if type(txn) is SetDataTxn:
             touched[txn.path] = None
         elif type(txn) is CreateTxn or type(txn) is DeleteTxn:
-            touched[txn.path] = None
-            touched[paths.parent(txn.path)] = None
+            path = txn.path
+            touched[path] = None
+            if not path.startswith(prefix) or path.find("/", len(prefix)) >= 0:
+                parent = paths.parent(path)
+                touched[parent], prefix = None, paths.prefix_of(parent)
     return touched

@@ -96,14 +96,21 @@ class DataTree:
         Visits them, or each parent in the tree if there are many."""
         if path == paths.ROOT:
             return len(self.nodes) - 1
-        count, pending, many = 0, [path], len(self.children) // 4
+        many = len(self.children) // 4
+        count = self.count_up_to(path, many)
+        return count if count <= many else self._count_by_parents(path)
+
+    def count_up_to(self, path: str, most: int) -> int:
+        """How many znodes lie below `path`, which is not the root; any number above `most` if there
+        are more than that."""
+        count, pending = 0, [path]
         while pending:
             above = pending.pop()
             names = self.children.get(above)
             if names:
                 count += len(names)
-                if count > many:
-                    return self._count_by_parents(path)
+                if count > most:
+                    break
                 prefix = above + "/"
                 pending += [prefix + name for name in names]
         return count
@@ -111,9 +118,10 @@ class DataTree:
     def _count_by_parents(self, path: str) -> int:
         prefix = path + "/"
         count = len(self.children_of(path))
-        for parent, names in self.children.items():
-            if parent.startswith(prefix):
-                count += len(names)
+        for part in self.children.parts():  # `items`, a generator, takes half as long again
+            for parent, names in part.rows.items():
+                if parent.startswith(prefix):
+                    count += len(names)
         return count
 
     def measure(self, path: str) -> tuple[int, int]:

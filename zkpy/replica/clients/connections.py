@@ -21,7 +21,7 @@ from zkpy.replica.clients.handshake import Handshakes
 from zkpy.replica.clients.identities import Authenticator
 from zkpy.replica.clients.links import ClientLink, LinkTable
 from zkpy.replica.clients.local import LocalSessionRules, LocalSessions
-from zkpy.replica.clients.outstanding import Outstanding
+from zkpy.replica.clients.outstanding import Outstanding, Waiting
 from zkpy.replica.clients.requests import Requests
 from zkpy.replica.clients.watches import Firing
 from zkpy.state.apply import Applied, ReplicatedState
@@ -206,12 +206,12 @@ class Clients:
         """Send some events of a multi that was applied in parts."""
         self._events.notify(firings, zxid, applied.lost_acls or {})
 
-    def applied_in_parts(self, zxid: int, header: TxnHeader, applied: Applied) -> None:
-        """All of them are sent."""
+    def applied_in_parts(self, zxid: int, header: TxnHeader, applied: Applied) -> Waiting | None:
+        """All of them are sent.  Returns the request, if it came from here."""
         self.requests.end_parts()
-        self._answer(zxid, header, applied)
+        return self._answer(zxid, header, applied)
 
-    def _answer(self, zxid: int, header: TxnHeader, applied: Applied) -> None:
+    def _answer(self, zxid: int, header: TxnHeader, applied: Applied) -> Waiting | None:
         requests = self.requests
         if self.audit is not None:
             self.audit.applied(requests.outstanding, header, applied)
@@ -224,6 +224,7 @@ class Clients:
             requests.applied(waiting, applied, zxid)
         if requests.confirmed:
             requests.finish_syncs()
+        return waiting
 
     def session_shrunk(self, session: int, changes: list[Change]) -> None:
         """A session that ends has lost some of its ephemerals."""

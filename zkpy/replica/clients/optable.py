@@ -77,7 +77,7 @@ def _multi_reply(body: operations.MultiRequest, applied: Applied) -> bytes:
     """The header's error is always 0; each item has the result of its operation."""
     results = applied.results
     assert results is not None
-    if any(result.error for result in results):
+    if results and results[-1].error:  # all from the refused operation on have an error
         return operations.encode_multi(
             [operations.encode_multi_error(result.error) for result in results]
         )

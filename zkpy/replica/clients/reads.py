@@ -18,6 +18,7 @@ from zkpy.state.listing import WIDE, encode_some, encode_vector
 from zkpy.wire import operations, records
 from zkpy.wire.codes import ErrorCode, EventType, OpCode, Perm, WatcherType, WatchMode
 from zkpy.wire.forwarding import Identities
+from zkpy.wire.hot_records import ReadRequest
 from zkpy.wire.jute import Record
 
 _LENGTH: Final = Struct(">i")
@@ -117,26 +118,28 @@ class Reads:
 
     def multi_read(self, reader: Reader, body: operations.MultiRequest) -> bytes:
         """A result or an error for each item; watch flags are ignored."""
-        if any(opcode not in _MULTI_READ for opcode, _ in body.ops):
-            raise ZkError(ErrorCode.MARSHALLING_ERROR)
         items: list[tuple[int, int, bytes]] = []
         room = MULTI_READ_BYTES_MAX
         for opcode, operation in body.ops:
-            items.append(self._read_item(reader, opcode, operation))
-            room -= len(items[-1][2])
+            item = self._read_item(reader, opcode, operation)
+            items.append(item)
+            room -= len(item[2])
             if room < 0:
                 raise ZkError(ErrorCode.MARSHALLING_ERROR)
         return operations.encode_multi(items)
 
     def _read_item(self, reader: Reader, opcode: int, operation: Record) -> tuple[int, int, bytes]:
-        assert isinstance(operation, records.GetDataRequest | records.GetChildrenRequest)
-        try:
-            znode = self._readable(operation.path, reader)
-        except ZkError as refusal:
-            return operations.encode_multi_error(refusal.code)
-        if opcode == OpCode.GET_DATA:
-            return opcode, 0, znode
-        return opcode, 0, self._list(operation.path, znode, False)
+        if opcode != _GET_DATA and opcode != _GET_CHILDREN:
+            raise ZkError(ErrorCode.MARSHALLING_ERROR)
+        assert isinstance(operation, ReadRequest)
+        path = operation.path
+        znode = self._nodes.get(path)
+        if znode is None:
+            return _NO_NODE
+        acl = self._acls.get(path)
+        if acl is not None and not allowed(acl, Perm.READ, reader.identities):
+            return _NO_AUTH
+        return opcode, 0, znode if opcode == _GET_DATA else self._list(path, znode, False)
 
     def who_am_i(self, reader: Reader, body: None) -> bytes:
         """The identities of the connection, without secrets."""
@@ -286,4 +289,8 @@ def split_watches(
 _BLANKS: Final = "".join(map(chr, range(0x21)))
 """The characters that Java's `String.trim` removes."""
 _WATCHER_TYPES: Final = frozenset(int(each) for each in WatcherType)
-_MULTI_READ: Final = (OpCode.GET_DATA, OpCode.GET_CHILDREN)
+# For multiRead, which may have 50,000 items: an enum's member or an exception takes as long as one.
+_GET_DATA: Final = int(OpCode.GET_DATA)
+_GET_CHILDREN: Final = int(OpCode.GET_CHILDREN)
+_NO_NODE: Final = operations.encode_multi_error(ErrorCode.NO_NODE)
+_NO_AUTH: Final = operations.encode_multi_error(ErrorCode.NO_AUTH)

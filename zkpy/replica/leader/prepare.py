@@ -445,10 +445,13 @@ class Preparer:
                     return _failed_multi(len(txns), refused, len(body.ops))
                 self._pending.hold()
                 yield
+            multi = MultiTxn(tuple(txns))
+            txns.clear()
+            yield  # the caller encodes all of it in the next step
             self._check_session(header)  # it may be on another server by now (C12)
         except ZkError as refusal:
             return self.refuse(refusal.code)
-        return MultiTxn(tuple(txns))
+        return multi
 
     # --- membership ---
 
