@@ -1,12 +1,14 @@
 """Consul's rules for keys, locks and sessions."""
 
 import random
+from contextlib import suppress
 
 import pytest
 
 from tests.state.keys.test_keyspace import load
 from zkpy.state.keys import consul
 from zkpy.state.keys.keyspace import Keyspace
+from zkpy.state.keys.work import FEW, ROWS_A_PASS, Later, Work
 from zkpy.wire.consul import ConsulRequest, Operation, Verb
 
 ONE, TWO = "11111111-aaaa-4bbb-8ccc-000000000001", "22222222-aaaa-4bbb-8ccc-000000000002"
@@ -182,3 +184,16 @@ def test_random_transactions_leave_a_sound_keyspace(store, seed):
         assert getattr(loaded, name) == getattr(store.keys, name)
     held = {lease: set(each.keys) for lease, each in store.keys.leases.items()}
     assert held == {lease: set(each.keys) for lease, each in loaded.leases.items()}
+
+
+def test_an_entry_counts_for_several_rows_of_a_pass(store):
+    names = [b"%04d" % number for number in range(2 * FEW)]
+    store.do(*[{"verb": Verb.SET, "key": name} for name in names])
+    store.keys.work, passes, found = Work(), 0, None
+    while found is None:
+        store.keys.work.begin(ROWS_A_PASS)
+        passes += 1
+        with suppress(Later):
+            found = store.read(Verb.GET_TREE)
+    assert [each.key for each in found.entries] == names
+    assert passes >= 4

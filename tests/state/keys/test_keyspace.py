@@ -327,3 +327,14 @@ def test_the_transactions_of_a_pass_share_its_room():
         spaces.apply(header, compare)
     spaces.room = count
     spaces.apply(header, compare)
+
+
+def test_the_lists_of_a_long_write_are_freed_one_in_each_later_pass():
+    spaces, header = Keyspaces(), TxnHeader(0, 0, LEADER, 0, 0, 0)
+    spaces.apply(header, write(ETCD, pb.LeaseGrantRequest(ID=1, TTL=10)))
+    for number in range(2 * FEW):
+        spaces.apply(header, write(ETCD, pb.PutRequest(key=b"%04d" % number, lease=1)))
+    assert not spaces.free()
+    spaces.apply(header, write(ETCD, pb.LeaseRevokeRequest(ID=1)))
+    assert spaces.count == 0
+    assert 3 <= len(list(iter(spaces.free, False))) <= 10

@@ -118,6 +118,7 @@ class Keyspace:
     __slots__ = (
         "_forgotten",
         "_last_changes",
+        "_spent",
         "_sum",
         "changed",
         "compacted",
@@ -154,6 +155,8 @@ class Keyspace:
         """That of the present request; without one, everything is done at once."""
         self._forgotten: list[object] = []
         """What is not used any more, and so much that freeing its memory takes long."""
+        self._spent: list[object] = []
+        """The same, where each one is so large that it is freed in a pass of its own."""
         self._last_changes: dict[tuple[bytes, bytes], tuple[int, int]] = {}
         """Range -> (its last change, the revision up to which that is known)."""
         self._sum = 0
@@ -265,7 +268,8 @@ class Keyspace:
         for lease, count in gone.leased.items():
             held = self.leases[lease]
             if count == len(held.keys):
-                self._forgotten += held.keys
+                if count > FEW and self.work is not None:
+                    self.work.task(held.keys)  # for `retire`
                 held.keys = {}
             else:
                 kept[lease] = held.keys
@@ -331,7 +335,8 @@ class Keyspace:
     def revoke(self, lease: int) -> None:
         """End a lease, with its keys in byte order."""
         gone = self.leases[lease]
-        self._remove(self.gather(self.sort(list(gone.keys)), self._add_rows, []))
+        keys = self._once(len(gone.keys), lambda: list(gone.keys))
+        self._remove(self.gather(self.sort(keys), self._add_rows, []))
         self._remove_lease(lease)
         self.ended.append((lease, gone.ttl))
 
@@ -356,10 +361,18 @@ class Keyspace:
         self._forgotten += old
         self.compacted = revision
 
+    def retire(self, work: Work) -> None:
+        """Let `free` drop the long lists of a write that is done: 200,000 rows take 3 ms.  The None
+        is for the present pass, which has done enough."""
+        self._spent = [*work.all_made(), None]
+
     def free(self) -> bool:
         """Free the memory of some forgotten objects; returns whether there are more."""
-        del self._forgotten[-ROWS_A_PASS:]
-        return bool(self._forgotten)
+        if self._spent:
+            self._spent.pop()
+        else:
+            del self._forgotten[-ROWS_A_PASS:]
+        return bool(self._spent or self._forgotten)
 
     def last_change(self, start: bytes, end: bytes) -> int:
         """The revision of the last change in a range, deletions included.
@@ -418,16 +431,18 @@ class Keyspace:
         """None if so many rows are done at once."""
         return None if count <= FEW or self.changed else self.work
 
-    def gather(self, rows: list[Any], act: Callable[[list[Any], Any], None], made: Any) -> Any:
+    def gather(
+        self, rows: list[Any], act: Callable[[list[Any], Any], None], made: Any, weight: int = 1
+    ) -> Any:
         """Have `act(rows, made)` add to `made` what it finds in these rows, or other things;
-        returns `made`."""
+        returns `made`.  Each row counts for `weight` of those that a pass may look at."""
         work = self._work_on(len(rows))
         if work is None:
             act(rows, made)
             return made
         task = work.task(made)
         while task.at < len(rows):
-            behind = task.at + work.take(len(rows) - task.at)
+            behind = task.at + (work.take(weight * (len(rows) - task.at)) + weight - 1) // weight
             act(rows[task.at : behind], task.made)
             task.at = behind
         return task.made
@@ -444,14 +459,21 @@ class Keyspace:
         def add(part: list[bytes], found: list[bytes]) -> None:
             found += sorted(part, key=key, reverse=descends)[:limit]
 
-        work = self._work_on(len(rows))
-        if work is None:
+        if self._work_on(len(rows)) is None:
             return sorted(rows, key=key, reverse=descends)
         parts = self.gather(rows, add, [])
-        whole = work.task(None)
-        if whole.made is None:
-            whole.made = sorted(parts, key=key, reverse=descends)
-        found: list[bytes] = whole.made
+        return self._once(len(rows), lambda: sorted(parts, key=key, reverse=descends))
+
+    def _once(self, count: int, make: Callable[[], list[bytes]]) -> list[bytes]:
+        """What `make` makes of so many rows in one go.  That is all the work of its pass."""
+        work = self._work_on(count)
+        if work is None:
+            return make()
+        task = work.task(None)
+        if task.made is None:
+            work.take(count)
+            task.made = make()
+        found: list[bytes] = task.made
         return found
 
     def read_at(

@@ -145,6 +145,7 @@ class Keyspaces:
             keys.work = None
         self.room = self._work.room
         if self._work.has_begun:
+            keys.retire(self._work)
             self._work = Work()
         if self.listener is not None:
             self.listener.answered(header, answer)

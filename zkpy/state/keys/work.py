@@ -15,8 +15,8 @@ from mypy_extensions import i64
 
 FEW: Final = 1000
 """So many rows are looked at at once."""
-ROWS_A_PASS: Final = 10_000
-"""These take 1 to 6 ms."""
+ROWS_A_PASS: Final = 5000
+"""These take 1 to 4 ms."""
 ALL: Final = 1 << 62
 """As a limit: no limit."""
 
@@ -63,6 +63,9 @@ class Work:
             self._tasks.append(Task(made))
         self._next += 1
         return self._tasks[self._next - 1]
+
+    def all_made(self) -> list[object]:
+        return [task.made for task in self._tasks]
 
     def take(self, wanted: i64) -> i64:
         """How many rows to look at now.  Raises Later if there is no room."""
