@@ -4,7 +4,9 @@ import json
 
 import pytest
 
-from zkpy.catalog.steps import encode, finish
+from zkpy.catalog import kv
+from zkpy.catalog.steps import collect, encode, finish, use_up
+from zkpy.wire.consul import ConsulError, Entry
 
 
 @pytest.mark.parametrize(
@@ -15,3 +17,24 @@ def test_json_is_written_as_python_does(content):
     pretty = json.dumps(content, indent=4).encode()
     assert finish(encode(json.loads(compact), is_pretty=False)) == compact
     assert finish(encode(json.loads(compact), is_pretty=True)) == pretty
+
+
+def test_items_leave_their_list_one_in_each_step():
+    items = [1, None, 0]
+    assert [len(items) for _ in collect(use_up(items))] == [2, 1, 0]
+    assert finish(collect(use_up([1, None, 0]))) == [1, 0]
+
+
+@pytest.mark.parametrize("layout", [{"indent": 4}, {"separators": (",", ":")}])
+@pytest.mark.parametrize("count", [0, 50])
+def test_the_answer_to_a_transaction_takes_steps_for_each_result(layout, count):
+    entries = [Entry(key=b"null\n%d" % number) for number in range(count)]
+    errors = [] if count else [ConsulError(operation=1, what="null")]
+    whole = {
+        "Results": [{"KV": kv.show_entry(each)} for each in entries] or None,
+        "Errors": None if count else [{"OpIndex": 1, "What": "null"}],
+    }
+    is_pretty = "indent" in layout
+    assert len(list(kv.encode_txn(entries, errors, is_pretty=is_pretty))) >= 2 * count
+    body = finish(kv.encode_txn(entries, errors, is_pretty=is_pretty))
+    assert body.decode() == json.dumps(whole, **layout)

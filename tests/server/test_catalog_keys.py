@@ -2,6 +2,7 @@
 
 import asyncio
 import base64
+from itertools import pairwise
 
 import pytest
 
@@ -12,8 +13,10 @@ from zkpy.replica.status import Tables
 from zkpy.server.catalog import keys
 from zkpy.server.catalog.console_keys import show_keys
 from zkpy.server.catalog.short_connections import Login, send_requests
+from zkpy.state.keys.work import FEW
 from zkpy.wire.codes import OpCode
-from zkpy.wire.records import ACL, CreateRequest
+from zkpy.wire.operations import MultiRequest
+from zkpy.wire.records import ACL, OPEN_ACL, CreateRequest
 
 LOOPS = ["uvloop"]
 
@@ -83,6 +86,38 @@ async def test_a_query_waits_for_changes_of_its_own(tmp_path, change, woken):
         for key in ("a/1", "a/2"):
             await put(port, key, 3)
         await asyncio.gather(*polls.values())
+
+
+async def test_many_keys_are_read_and_their_deletion_wakes_queries(tmp_path):
+    names = [f"a/{number:04}" for number in range(FEW + 50)]
+    async with serving(tmp_path) as port:
+        for start in range(0, len(names), 50):
+            sets = [{"KV": {"Verb": "set", "Key": name}} for name in names[start : start + 50]]
+            assert (await port.put("txn", sets))[0] == 200
+        assert (await get(port, "a/?keys&stale"))[1] == names
+        index, found = await get(port, "a/?recurse")
+        assert [each["Key"] for each in found] == names
+        concerned, other = [
+            asyncio.create_task(port.get(f"kv/{key}?index={index}&wait=60s"))
+            for key in (names[-1], "b")
+        ]
+        await get(port, "a/?keys")  # both wait by now
+        assert len(names) > keys.CHANGES_MAX
+        assert (await port.ask("DELETE", "/v1/kv/a/?recurse"))[0] == 200
+        assert (await concerned)[0] == 404
+        await put(port, "b", 1)
+        assert (await other)[0] == 200
+
+
+async def test_the_port_leaves_a_long_multi_in_its_parts(tmp_path):
+    async with serving(tmp_path) as port:
+        await until(lambda: port.has("/zkpy/catalog"))
+        port.driver.after_pass.append(lambda: sizes.append(len(port.replica._state.tree.nodes)))
+        sizes, at_once = [], port.replica.options.limits.operations_at_once
+        creates = [CreateRequest(f"/{each}", b"", [*OPEN_ACL], 0) for each in range(3 * at_once)]
+        multi = OpCode.MULTI, MultiRequest([(OpCode.CREATE, each) for each in creates])
+        await send_requests(port.driver, Login((), timeout_ms=10_000), [multi, CLOSE])
+        assert max(after - before for before, after in pairwise(sizes)) <= 2 * at_once
 
 
 async def test_a_lock_belongs_to_a_session_until_its_end(tmp_path):

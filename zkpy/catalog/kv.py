@@ -10,7 +10,7 @@ client may.
 
 import base64
 import binascii
-from collections.abc import Sequence
+from collections.abc import Iterable
 from typing import Any, Final
 
 import attrs
@@ -18,10 +18,11 @@ import attrs
 from zkpy.catalog.definitions import Fields
 from zkpy.catalog.errors import Refusal, bad_request
 from zkpy.catalog.queries import Query, parse_whole
+from zkpy.catalog.steps import Steps, collect, encode
 from zkpy.state.acl import Identity, allowed
 from zkpy.state.tree import DataTree
 from zkpy.wire.codes import Perm
-from zkpy.wire.consul import ConsulRequest, ConsulResponse, Entry, Operation, Verb
+from zkpy.wire.consul import ConsulError, ConsulRequest, Entry, Operation, Verb
 
 RULES: Final = "/zkpy/kv"
 VALUE_BYTES_MAX: Final = 512 * 1024
@@ -69,11 +70,9 @@ class Access:
         acl = self.tree.acls.get(path)
         return acl is None or allowed(acl, perm, self.identities)
 
-    def show(self, entries: Sequence[Entry]) -> list[Entry]:
-        """Those that the client may read: a prefix may have keys with another ACL below it."""
-        return [
-            each for each in entries if self.permits(each.key.decode(errors="replace"), Perm.READ)
-        ]
+    def may_read(self, entry: Entry) -> bool:
+        """A prefix may have keys with another ACL below it."""
+        return self.permits(entry.key.decode(errors="replace"), Perm.READ)
 
     def check(self, operation: Operation) -> None:
         """Raise Refusal if the client may not have this carried out."""
@@ -132,12 +131,14 @@ def _whole(query: Query, name: str) -> int:
     return parse_whole(text, f"{name} must be a whole number, not {text!r:.50}")
 
 
-def show_keys(keys: Sequence[str], prefix: str, separator: str) -> list[str]:
+def show_keys(entries: Iterable[Entry], prefix: str, separator: str) -> Steps[list[str]]:
     """For `?keys`: each key up to the first separator behind the prefix, once."""
     shown: dict[str, None] = {}
-    for key in keys:
+    for entry in entries:
+        key = entry.key.decode(errors="replace")
         end = key.find(separator, len(prefix)) if separator else -1
         shown[key if end < 0 else key[: end + len(separator)]] = None
+        yield
     return [*shown]
 
 
@@ -206,7 +207,12 @@ def _uint64(fields: Fields, name: str) -> int:
     return value
 
 
-def show_txn(response: ConsulResponse) -> dict[str, Any]:
-    errors = [{"OpIndex": each.operation, "What": each.what} for each in response.errors]
-    results = [{"KV": show_entry(each)} for each in response.entries]
-    return {"Results": results or None, "Errors": errors or None}
+def encode_txn(
+    entries: Iterable[Entry], errors: Iterable[ConsulError], *, is_pretty: bool
+) -> Steps[bytes]:
+    """The results are encoded by themselves: get-tree may have many."""
+    results = yield from collect({"KV": show_entry(each)} for each in entries)
+    inner = yield from encode(results or None, is_pretty=is_pretty)
+    failed = [{"OpIndex": each.operation, "What": each.what} for each in errors]
+    outer = yield from encode({"Results": None, "Errors": failed or None}, is_pretty=is_pretty)
+    return outer.replace(b"null", inner.replace(b"\n", b"\n    ") if is_pretty else inner, 1)

@@ -4,8 +4,9 @@ A function that does such work is a generator: it yields after each step, and re
 `yield from` does the steps of another function.  Znodes may come and go at each `yield`.
 """
 
+import io
 import json
-from collections.abc import Generator
+from collections.abc import Generator, Iterable, Iterator
 from typing import Any, TypeVar
 
 _T = TypeVar("_T")
@@ -22,17 +23,34 @@ def finish(steps: Steps[_T]) -> _T:
             return result
 
 
+def use_up(items: list[_T]) -> Iterator[_T]:
+    """Take the items out of a list, the first one first: to free them all at once takes long."""
+    items.reverse()
+    while items:
+        yield items.pop()
+
+
+def collect(items: Iterable[_T | None]) -> Steps[list[_T]]:
+    """A list of those that are not None, with a step for each item."""
+    found: list[_T] = []
+    for item in items:
+        if item is not None:
+            found.append(item)
+        yield
+    return found
+
+
 def encode(content: Any, *, is_pretty: bool) -> Steps[bytes]:
     """Write JSON.  This uses up a list or an object: to free all of it at once takes long, too."""
     layout: dict[str, Any] = {"indent": 4} if is_pretty else {"separators": (",", ":")}
     if not content or not isinstance(content, list | dict):
         return json.dumps(content, **layout).encode()
     end = 2 if is_pretty else 1  # a bracket, and perhaps a line break
-    parts: list[bytes] = []
+    out, separator = io.BytesIO(), b",\n" if is_pretty else b","  # a join at the end takes long
     for key in range(len(content)) if isinstance(content, list) else content:
         value, content[key] = content[key], None
         whole = json.dumps([value] if isinstance(content, list) else {key: value}, **layout)
-        parts.append(whole[end if parts else 0 : -end].encode())
+        out.write(separator + whole[end:-end].encode() if out.tell() else whole[:-end].encode())
         yield
-    parts[-1] += whole[-end:].encode()
-    return (b",\n" if is_pretty else b",").join(parts)
+    out.write(whole[-end:].encode())
+    return out.getvalue()

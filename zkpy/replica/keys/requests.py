@@ -240,8 +240,9 @@ class KeyRequests(KeysListener):
         self._held.append((now, number, txn))
         return number
 
-    def read(self, request: Read, now: int, space: int = ETCD) -> int:
-        """Read a range, or carry out a transaction without writes."""
+    def read(self, request: Read, now: int, space: int = ETCD, is_stale: bool = False) -> int:
+        """Read a range, or carry out a transaction without writes.  `is_stale`: from what this
+        member knows, as for a serializable range."""
         self._advance(now)
         number = self._admit(space)
         question = _Question(number, now, space, request)
@@ -253,7 +254,7 @@ class KeyRequests(KeysListener):
         except Refusal as refusal:
             self._answer(number, refusal)
             return number
-        if isinstance(request, RangeRequest) and request.serializable:
+        if is_stale or (isinstance(request, RangeRequest) and request.serializable):
             self._settle(question)
         else:
             self._asked.append(question)
@@ -285,6 +286,10 @@ class KeyRequests(KeysListener):
         """The keys that end with the lease, as this member knows them."""
         found = self._state.keys.get(space).leases.get(lease)
         return [] if found is None else list(found.keys)
+
+    def keyspace(self, space: int) -> Keyspace:
+        """As this member knows it; to be read at once, and not to be changed."""
+        return self._state.keys.get(space)
 
     def rows(self, space: int) -> list[bytes]:
         """All rows of a small keyspace, as this member knows them."""

@@ -12,7 +12,6 @@ from zkpy.state.keys import consul
 from zkpy.state.keys.keyspace import Keyspace
 from zkpy.state.keys.keyspaces import CONSUL
 from zkpy.state.keys.row import key_of
-from zkpy.wire.codes import Perm
 from zkpy.wire.consul import ConsulRequest, Entry, Operation, Verb
 
 VALUE_SHOWN: Final = 60
@@ -26,12 +25,9 @@ def show_keys(tables: Tables, session: int) -> list[dict[str, Any]]:
     held = [key for lease in keys.leases.values() for key in lease.keys if key.startswith(start)]
     some = [key_of(row) for row in keys.read(start, consul.after_prefix(start), ROWS_MAX)]
     access = Access(tables.tree, tables.identities_of(session))
-    found = [_get(keys, Verb.GET, key[1:]) for key in dict.fromkeys([*sorted(held), *some])]
-    shown = [
-        each
-        for each in found[:ROWS_MAX]
-        if each is not None and access.permits(each.key.decode(errors="replace"), Perm.READ)
-    ]
+    first = [*dict.fromkeys([*sorted(held)[:ROWS_MAX], *some])][:ROWS_MAX]
+    found = [_get(keys, Verb.GET, key[1:]) for key in first]
+    shown = [each for each in found if each is not None and access.may_read(each)]
     if not shown:
         return []
     locks = f"{len(held)} lock{'' if len(held) == 1 else 's'} held"

@@ -9,7 +9,7 @@ has the history forgotten that no query needs any more.
 
 import asyncio
 import uuid
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from http import HTTPStatus
 from typing import Any, Final
 from weakref import WeakValueDictionary
@@ -19,7 +19,7 @@ from zkpy.catalog.definitions import CRITICAL, read_json
 from zkpy.catalog.errors import Refusal, bad_request
 from zkpy.catalog.model import Catalog, health_of
 from zkpy.catalog.queries import Query, Servers, missing
-from zkpy.catalog.steps import encode
+from zkpy.catalog.steps import Steps, collect, encode, use_up
 from zkpy.replica.core import Replica
 from zkpy.replica.keys.requests import LeaseTime
 from zkpy.server.catalog.callers import Caller
@@ -42,6 +42,9 @@ GUARD_S: Final = 1.0
 HISTORY_S: Final = 60.0
 HISTORY_BYTES: Final = 16 * 1024 * 1024
 """A history of more than this loses what is older than HISTORY_S."""
+CHANGES_MAX: Final = 256
+"""So many changes of one pass are compared with what queries wait for, at 10 us each.  After more,
+all queries look again."""
 UNAVAILABLE: Final = 14
 """The core's code for a request that no leader has answered."""
 PATHS: Final = ("kv", "session", "txn")
@@ -89,15 +92,18 @@ class Keys:
             waiting = self._waiting.pop(number, None)
             if waiting is not None and not waiting.done():
                 waiting.set_result(answer)
-        keys = self._replica.state.keys.get(CONSUL)
+        keys = self._core.keyspace(CONSUL)  # `Replica.state` would finish a long multi at once
         if keys.revision == self._revision:
             return
         notified: dict[ChangeSignal, None] = {}
-        if self._revision < keys.compacted:  # as after a snapshot from the leader
+        first = keys.since(self._revision + 1)
+        has_gap = self._revision < keys.compacted  # as after a snapshot from the leader
+        if has_gap or len(keys.history) - first > CHANGES_MAX:
             self._guarded = None
-            notified |= dict.fromkeys(self._signals.values())
-        for change in keys.history[keys.since(self._revision + 1) :]:
-            self._note(change.key, notified)
+            notified = dict.fromkeys(self._signals.values())
+        else:
+            for change in keys.history[first:]:
+                self._note(change.key, notified)
         self._revision = keys.revision
         for signal in notified:
             signal.notify()
@@ -136,14 +142,22 @@ class Keys:
         assert isinstance(found, ConsulResponse)
         return found
 
-    async def _read(self, query: Query, *operations: Operation) -> ConsulResponse:
-        """With `?stale`, what this member knows."""
+    async def _read(self, *operations: Operation, is_stale: bool) -> ConsulResponse:
+        """`is_stale`: what this member knows."""
         request = ConsulRequest(operations=operations)
-        if query.is_stale:
-            return consul.read(self._replica.state.keys.get(CONSUL), request)
-        found = await self._ask(self._core.read(request, monotonic_ms(), CONSUL))
+        found = await self._ask(self._core.read(request, monotonic_ms(), CONSUL, is_stale))
         assert isinstance(found, ConsulResponse)
         return found
+
+    async def _readable(self, response: ConsulResponse, access: kv.Access) -> list[Entry]:
+        """Take the entries that the client may read.  Each step asks for the tree anew, so that it
+        sees no half of a multi."""
+
+        def keep(entry: Entry) -> Entry | None:
+            now = kv.Access(self._replica.state.tree, access.identities)
+            return entry if now.may_read(entry) else None
+
+        return await self._step_runner.finish(collect(map(keep, _take_entries(response))))
 
     # --- requests
 
@@ -171,13 +185,11 @@ class Keys:
             return await self._show(query, True)
         raise missing(query.path)
 
-    async def _show(
-        self, query: Query, content: object, index: int = 0, status: int = HTTPStatus.OK
-    ) -> Response:
+    async def _show(self, query: Query, content: object, index: int = 0) -> Response:
         body = await self._step_runner.finish(
             encode(content, is_pretty="pretty" in query.parameters)
         )
-        return Response(status, JSON, body, headers=headers_of(index))
+        return Response(HTTPStatus.OK, JSON, body, headers=headers_of(index))
 
     async def _answer_kv(
         self, request: Request, query: Query, key: str, access: kv.Access
@@ -199,18 +211,17 @@ class Keys:
         access.check(operation)
         is_tree = operation.verb == Verb.GET_TREE
         response = await self._wait(query, operation, consul.stored_key(operation.key), is_tree)
-        entries = access.show(response.entries)
+        entries = await self._readable(response, access)
         if not entries:
             return Response(404, TEXT, b"", headers=headers_of(response.index))
         if "raw" in query.parameters:
             return Response(200, "text/plain", entries[0].value, headers=headers_of(response.index))
         if "keys" in query.parameters:
-            names = [each.key.decode(errors="replace") for each in entries]
-            prefix = operation.key.decode()
-            shown: object = kv.show_keys(names, prefix, query.first("separator"))
+            prefix, separator = operation.key.decode(), query.first("separator")
+            showing: Steps[list[Any]] = kv.show_keys(use_up(entries), prefix, separator)
         else:
-            shown = [kv.show_entry(each) for each in entries]
-        return await self._show(query, shown, response.index)
+            showing = collect(map(kv.show_entry, use_up(entries)))
+        return await self._show(query, await self._step_runner.finish(showing), response.index)
 
     async def _wait(
         self, query: Query, operation: Operation, key: bytes, is_prefix: bool
@@ -218,7 +229,7 @@ class Keys:
         """The answer to a read, once its index is beyond the one that the client has seen."""
 
         async def look() -> tuple[int, ConsulResponse]:
-            response = await self._read(query, operation)
+            response = await self._read(operation, is_stale=query.is_stale)
             response.index = max(response.index, 1)
             return response.index, response
 
@@ -229,12 +240,14 @@ class Keys:
         for each in request.operations:
             access.check(each)
         if all(each.verb in kv.READS for each in request.operations):
-            response = await self._read(query, *request.operations)
+            response = await self._read(*request.operations, is_stale=query.is_stale)
         else:
             response = await self._write(*request.operations)
-        response.entries = access.show(response.entries)
-        status = HTTPStatus.CONFLICT if response.errors else HTTPStatus.OK
-        return await self._show(query, kv.show_txn(response), status=status)
+        entries = use_up(await self._readable(response, access))
+        body = await self._step_runner.finish(
+            kv.encode_txn(entries, response.errors, is_pretty="pretty" in query.parameters)
+        )
+        return Response(HTTPStatus.CONFLICT if response.errors else HTTPStatus.OK, JSON, body)
 
     # --- sessions
 
@@ -282,7 +295,8 @@ class Keys:
         lease = self._core.renew(consul.lease_of(id), monotonic_ms(), CONSUL)
         left = await self._ask(lease)
         assert isinstance(left, LeaseTime)
-        found = await self._read(query, Operation(verb=Verb.GET_SESSION, session=id))
+        operation = Operation(verb=Verb.GET_SESSION, session=id)
+        found = await self._read(operation, is_stale=query.is_stale)
         if left.ttl <= 0 or not found.entries:
             raise Refusal(404, f"Session id '{id}' not found")
         return await self._show(query, [sessions.show_session(each) for each in found.entries])
@@ -297,7 +311,8 @@ class Keys:
         )
         key = consul.session_key(rest) if is_one else consul.SESSIONS
         response = await self._wait(query, operation, key, not is_one)
-        shown = [sessions.show_session(each) for each in response.entries]
+        showing = collect(map(sessions.show_session, _take_entries(response)))
+        shown = await self._step_runner.finish(showing)
         if verb == "node":
             shown = [each for each in shown if each["Node"] == rest]
         return await self._show(query, shown, response.index)
@@ -310,11 +325,9 @@ class Keys:
         seen, seen_at = self._revision, loop.time()
         while True:
             await asyncio.sleep(GUARD_S)
-            for id, checks in self._list_guarded().items():
-                if any(self._is_critical(path, check) for check, path in checks.items()):
-                    await self._try(self._write(Operation(verb=Verb.DESTROY_SESSION, session=id)))
+            await self._try(self._end_unhealthy())
             if loop.time() > seen_at + HISTORY_S:
-                if self._replica.state.keys.get(CONSUL).history_bytes > HISTORY_BYTES:
+                if self._core.keyspace(CONSUL).history_bytes > HISTORY_BYTES:
                     request = CompactionRequest(revision=seen)
                     await self._try(self._ask(self._core.write(request, monotonic_ms(), CONSUL)))
                 seen, seen_at = self._revision, loop.time()
@@ -326,15 +339,37 @@ class Keys:
         except Refusal:
             return
 
-    def _list_guarded(self) -> Mapping[str, Mapping[str, str]]:
-        if self._guarded is None:
-            request = ConsulRequest(operations=[Operation(verb=Verb.LIST_SESSIONS)])
-            found: list[Entry] = [
-                *consul.read(self._replica.state.keys.get(CONSUL), request).entries
-            ]
-            named = {each.key.decode(): sessions.places_of(each) for each in found}
-            self._guarded = {id: checks for id, checks in named.items() if checks}
-        return self._guarded
+    async def _end_unhealthy(self) -> None:
+        """End the sessions that name a critical check."""
+        guarded = self._guarded
+        if guarded is None:
+            listing = Operation(verb=Verb.LIST_SESSIONS)
+            self._guarded = guarded = {}  # before the read, so that a change meanwhile drops it
+            try:
+                response = await self._read(listing, is_stale=True)
+                await self._step_runner.finish(_note_checks(_take_entries(response), guarded))
+            except BaseException:
+                self._guarded = None
+                raise
+        failing = (id if self._has_critical(checks) else None for id, checks in guarded.items())
+        for id in await self._step_runner.finish(collect(failing)):
+            if self._has_critical(guarded[id]):  # it may have passed since then
+                await self._try(self._write(Operation(verb=Verb.DESTROY_SESSION, session=id)))
+
+    def _has_critical(self, checks: Mapping[str, str]) -> bool:
+        return any(self._is_critical(path, check) for check, path in checks.items())
+
+
+def _note_checks(entries: Iterator[Entry], guarded: dict[str, Mapping[str, str]]) -> Steps[None]:
+    for entry in entries:
+        if checks := sessions.places_of(entry):
+            guarded[entry.key.decode()] = checks
+        yield
+
+
+def _take_entries(response: ConsulResponse) -> Iterator[Entry]:
+    entries, response.entries = list(response.entries), ()
+    return use_up(entries)
 
 
 def headers_of(index: int) -> tuple[tuple[str, str], ...]:
