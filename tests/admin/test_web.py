@@ -1,6 +1,7 @@
 """The answers to HTTP requests, and the requests that are refused."""
 
 import json
+from itertools import pairwise
 
 import attrs
 import pytest
@@ -368,3 +369,16 @@ def test_monitor_has_the_figures_of_mntr():
         "standalone",
         2.6667,
     )
+
+
+def test_connections_of_the_other_kind_are_skipped_in_pieces():
+    seen = []
+
+    def connections():
+        for each in CONNECTIONS[:1] * 5000:
+            seen.append(each)
+            yield each
+
+    counts = [len(seen) for _ in ask("/commands/cons", view=view_of(connections=connections)).body]
+    assert counts[-1] == 2 * 5000
+    assert max(after - before for before, after in pairwise(counts)) < 1100

@@ -11,6 +11,7 @@ from tests.server.fakes import until
 from tests.server.test_admin_http import head, read_answer
 from zkpy.server.http import connections as http
 from zkpy.server.http.connections import ChangeSignal, Connection, Hub
+from zkpy.server.http.step_runner import AT_ONCE_MAX
 from zkpy.web import TEXT, Request, Response, say
 
 Answer = Callable[[Request], Response | Awaitable[Response]]
@@ -228,6 +229,19 @@ async def test_an_exception_of_a_coroutine_is_answered_with_500(caplog):
         reader, _ = await port.ask(head("/"))
         assert (await read_answer(reader))[0] == 500
         assert "a bug of a site" in caplog.text
+
+
+async def test_the_loop_turns_between_empty_pieces():
+    turned = []
+
+    def pieces():
+        asyncio.get_running_loop().call_soon(turned.append, True)
+        yield from [b""] * 2 * AT_ONCE_MAX
+        yield b"turned" if turned else b"stood"
+
+    async with serving(Site(lambda request: Response(200, TEXT, pieces()))) as port:
+        reader, _ = await port.ask(b"GET / HTTP/1.0\r\nHost: localhost\r\n\r\n")
+        assert (await reader.read()).endswith(b"\r\n\r\nturned")
 
 
 @pytest.mark.parametrize("version", ["1.0", "1.1"])

@@ -15,6 +15,8 @@ from types import SimpleNamespace
 import pytest
 
 from tests.server.test_process import LIMIT_S, connect, serve, start
+from zkpy.server.readers.inquiries import Inquiries
+from zkpy.server.readers.reports import PATHS_AT_ONCE
 from zkpy.server.readers.supervisor import Line, Readers
 from zkpy.wire.client import ClientConnection, Request, Role
 from zkpy.wire.codes import OpCode
@@ -309,3 +311,39 @@ def test_a_reader_that_cannot_move_does_not_hinder_others(monkeypatch):
     monkeypatch.setattr("zkpy.server.readers.supervisor.RENEW_S", 0)
     asyncio.run(Readers._renew(readers))
     assert tried == [1, 2, 1, 2]
+
+
+def test_long_tables_of_readers_come_in_pieces(start, connect, tmp_path):
+    server = serve(start, tmp_path, "-Dreaders=2", "-D4lw.commands.whitelist=*")
+    clients = [connect(server.hosts) for _ in range(2)]
+    paths = [f"/{number}" for number in range(PATHS_AT_ONCE + 10)]
+    for client, some in zip(clients, (paths, paths[:5]), strict=True):
+        for asked in [client.exists_async(path, lambda event: None) for path in some]:
+            asked.get(LIMIT_S)
+    first, second = (f"{client.client_id[0]:#x}" for client in clients)
+    assert ask(server.hosts, "wchs") == (
+        f"2 connections watching {len(paths)} paths\nTotal watches:{len(paths) + 5}\n"
+    )
+    assert sorted(ask(server.hosts, "wchc").split()) == sorted([first, second, *paths, *paths[:5]])
+    by_path = [*paths, *[first] * len(paths), *[second] * 5]
+    assert sorted(ask(server.hosts, "wchp").split()) == sorted(by_path)
+    for client in clients:
+        client.stop()
+    assert ask(server.hosts, "wchs").startswith("0 connections watching 0 paths")
+
+
+async def test_a_command_waits_as_long_as_pieces_of_a_report_come(monkeypatch):
+    line = SimpleNamespace(number=1, is_ready=True, write=lambda data: None)
+    shown = []
+    figures = SimpleNamespace(show=lambda listed, tables: shown.append(listed))
+    asking = Inquiries({1: line}, figures, None)
+    pieces = [b'["watches", [[1, 2, "/%d"]]]' % number for number in range(3)]
+
+    async def wait(futures, **options):
+        """The time is over, and one piece has come meanwhile."""
+        if pieces:
+            asking.receive(1, NUMBER.pack(1) + pieces.pop(0))
+
+    monkeypatch.setattr(asyncio, "wait", wait)
+    await asking.refresh(["watches"])
+    assert shown[0].watches.by_link == {1: (2, ["/0", "/1", "/2"])}

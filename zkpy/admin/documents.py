@@ -64,7 +64,8 @@ class Rows:
 
 @attrs.define(frozen=True)
 class Items:
-    """The elements of an array, made as they are asked for."""
+    """The elements of an array, made as they are asked for.  None stands for one that is left out:
+    that takes work, too."""
 
     values: Iterator[object]
 
@@ -105,9 +106,9 @@ def _configuration(view: ServerView) -> Answer:
 
 
 def _both_kinds(view: ServerView, show: Callable[[ConnectionView], Answer]) -> Answer:
-    plain = (each for each in view.connections() if not each.secure)
-    secure = (each for each in view.connections() if each.secure)
-    return {"connections": Items(map(show, plain)), "secure_connections": Items(map(show, secure))}
+    plain = (None if each.secure else show(each) for each in view.connections())
+    secure = (show(each) if each.secure else None for each in view.connections())
+    return {"connections": Items(plain), "secure_connections": Items(secure)}
 
 
 def _connection(each: ConnectionView) -> Answer:
@@ -239,8 +240,11 @@ def encode(document: Mapping[str, object]) -> Iterator[bytes]:
 def _show_items(values: Iterable[object]) -> Iterator[str]:
     separator = " "
     for value in values:
-        yield separator + _show(value)
-        separator = ",\n    "
+        if value is None:
+            yield ""
+        else:
+            yield separator + _show(value)
+            separator = ",\n    "
 
 
 def _show_rows(pairs: Pairs) -> Iterator[str]:

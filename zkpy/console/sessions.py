@@ -6,6 +6,7 @@ ephemerals that this user can reach in the tree.
 """
 
 from collections.abc import Iterator
+from itertools import islice
 from typing import Any, Final
 
 from zkpy.admin.view import ConnectionView, ServerView, tables_of
@@ -32,9 +33,7 @@ async def list_sessions(view: ServerView, reader: Reader, find: str, size: int) 
             await reader.rest()
         connection = connections.get(session)
         address = connection.address if connection is not None else ""
-        held = reader.tables.owned_by(session)
-        if held:
-            held = await _leave_out_hidden(reader, held)
+        held = await _leave_out_hidden(reader, iter(reader.tables.owned_by(session)))
         is_named = find in show(session) or find in address
         if is_named or any(find in path for path in held):
             found += 1
@@ -44,11 +43,11 @@ async def list_sessions(view: ServerView, reader: Reader, find: str, size: int) 
     return {"rows": [*holding, *others][:size], "found": found}
 
 
-async def _leave_out_hidden(reader: Reader, paths: list[str]) -> list[str]:
+async def _leave_out_hidden(reader: Reader, paths: Iterator[str]) -> list[str]:
     """Those that the user can reach."""
     found = list[str]()
-    for start in range(0, len(paths), AT_ONCE):
-        found += filter(reader.can_reach, paths[start : start + AT_ONCE])
+    while some := list(islice(paths, AT_ONCE)):
+        found += filter(reader.can_reach, some)
         await reader.rest()
     return found
 

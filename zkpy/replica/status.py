@@ -3,7 +3,7 @@
 `status_of` is cheap and may be called often; `Tables` reads long tables piece by piece.
 """
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 from itertools import islice
 from typing import Final
@@ -19,7 +19,7 @@ from zkpy.replica.leader.backend import LeaderBackend
 from zkpy.replica.membership import configuration_of, text_of, version_of
 from zkpy.state.acl import Identity, allowed
 from zkpy.state.keys.keyspace import Keyspace
-from zkpy.state.listing import as_list
+from zkpy.state.listing import Listing, as_list
 from zkpy.state.quota import Excess, Quota
 from zkpy.state.tree import DataTree
 from zkpy.summary import Summary
@@ -172,8 +172,8 @@ class Tables:
 
     def watchers(self, path: str) -> list[int]:
         """The sessions that watch the path, each once."""
-        found = self._watches.watchers(path)
-        return [link.session for each in found if (link := self._links.get(each)) is not None]
+        found = map(self._links.get, self._watches.watchers(path))
+        return [link.session for link in found if link is not None]
 
     def watching_links(self) -> list[int]:
         return self._watches.connections()
@@ -247,8 +247,10 @@ class Tables:
         """The sessions that own ephemerals."""
         return list(self._replica.state.lifetimes.ephemerals)
 
-    def owned_by(self, session: int) -> list[str]:
-        return as_list(self._replica.state.lifetimes.ephemerals.get(session) or {})
+    def owned_by(self, session: int) -> Iterable[str]:
+        """Its ephemerals, which may change during the iteration; false if there are none."""
+        owned = self._replica.state.lifetimes.ephemerals.get(session) or {}
+        return owned if isinstance(owned, Listing) else list(owned)
 
     def deadlines(self) -> dict[int, list[int]] | None:
         """Monotonic ms -> sessions that expire then unless heard from; None if another member,

@@ -59,7 +59,7 @@ from zkpy.server.members.connections import OtherMembers
 from zkpy.server.resources import acquire
 from zkpy.server.serving import descriptors
 from zkpy.server.serving.browsers import answer_browser
-from zkpy.server.serving.description import reset_connection, show_connection
+from zkpy.server.serving.description import reset_connections, show_connection
 from zkpy.server.serving.tcp import TcpClients
 from zkpy.storage.uring import KernelSync
 from zkpy.wire.other_protocols import HTTP
@@ -587,8 +587,7 @@ class Server:
         self.core.reset_counts()
 
     def _reset_connections(self) -> None:
-        for known in self._look().links():
-            reset_connection(self.driver.link(known.id), known)
+        reset_connections(self.driver, self._look().links())
         if self._readers is not None:
             self._readers.inquiries.reset_connections()
 

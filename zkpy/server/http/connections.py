@@ -520,7 +520,9 @@ class Connection(asyncio.BufferedProtocol):
 
     def _make_piece(self, pieces: Iterator[bytes] | AsyncIterator[bytes]) -> None:
         if isinstance(pieces, Iterator):
-            self._send_piece(next(filter(None, pieces), b""))
+            piece = next(pieces, None)
+            if piece != b"":  # an empty one is a step of work with nothing to show
+                self._send_piece(piece or b"")
         else:
             self._await(asyncio.ensure_future(anext(pieces, None)))
 

@@ -6,20 +6,19 @@ A command waits for them only if it shows something that they know (`reports.ask
 import asyncio
 import json
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
-from contextlib import suppress
 from typing import Final, Protocol
 
 import attrs
 
 from zkpy.admin.documents import BY_NAME
 from zkpy.admin.web import is_for_console
-from zkpy.server.readers.reports import CONNECTIONS, RESET, Figures, asks_for
+from zkpy.server.readers.reports import CONNECTIONS, RESET, Figures, Listed, asks_for
 from zkpy.server.serving.fourletter import WordAnswers
 from zkpy.web import Request, Response, Site
 from zkpy.wire.reader import NUMBER, Kind, pack
 
 REPORT_S: Final = 2.0
-"""How long a command waits for the figures of all readers."""
+"""How long a command waits while no reader sends a piece of its report."""
 
 
 class Line(Protocol):
@@ -36,6 +35,8 @@ class _Question:
     missing: dict[int, None]
     """The readers that have not answered."""
     answered: asyncio.Future[None]
+    listed: Listed = attrs.field(factory=Listed)
+    pieces: int = 0
 
     def settle(self, reader: int) -> None:
         self.missing.pop(reader, None)
@@ -60,6 +61,7 @@ class Inquiries:
         """Get the figures of all readers, and these tables."""
         asked = [line for line in self._lines.values() if line.is_ready]
         if not asked:
+            self._figures.show(Listed(), tables)
             return
         self._last_question += 1
         number = self._last_question
@@ -67,17 +69,24 @@ class Inquiries:
         question = self._questions[number] = _Question(missing, self._loop.create_future())
         for line in asked:
             line.write(pack(Kind.REPORT, NUMBER.pack(number) + json.dumps(tables).encode()))
-        with suppress(TimeoutError):
-            async with asyncio.timeout(REPORT_S):
-                await question.answered
+        seen = -1
+        while question.missing and question.pieces > seen:
+            seen = question.pieces
+            await asyncio.wait([question.answered], timeout=REPORT_S)
         del self._questions[number]
+        self._figures.show(question.listed, tables)
 
     def receive(self, reader: int, body: bytes) -> None:
-        """A reader reports."""
-        self._figures.add(reader, body[NUMBER.size :])
+        """Take a piece of a reader's report."""
+        piece = json.loads(body[NUMBER.size :])
         question = self._questions.get(NUMBER.unpack_from(body)[0])
-        if question is not None:
-            question.settle(reader)
+        if isinstance(piece, dict):  # the counts come last
+            self._figures.add(reader, piece)
+            if question is not None:
+                question.settle(reader)
+        elif question is not None:
+            question.listed.add(*piece)
+            question.pieces += 1
 
     def forget(self, reader: int) -> None:
         """The reader has ended."""

@@ -16,7 +16,7 @@ import select
 import signal
 import socket
 import sys
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Final, NoReturn, cast
@@ -30,6 +30,7 @@ from zkpy.replica.readers.moving import pack_client, unpack_client
 from zkpy.replica.readers.reader import HEARD_TICKS, MAIN, READER_BITS, Copy, Reader
 from zkpy.server.clock import monotonic_ms, wall_ms
 from zkpy.server.driver import Core, Driver
+from zkpy.server.http.step_runner import StepRunner
 from zkpy.server.log_writer import LogWriter
 from zkpy.server.readers import moving, reports
 from zkpy.server.readers.acceptors import EITHER, ETCD, PLAIN
@@ -299,6 +300,9 @@ class ReaderProcess:
         """Frames that the core does not know of."""
         self._tasks: set[asyncio.Task[None]] = set()
         self._packets = 0, 0
+        self._step_runner = StepRunner(self._loop)
+        self._reporting = 0
+        """How many reports are under way."""
         self.metrics = Metrics()
         self.core = Reader(
             number,
@@ -425,7 +429,11 @@ class ReaderProcess:
         links = [each.link for each in self._connections.values() if each.link is not None]
         for link in links:
             link.hold()
-        if self._taken >= passed and all(map(self._pack, self._connections)):
+        if (
+            self._taken >= passed
+            and not self._reporting
+            and all(map(self._pack, self._connections))
+        ):
             self._leave()
         elif self._loop.time() < until:
             self._loop.call_later(moving.LOOK_S, self._hold, passed, until)
@@ -436,7 +444,7 @@ class ReaderProcess:
 
     def _leave(self) -> NoReturn:
         """Go on to the point where the new process begins, and give it the clients."""
-        self._say(Kind.REPORT, NUMBER.pack(0) + reports.report(self, b"[]"))
+        self._say(Kind.REPORT, NUMBER.pack(0) + reports.take_counts(self))
         self._say(Kind.HELD, NUMBER.pack(True))
         self.core.tell_heard()
         self._line.send(b"".join([*self.core.outbox.frames, *self._out]))
@@ -512,7 +520,16 @@ class ReaderProcess:
             link.close()
 
     def _on_report(self, number: int, asked: bytes) -> None:
-        self._say(Kind.REPORT, NUMBER.pack(number) + reports.report(self, asked))
+        self._reporting += 1
+        self._report_more(number, reports.report(self, asked))
+
+    def _report_more(self, number: int, pieces: Iterator[bytes]) -> None:
+        piece = next(pieces, None)
+        if piece is None:
+            self._reporting -= 1
+        else:
+            self._say(Kind.REPORT, NUMBER.pack(number) + piece)
+            self._step_runner.add(partial(self._report_more, number, pieces))
 
     def count_packets(self) -> tuple[int, int]:
         """Packets received and sent since the last call."""

@@ -1,12 +1,13 @@
 """What readers count and know, for the commands of their server, which answers as one process.
 
 A reader reports when it is asked, in JSON.  Counts are those since its last report: the main
-process adds them to its own.  Long tables come only where a command shows them (`asks_for`).
+process adds them to its own.  Long tables come only where a command shows them (`asks_for`), before
+the counts and in pieces, so that both processes serve clients in between.
 """
 
 import json
-from collections.abc import Iterable, Iterator
-from itertools import chain
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import chain, islice
 from typing import TYPE_CHECKING, Any, Final
 
 import attrs
@@ -14,10 +15,11 @@ import attrs
 from zkpy.admin.metrics import Metrics
 from zkpy.admin.view import ConnectionView
 from zkpy.replica.clients.connections import Clients
+from zkpy.replica.clients.links import ClientLink
 from zkpy.replica.core import Replica
 from zkpy.replica.status import Status, Tables, WatchCounts, status_of_link
 from zkpy.server.clock import monotonic_ms, wall_ms
-from zkpy.server.serving.description import reset_connection, show_connection
+from zkpy.server.serving.description import reset_connections, show_connection
 from zkpy.summary import Samples, Summary
 from zkpy.wire.codes import EventType
 
@@ -33,6 +35,9 @@ _TABLES: Final[dict[str, tuple[str, ...]]] = {
     **dict.fromkeys(("cons", "stat", "dump"), (CONNECTIONS,)),
     **dict.fromkeys(("wchs", "wchc", "wchp"), (WATCHES,)),
 }
+CONNECTIONS_AT_ONCE: Final = 100
+PATHS_AT_ONCE: Final = 1000
+"""A piece with so many takes each process about a millisecond."""
 SAMPLES_SENT: Final = 1024
 """Values that a report has for percentiles, out of those since the last one."""
 
@@ -49,6 +54,7 @@ _COUNTED: Final = (
 """Attributes of `Metrics`."""
 _SAMPLED: Final = ("reads", "updates")
 SUMMARY: Final = ("count", "total", "least", "greatest", "last")
+_Row = tuple[object, ...]
 
 
 def asks_for(word: str) -> tuple[str, ...] | None:
@@ -60,9 +66,25 @@ def asks_for(word: str) -> tuple[str, ...] | None:
 # --- in a reader -----------------------------------------------------------------------------
 
 
-def report(process: "ReaderProcess", asked: bytes) -> bytes:
-    clients, metrics = process.core.clients, process.metrics
+def report(process: "ReaderProcess", asked: bytes) -> Iterator[bytes]:
+    """The pieces of a report: arrays of a table's name and some rows, then the counts."""
     tables = json.loads(asked)
+    links = list(process.core.clients.links.by_id.values()) if tables else []
+    if CONNECTIONS in tables:
+        rows = _list_connections(process, links)
+        while some := list(islice(rows, CONNECTIONS_AT_ONCE)):
+            yield json.dumps([CONNECTIONS, some]).encode()
+    if WATCHES in tables:
+        rows = _list_watches(process.core.clients, links)
+        while some := list(islice(rows, PATHS_AT_ONCE)):
+            yield json.dumps([WATCHES, some]).encode()
+    if RESET in tables:
+        reset_connections(process.driver, map(status_of_link, links))
+    yield take_counts(process)
+
+
+def take_counts(process: "ReaderProcess") -> bytes:
+    clients, metrics = process.core.clients, process.metrics
     found: dict[str, Any] = {
         "served": _take(clients.counts, _SERVED),
         "counted": _take(metrics, _COUNTED),
@@ -78,16 +100,6 @@ def report(process: "ReaderProcess", asked: bytes) -> bytes:
             "handshakes": 0 if process.tls_ports is None else process.tls_ports.handshakes,
         },
     }
-    if CONNECTIONS in tables:
-        to_wall_ms = wall_ms() - monotonic_ms()
-        found[CONNECTIONS] = list(map(_pack, _show_connections(process, to_wall_ms)))
-        count = clients.watches.count_paths
-        found["watched"] = [(link.session, count(link.id)) for link in clients.links.by_id.values()]
-    if WATCHES in tables:
-        found[WATCHES] = _list_watches(clients)
-    if RESET in tables:
-        for link in clients.links.by_id.values():
-            reset_connection(process.driver.link(link.id), status_of_link(link))
     return json.dumps(found).encode()
 
 
@@ -118,26 +130,77 @@ def _take_sizes(clients: Clients) -> list[int]:
     return taken
 
 
-def _pack(view: ConnectionView) -> dict[str, object]:
-    latency = [getattr(view.latency, name) for name in SUMMARY]
-    return {**attrs.asdict(view, recurse=False), "latency": latency}
-
-
-def _show_connections(process: "ReaderProcess", to_wall_ms: int) -> Iterator[ConnectionView]:
-    for known in process.core.clients.links.by_id.values():
+def _list_connections(process: "ReaderProcess", links: list[ClientLink]) -> Iterator[_Row]:
+    """(session, address, how many paths it watches, its view as JSON)"""
+    to_wall_ms, watches = wall_ms() - monotonic_ms(), process.core.clients.watches
+    for known in links:
         link = process.driver.link(known.id)
         if link is not None:
-            yield show_connection(link, status_of_link(known), to_wall_ms)
+            view = show_connection(link, status_of_link(known), to_wall_ms)
+            yield view.session, view.address, watches.count_paths(known.id), _pack(view)
 
 
-def _list_watches(clients: Clients) -> list[tuple[int, int, list[str]]]:
-    """(link, session, the paths that it watches)"""
-    links, watches = clients.links.by_id, clients.watches
-    found = [each for each in watches.connections() if each in links]
-    return [(link, links[link].session, list(watches.paths_of(link))) for link in found]
+def _pack(view: ConnectionView) -> str:
+    latency = [getattr(view.latency, name) for name in SUMMARY]
+    return json.dumps({**attrs.asdict(view, recurse=False), "latency": latency})
+
+
+def _unpack(packed: str) -> ConnectionView:
+    row = json.loads(packed)
+    return ConnectionView(**{**row, "latency": Summary(*row["latency"])})
+
+
+def _list_watches(clients: Clients, links: list[ClientLink]) -> Iterator[_Row]:
+    """(link, session, a path that it watches)"""
+    for link in links:
+        for path in clients.watches.paths_of(link.id):
+            yield link.id, link.session, path
 
 
 # --- in the main process -------------------------------------------------------------------------
+
+
+@attrs.define
+class ConnectionTable:
+    """The connections of all readers."""
+
+    packed: list[str] = attrs.field(factory=list)
+    addresses: dict[int, str] = attrs.field(factory=dict)
+    watched: dict[int, int] = attrs.field(factory=dict)
+    """Session -> how many paths its client watches."""
+
+    def add(self, rows: list[Any]) -> None:
+        for session, address, watched, packed in rows:
+            self.packed.append(packed)
+            self.addresses[session], self.watched[session] = address, watched
+
+
+@attrs.define
+class WatchTable:
+    """The watches of all readers."""
+
+    by_link: dict[int, tuple[int, list[str]]] = attrs.field(factory=dict)
+    """Link -> its session and the paths that it watches."""
+    by_path: dict[str, list[int]] = attrs.field(factory=dict)
+    """Path -> the sessions that watch it."""
+    count: int = 0
+
+    def add(self, rows: list[Any]) -> None:
+        self.count += len(rows)
+        for link, session, path in rows:
+            self.by_link.setdefault(link, (session, []))[1].append(path)
+            self.by_path.setdefault(path, []).append(session)
+
+
+@attrs.define
+class Listed:
+    """The long tables in the answers to one question."""
+
+    connections: ConnectionTable = attrs.field(factory=ConnectionTable)
+    watches: WatchTable = attrs.field(factory=WatchTable)
+
+    def add(self, name: str, rows: list[Any]) -> None:
+        (self.connections if name == CONNECTIONS else self.watches).add(rows)
 
 
 class Figures:
@@ -147,12 +210,22 @@ class Figures:
         self._replica = replica
         self._metrics = metrics
         self._last: dict[int, dict[str, Any]] = {}
+        self.listed = Listed()
+        """Each table as it was when it was asked for last."""
 
     def forget(self, reader: int) -> None:
         self._last.pop(reader, None)
 
-    def add(self, reader: int, answer: bytes) -> None:
-        found = self._last[reader] = json.loads(answer)
+    def show(self, listed: Listed, tables: Sequence[str]) -> None:
+        """These tables are complete."""
+        if CONNECTIONS in tables:
+            self.listed.connections = listed.connections
+        if WATCHES in tables:
+            self.listed.watches = listed.watches
+
+    def add(self, reader: int, found: dict[str, Any]) -> None:
+        """Add the counts of a report."""
+        self._last[reader] = found
         clients, metrics = self._replica.clients, self._metrics
         _add(clients.counts, _SERVED, found["served"])
         _add(metrics, _COUNTED, found["counted"])
@@ -188,18 +261,7 @@ class Figures:
         )
 
     def connections(self) -> Iterator[ConnectionView]:
-        for report in list(self._last.values()):
-            for row in report.get(CONNECTIONS, ()):
-                yield ConnectionView(**{**row, "latency": Summary(*row["latency"])})
-
-    def watching(self) -> dict[int, tuple[int, list[str]]]:
-        """Link -> its session and the paths that it watches."""
-        reports = [report.get(WATCHES, ()) for report in self._last.values()]
-        return {link: (session, paths) for link, session, paths in chain(*reports)}
-
-    def watched(self) -> dict[int, int]:
-        """Session -> how many paths its client watches."""
-        return dict(chain(*[report.get("watched", ()) for report in self._last.values()]))
+        return map(_unpack, self.listed.connections.packed)
 
 
 class AllTables(Tables):
@@ -207,48 +269,37 @@ class AllTables(Tables):
 
     def __init__(self, replica: Replica, figures: Figures) -> None:
         super().__init__(replica)
-        self._figures = figures
-
-    def _by_path(self) -> dict[str, list[int]]:
-        found: dict[str, list[int]] = {}
-        for session, paths in self._figures.watching().values():
-            for path in paths:
-                found.setdefault(path, []).append(session)
-        return found
+        self._listed = figures.listed
 
     def watched_paths(self) -> Iterator[str]:
-        """`watchers` is asked next for each of them."""
-        self._sessions = self._by_path()
-        yield from dict.fromkeys(chain(super().watched_paths(), self._sessions))
+        theirs = self._listed.watches.by_path
+        return chain((path for path in super().watched_paths() if path not in theirs), theirs)
 
     def watchers(self, path: str) -> list[int]:
-        return super().watchers(path) + self._sessions.get(path, [])
+        return super().watchers(path) + self._listed.watches.by_path.get(path, [])
 
     def count_watches(self) -> WatchCounts:
-        own, watching = super().count_watches(), self._figures.watching()
+        own, theirs = super().count_watches(), self._listed.watches
+        shared = sum(map(theirs.by_path.__contains__, super().watched_paths()))
         return WatchCounts(
-            own.connections + len(watching),
-            len(dict.fromkeys(self.watched_paths())),
-            own.watches + sum([len(paths) for _, paths in watching.values()]),
+            own.connections + len(theirs.by_link),
+            own.paths + len(theirs.by_path) - shared,
+            own.watches + theirs.count,
         )
 
     def watching_links(self) -> list[int]:
-        self._links_watching = self._figures.watching()
-        return [*super().watching_links(), *self._links_watching]
+        return [*super().watching_links(), *self._listed.watches.by_link]
 
     def watched_by(self, link: int) -> tuple[int, Iterator[str]]:
-        if link not in self._links_watching:
-            return super().watched_by(link)
-        session, paths = self._links_watching[link]
-        return session, iter(paths)
+        found = self._listed.watches.by_link.get(link)
+        return super().watched_by(link) if found is None else (found[0], iter(found[1]))
 
     def watches_of(self, session: int) -> int | None:
         own = super().watches_of(session)
-        return self._figures.watched().get(session) if own is None else own
+        return self._listed.connections.watched.get(session) if own is None else own
 
     def address_of(self, session: int) -> str:
-        places = (each.address for each in self._figures.connections() if each.session == session)
-        return super().address_of(session) or next(places, "")
+        return super().address_of(session) or self._listed.connections.addresses.get(session, "")
 
 
 def _add(counts: object, names: Iterable[str], more: Iterable[int]) -> None:
