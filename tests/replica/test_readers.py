@@ -177,6 +177,29 @@ def test_events_come_before_the_reply_of_the_write(crew):
     assert one.events.index(one.reply(xid)) == len(one.events) - 1
 
 
+def test_a_reader_does_not_wait_for_entries_that_follow_a_request():
+    """A busy main process may always have sent more."""
+    crew = Crew(1)
+    (seat,) = crew.readers
+    reader, writer = seat.connect(), crew.main.connect()
+    paths = (f"/{number}" for number in range(100))
+
+    def write():
+        writer.create(next(paths))
+        crew.run_main()
+
+    def pull_while_it_writes():
+        write()
+        return seat.pull()
+
+    seat.replica._pull = pull_while_it_writes
+    write()
+    xid = reader.send(OpCode.GET_DATA, GetDataRequest("/0", False))
+    seat.step()
+    assert not reader.reply(xid).error
+    assert int(next(paths)[1:]) < 10
+
+
 def test_a_long_multi_is_applied_in_parts_and_seen_whole():
     crew = Crew(operations_at_once=3)
     writer, reader = (seat.connect() for seat in crew.readers)

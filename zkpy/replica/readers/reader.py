@@ -351,7 +351,8 @@ class Reader(ClientServer):
 
     def _advance(self, now: int) -> None:
         self._now = self._backend.now = now
-        while self._copy.position != self._page[SENT]:
+        sent = self._page[SENT]  # read once: a busy main process may always be ahead
+        while self._copy.position < sent:
             for kind, body in self._pull():
                 self.take(kind, body)
 
