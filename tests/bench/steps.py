@@ -27,6 +27,7 @@ from zkpy.etcd.http2 import (
 from zkpy.simulator.single_server import Client, Solo
 from zkpy.state.keys.keyspaces import CONSUL
 from zkpy.wire import etcd
+from zkpy.wire.client import Request
 from zkpy.wire.codes import OpCode, WatchMode
 from zkpy.wire.consul import ConsulRequest, Operation, Verb
 from zkpy.wire.jute import Record
@@ -97,6 +98,7 @@ def ask(client: Client, opcode: OpCode, body: Record) -> None:
     client.world.run()
     while not any(reply.xid == asked for reply in client.replies):
         client.world.advance(1)
+    client.world.advance(100)  # memory is freed after the reply
 
 
 def create_all(
@@ -195,6 +197,28 @@ def trees(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
 
     yield "they are deleted, 400 in flight", world, delete
     assert not world.replica.state.tree.children_of("/t")
+
+
+def pipelines(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
+    """So many small requests fit one read from a socket."""
+    world, client = world_of()
+    paths = [f"/{number:x}" for number in range(count)]
+    create_all(client, paths)
+    reads = [(OpCode.GET_DATA, GetDataRequest(path, True)) for path in paths]
+    writes = [(OpCode.SET_DATA, SetDataRequest(path, b"", -1)) for path in paths]
+
+    def send(requests: list[tuple[OpCode, Record]]) -> None:
+        client.events.clear()
+        frames = [client.connection.send(Request(1, *each)) for each in requests]
+        world.replica.receive_client(client.link, b"".join(frames), world.now)
+        while len(client.replies) < len(requests):
+            world.step()
+
+    yield f"{count:,} writes come at once", world, lambda: send(writes)
+    yield "as many reads that set watches", world, lambda: send(reads)
+    yield "the same behind a write", world, lambda: send([writes[0], *reads])
+    both = MultiRequest(reads * 2)
+    yield f"multiRead of {2 * count:,}", world, lambda: ask(client, OpCode.MULTI_READ, both)
 
 
 def sessions(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
@@ -355,6 +379,21 @@ def old_watches(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
     )
 
 
+def consul_keys(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
+    table = Keys()
+
+    def ask(act, *operations):
+        act(ConsulRequest(operations=operations), table.world.now, space=CONSUL)
+        table.run()
+        assert not table.keys.take_consuls_answers()[0][1].errors
+
+    for start in range(0, count, 50):
+        names = [b"k/%010d" % each for each in range(start, start + 50)]
+        ask(table.keys.write, *[Operation(key=name, value=bytes(100)) for name in names])
+    whole = Operation(verb=Verb.GET_TREE, key=b"k/")
+    yield f"Consul's {count:,} keys are read", table.world, lambda: ask(table.keys.read, whole)
+
+
 def lock_delays(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
     table = Keys()
 
@@ -384,11 +423,13 @@ SCENES = {
     acls: 1,
     multis: 10,
     trees: 1,
+    pipelines: 20,
     sessions: 20,
     watchers: 20,
     keys: 1,
     leases: 2,
     old_watches: 20,
+    consul_keys: 4,
     lock_delays: 100,
 }
 """What is measured, and the part of all nodes that it has."""
