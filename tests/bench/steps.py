@@ -97,6 +97,7 @@ def ask(client: Client, opcode: OpCode, body: Record) -> None:
     asked = client.send(opcode, body)
     client.world.run()
     while not any(reply.xid == asked for reply in client.replies):
+        assert not client.closed, client.world.failures
         client.world.advance(1)
     client.world.advance(100)  # memory is freed after the reply
 
@@ -234,7 +235,7 @@ def sessions(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
 
 
 def watchers(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
-    world, client = world_of()
+    world, client = world_of(frame_bytes_max=1 << 24)
     client.create("/w")
     clients = [world.connect() for _ in range(count)]
     for each in clients:
@@ -249,7 +250,7 @@ def watchers(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
 
     def leave() -> None:
         world.replica.client_down(client.link, world.now)
-        world.advance(100)
+        world.advance(100 + count // 100)
 
     yield "it leaves", world, leave
     assert not world.replica.clients.watches.count
