@@ -6,9 +6,11 @@ figures are processor time, which other programs on the machine change little.
 
 import argparse
 import gc
+import multiprocessing
 import random
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ProcessPoolExecutor
 
 from zkpy.compiled import COMPILED
 from zkpy.etcd.api import Api
@@ -436,6 +438,14 @@ SCENES = {
 """What is measured, and the part of all nodes that it has."""
 
 
+def play(scene: Callable[[int], Iterator[tuple[str, Solo, Callable[[], object]]]], count: int):
+    for what, world, act in scene(count):
+        world.replica.longest = 0, ""
+        act()
+        duration_ns, name = world.replica.longest
+        print(f"{what:42} {duration_ns / 1e6:8.1f} ms in {name}", flush=True)
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
     names = [scene.__name__ for scene in SCENES]
@@ -443,15 +453,12 @@ def main() -> None:
     parser.add_argument("--nodes", "--znodes", type=int, default=200_000, help="default: 200000")
     options = parser.parse_args()
     gc.disable()  # as a server does
-    print("compiled core" if COMPILED else "plain Python")
+    print("compiled core" if COMPILED else "plain Python", flush=True)
     for scene, part in SCENES.items():
-        if options.scenes and scene.__name__ not in options.scenes:
-            continue
-        for what, world, act in scene(options.nodes // part):
-            world.replica.longest = 0, ""
-            act()
-            duration_ns, name = world.replica.longest
-            print(f"{what:42} {duration_ns / 1e6:8.1f} ms in {name}", flush=True)
+        if not options.scenes or scene.__name__ in options.scenes:
+            # A process for each, so that a profile shows it apart: see `hot_functions.py`.
+            with ProcessPoolExecutor(1, multiprocessing.get_context("fork")) as process:
+                process.submit(play, scene, options.nodes // part).result()
 
 
 if __name__ == "__main__":
