@@ -197,3 +197,19 @@ def test_an_entry_counts_for_several_rows_of_a_pass(store):
             found = store.read(Verb.GET_TREE)
     assert [each.key for each in found.entries] == names
     assert passes >= 4
+
+
+def test_a_member_that_has_loaded_many_lock_delays_knows_them_all(store):
+    """It granted the lock that the other members refused."""
+    store.open(ONE, lock_delay_ms=5000)
+    store.open(TWO)
+    names = [b"%05d" % number for number in range(ROWS_A_PASS + 1)]
+    store.do(*[{"verb": Verb.LOCK, "key": name, "session": ONE} for name in names])
+    assert store.works(Verb.DESTROY_SESSION, session=ONE)
+    store.keys, _ = load(store.keys, FEW)
+    store.keys.work, locked = Work(), None
+    while locked is None:
+        store.keys.work.begin(ROWS_A_PASS)
+        with suppress(Later):
+            locked = store.works(Verb.LOCK, names[0], session=TWO)
+    assert not locked

@@ -341,7 +341,8 @@ def _is_delayed(keys: Keyspace, key: bytes, time_ms: int) -> bool:
     delays = keys.index
     if delays is None:
         keys.index = delays = _Delays()
-        for row in keys.read(_DELAYS, _DELAYS_END, ALL):
+        # `keys.read` may raise Later, and the next attempt would take the empty index for whole.
+        for row in keys.table.between(_DELAYS, _DELAYS_END, ALL):
             delays.replace(None, row)
     assert isinstance(delays, _Delays)
     return max(delays.times.get(key, ()), default=0) > time_ms
