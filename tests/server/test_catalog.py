@@ -52,6 +52,7 @@ class Port:
         self.replica = replica
         self.port = port
         self.dns = dns
+        self.last_head = ""
 
     async def ask(self, method, path, body=None, host="127.0.0.1", **headers):
         """Send one request from this address; returns status, index and content."""
@@ -63,6 +64,7 @@ class Port:
         answer = await reader.read()
         writer.close()
         head, _, text = answer.decode().partition("\r\n\r\n")
+        self.last_head = head
         found = head.lower().partition("x-consul-index: ")[2].split()
         content = json.loads(text) if text[:1] in ("[", "{", '"', "n") else text
         return int(head.split()[1]), int(found[0]) if found else 0, content

@@ -172,6 +172,8 @@ async def test_a_transaction_does_all_or_nothing(tmp_path):
         ]
         status, answer = await port.put("txn", operations)
         assert (status, answer["Errors"]) == (200, None)
+        assert "X-Consul-KnownLeader: true" in port.last_head
+        assert "X-Consul-LastContact: 0" in port.last_head
         await put(port, "b", 1)
         operations[0]["KV"]["Value"] = "Mg=="
         status, answer = await port.put("txn", operations)

@@ -247,7 +247,8 @@ class Keys:
         body = await self._step_runner.finish(
             kv.encode_txn(entries, response.errors, is_pretty="pretty" in query.parameters)
         )
-        return Response(HTTPStatus.CONFLICT if response.errors else HTTPStatus.OK, JSON, body)
+        status = HTTPStatus.CONFLICT if response.errors else HTTPStatus.OK
+        return Response(status, JSON, body, headers=headers_of(0))
 
     # --- sessions
 
