@@ -106,3 +106,16 @@ def test_a_state_that_comes_by_snapshot_has_the_same_listings():
         create(each, "/new")
         check(each)
     assert has_listing(loaded)
+
+
+def test_an_iteration_has_the_names_of_its_beginning():
+    """`dump` lists the ephemerals of a session in steps, while the session goes on."""
+    names = [f"/{number}" for number in range(WIDE + 10)]
+    made = Listing(names)
+    left = iter(made)
+    first = next(left)
+    for number in range(WIDE):
+        made.add(f"/new{number}")
+    made.remove(first)
+    made.add(first)
+    assert [first, *left] == names

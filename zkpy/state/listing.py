@@ -69,9 +69,10 @@ class Listing:
 
     def __iter__(self) -> Iterator[str]:
         """Oldest first.  The names may change during the iteration."""
+        fresh = list(self._fresh)  # later, they may be in a new block
         for block in list(self._blocks.values()):
             yield from _decode_names(block)
-        yield from list(self._fresh)
+        yield from fresh
 
     def as_list(self) -> list[str]:
         """In any order, but ten times as fast as an iteration, which decodes the names."""
