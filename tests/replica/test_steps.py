@@ -10,7 +10,7 @@ from zkpy.replica.leader.backend import SCAN_NODES
 from zkpy.replica.leader.expiry import DUE_AT_ONCE
 from zkpy.simulator.single_server import Solo
 from zkpy.wire.client import Request
-from zkpy.wire.codes import EventType, OpCode
+from zkpy.wire.codes import XID_PING, EventType, OpCode
 from zkpy.wire.operations import MultiRequest
 from zkpy.wire.records import (
     OPEN_ACL,
@@ -260,3 +260,17 @@ def test_the_writes_of_one_client_do_not_overload_the_server(world):
     world.disk_works = True
     answered_in_each_pass(client, count)
     assert client.replies[-1].body.stat.version == count
+
+
+def test_a_ping_does_not_wait_with_the_many_reads_behind_a_write(world):
+    client, count = world.connect(), REQUESTS_AT_ONCE + 10
+    requests = [Request(1, OpCode.SET_DATA, SetDataRequest("/", b"", -1))]
+    requests += [Request(xid, OpCode.EXISTS, ExistsRequest("/", False)) for xid in range(2, count)]
+    frames = map(client.connection.send, [*requests, Request(XID_PING, OpCode.PING, None)])
+    world.disk_works = False
+    world.replica.receive_client(client.link, b"".join(frames), world.now)
+    world.run()
+    assert [reply.xid for reply in client.replies] == [XID_PING]
+    world.disk_works = True
+    world.run()
+    assert [reply.xid for reply in client.replies] == [XID_PING, *range(1, count)]

@@ -129,6 +129,8 @@ class Requests:
         if count > _BURST:
             link.hold(events)  # type: ignore[arg-type]  # after the handshake, all are requests
             self._resume(link)
+            if link.held:  # no ping waits with them (C2)
+                link.held = deque([one for one in link.held if not self._answers_ping(link, one)])
         else:
             self._take_each(link, events)
         if count:
@@ -189,8 +191,8 @@ class Requests:
                 return
 
     def _has_enough(self, link: ClientLink) -> bool:
-        """Whether the link has to wait for its writes.  With more of them, the server would be
-        overloaded, and read from no other client until all are committed."""
+        """Whether the link's held requests wait for its earlier writes.  More writes would overload
+        the server, which then stops reading from other clients, too."""
         return bool(link.queue) and len(self.outstanding) >= self._outstanding_max
 
     # --- while a multi is applied in parts (see `zkpy.replica.long_txns`)
