@@ -347,3 +347,13 @@ async def test_a_command_waits_as_long_as_pieces_of_a_report_come(monkeypatch):
     monkeypatch.setattr(asyncio, "wait", wait)
     await asking.refresh(["watches"])
     assert shown[0].watches.by_link == {1: (2, ["/0", "/1", "/2"])}
+
+
+async def test_a_command_whose_client_has_left_keeps_no_table():
+    line = SimpleNamespace(number=1, is_ready=True, write=lambda data: None)
+    asking = Inquiries({1: line}, None, None)
+    command = asyncio.create_task(asking.refresh(["watches"]))
+    await asyncio.sleep(0)
+    command.cancel()
+    await asyncio.wait([command])
+    assert not asking._questions

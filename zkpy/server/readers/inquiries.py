@@ -70,10 +70,12 @@ class Inquiries:
         for line in asked:
             line.write(pack(Kind.REPORT, NUMBER.pack(number) + json.dumps(tables).encode()))
         seen = -1
-        while question.missing and question.pieces > seen:
-            seen = question.pieces
-            await asyncio.wait([question.answered], timeout=REPORT_S)
-        del self._questions[number]
+        try:
+            while question.missing and question.pieces > seen:
+                seen = question.pieces
+                await asyncio.wait([question.answered], timeout=REPORT_S)
+        finally:  # an HTTP client that leaves cancels this
+            del self._questions[number]
         self._figures.show(question.listed, tables)
 
     def receive(self, reader: int, body: bytes) -> None:
