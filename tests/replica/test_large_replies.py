@@ -2,7 +2,13 @@
 served in between.  Steps are counted, not timed."""
 
 from zkpy.replica.clients.connections import TIDY_MS
-from zkpy.replica.clients.links import LARGE_BYTES, LARGE_BYTES_PER_PASS, LARGE_BYTES_UNREAD
+from zkpy.replica.clients.links import (
+    LARGE_BYTES,
+    LARGE_BYTES_PER_PASS,
+    LARGE_BYTES_UNREAD,
+    LINKS_PER_PASS,
+    LinkTable,
+)
 from zkpy.wire.codes import OpCode
 from zkpy.wire.operations import MultiRequest
 from zkpy.wire.records import (
@@ -129,3 +135,21 @@ def test_large_replies_wait_while_other_clients_have_many_unread(world, client):
     assert not listers[1].replies
     world.advance(TIDY_MS * 2)
     assert [each.xid for each in listers[1].replies] == asked[1:]
+
+
+def test_no_pass_is_due_for_many_large_replies_that_have_to_wait():
+    table = LinkTable(LARGE_BYTES, lambda link: None)
+    slow, *others = [table.open(number, "127.0.0.1:1", 0) for number in range(3 * LINKS_PER_PASS)]
+    slow.large = LARGE_BYTES_UNREAD
+    table.choke(slow.id, True)
+    small, body = others[LINKS_PER_PASS], bytes(LARGE_BYTES)
+    for link in others:
+        if link is small:
+            table.emit(link, bytes(20))
+        else:
+            table.emit_large(link, bytes(20), body)
+    sent = []
+    for _ in range(5):
+        sent += table.take_output()[0]
+        assert table.delayed == (not sent)
+    assert sent == [(small.id, bytes(20))] and table.blocked

@@ -304,7 +304,10 @@ class LinkTable:
         self._dirty, self._closes = waiting + later, []
         if self._dirty or self._large_taken or self.delayed:
             self.blocked = bool(waiting) and self._unread_bytes >= LARGE_BYTES_UNREAD
-            self.delayed = bool(later) or (bool(waiting) and not self.blocked)
+            if self.blocked:
+                self.delayed = any(not link.bodies for link in later)
+            else:
+                self.delayed = bool(self._dirty)
             self._large_taken = 0
             closes = self._leave(closes) if closes else []
         return clients, updated, closes
