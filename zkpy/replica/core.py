@@ -170,7 +170,7 @@ class Replica(ClientServer):
             now,
             suspect=recovered.suspect is not None,
         )
-        self.incarnation = rng.getrandbits(62)  # with 63, each write would convert an object
+        self.incarnation = rng.getrandbits(62)  # mypyc keeps a larger number as an object
         self.clients = Clients(
             options.server_id,
             self.incarnation,

@@ -205,8 +205,8 @@ def find_rules(config: Config) -> Rules:
 
 
 def limits_of(config: Config) -> Limits:
-    """The limits of the configuration, for this volume; a server alone keeps no entries for
-    learners.  Their memory is then used again while the processor's cache has it."""
+    """The limits of the configuration, for this volume; a server alone has no learners, and keeps
+    no applied entries.  New entries then reuse memory that is still in the processor's cache."""
     limits = config.limits
     return attrs.evolve(
         limits,

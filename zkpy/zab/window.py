@@ -257,7 +257,8 @@ class Window:
         """
         if self.held_bytes <= self.bytes_max:
             return
-        limit = self.position(min(floor, min(self.applied, self.saved)))  # mypyc knows pairs
+        # mypyc has a fast `min` only for two values.
+        limit = self.position(min(floor, min(self.applied, self.saved)))
         goal = self.bytes_max * 3 // 4
         count = 0
         held = self.held_bytes

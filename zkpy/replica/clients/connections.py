@@ -207,7 +207,8 @@ class Clients:
         self._events.notify(firings, zxid, applied.lost_acls or {})
 
     def applied_in_parts(self, zxid: int, header: TxnHeader, applied: Applied) -> Waiting | None:
-        """All of them are sent.  Returns the request, if it came from here."""
+        """Answer such a multi when all its events are sent.  Returns the request, if it came from
+        here, so that the caller can free it in another step."""
         self.requests.end_parts()
         return self._answer(zxid, header, applied)
 

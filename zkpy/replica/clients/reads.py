@@ -289,7 +289,7 @@ def split_watches(
 _BLANKS: Final = "".join(map(chr, range(0x21)))
 """The characters that Java's `String.trim` removes."""
 _WATCHER_TYPES: Final = frozenset(int(each) for each in WatcherType)
-# For multiRead, which may have 50,000 items: an enum's member or an exception takes as long as one.
+# A multiRead may have 50,000 items.  An enum's member or an exception would double their time.
 _GET_DATA: Final = int(OpCode.GET_DATA)
 _GET_CHILDREN: Final = int(OpCode.GET_CHILDREN)
 _NO_NODE: Final = operations.encode_multi_error(ErrorCode.NO_NODE)

@@ -362,8 +362,8 @@ class Keyspace:
         self.compacted = revision
 
     def retire(self, work: Work) -> None:
-        """Let `free` drop the long lists of a write that is done: 200,000 rows take 3 ms.  The None
-        is for the present pass, which has done enough."""
+        """Leave the long lists of a finished write to `free`, which drops one in each pass: 200,000
+        rows take 3 ms.  The present pass has done enough, so it drops only the None."""
         self._spent = [*work.all_made(), None]
 
     def free(self) -> bool:
