@@ -262,6 +262,18 @@ def test_the_writes_of_one_client_do_not_overload_the_server(world):
     assert client.replies[-1].body.stat.version == count
 
 
+def test_clients_with_many_writes_share_the_places_for_them(world):
+    clients = [world.connect() for _ in range(4)]
+    count = 10 * world.replica.options.limits.outstanding_max
+    for client in clients:
+        send_together(client, [(OpCode.SET_DATA, SetDataRequest("/", b"", -1))] * count)
+    while all(len(client.replies) < count for client in clients):
+        if not world.step():
+            world.now += 1  # a batch waits for more writes
+            world.replica.handle_timer(world.now)
+    assert min(len(client.replies) for client in clients) > count // 2
+
+
 def test_a_ping_does_not_wait_with_the_many_reads_behind_a_write(world):
     client, count = world.connect(), REQUESTS_AT_ONCE + 10
     requests = [Request(1, OpCode.SET_DATA, SetDataRequest("/", b"", -1))]

@@ -236,11 +236,17 @@ class Requests:
         if self.outstanding.bytes > self._bytes_max:
             return
         resting, self.resting = self.resting, {}
+        had_room: list[int] = []
         for link in resting.values():
+            if len(self.outstanding) < self._outstanding_max:
+                had_room.append(link.id)
             if link.choked:
                 self.resting[link.id] = link
             else:
                 self._resume(link)
+        for link_id in had_room:  # they come last next time, or two clients could keep all places
+            if link_id in self.resting:
+                self.resting[link_id] = self.resting.pop(link_id)
 
     # --- one request
 
