@@ -47,8 +47,6 @@ COMPILED = (
     "zkpy/server/clock.py",
     "zkpy/server/in_process_link.py",
     "zkpy/server/disk/log_disk.py",
-    "zkpy/server/members/connections.py",
-    "zkpy/server/members/links.py",
     "zkpy/server/serving/tcp.py",
     "zkpy/state/*.py",
     "zkpy/state/*/*.py",
@@ -70,10 +68,11 @@ COMPILED = (
 NOT_COMPILED = (
     *("__init__.py", "status.py"),
     *("audit.py", "authentication.py", "bootstrap.py", "digest_md5.py", "disk_watch.py"),
-    *("elapsed.py", "members_in_files.py", "membership.py", "stuck_election.py", "sync.py"),
+    *("elapsed.py", "election.py", "members_in_files.py", "membership.py", "stuck_election.py"),
+    "sync.py",
 )
-"""File names that no pattern means.  `status.py` has attrs classes.  All others together run less
-than 1 % of the lines of any benchmark."""
+"""File names that no pattern means.  `status.py` has attrs classes.  The others, and
+`zkpy/server/members`, run once for a batch at most: compiled, they make no benchmark faster."""
 HOT = "zkpy/hot_functions.txt"
 """The functions that take time under any load, by their names in C: see
 `tests/bench/hot_functions.py`.  They and mypyc's own are optimised, which takes gcc three times as
@@ -85,14 +84,13 @@ FAST = (
     *("-freorder-blocks-and-partition", "-freorder-blocks-algorithm=stc"),
     *("-foptimize-sibling-calls", "-fno-plt"),
 )
-"""-O1 and some of -O2, for two thirds of the time that -O2 takes.  Only gcc knows them all."""
-QUICK = (
-    *("-Wno-all", "-Wno-error", "-Werror=implicit-function-declaration"),
-    "--param=ggc-min-heapsize=500000",
-)
-"""To look for reasons to warn doubles gcc's time, and to collect its garbage adds a tenth.  mypyc
-asks for -Werror, but a newer compiler may warn of more than it knows.  A call without a declaration
-is an error of `divide`."""
+"""-O1 and some of -O2, for two thirds of the time that -O2 takes."""
+QUICK = ("--param=ggc-min-heapsize=500000", "-ftrack-macro-expansion=0")
+"""gcc collects no garbage, and keeps no notes for its messages: that saves a tenth of its time."""
+PLAIN = ("-O0", "-fno-asynchronous-unwind-tables")
+WARNINGS = ("-Wno-all", "-Wno-error", "-Werror=implicit-function-declaration")
+"""To look for reasons to warn doubles gcc's time.  mypyc asks for -Werror, but a newer compiler may
+warn of more than it knows.  A call without a declaration is a mistake of `divide`."""
 OPT_LEVEL = os.environ.get("MYPYC_OPT_LEVEL")
 """For all functions, in place of these; 0 is the fastest way to a compiled core, for tests."""
 HOT_PART = "build/hot.c"
@@ -189,12 +187,12 @@ class CompileCore(build_ext):
         """All cores take part: setuptools does extension modules at once, and this is one of many
         files."""
         compile_in_turn = self.compiler.compile
-        fast = FAST if compiles(*FAST) else ["-O1"]
+        fast, quick = (FAST, QUICK) if compiles(*FAST, *QUICK) else (["-O1"], [])  # clang
 
         def compile_one(source, extra_postargs, **options):
-            flags = fast if source == HOT_PART else ["-O0"]
+            flags = fast if source == HOT_PART else PLAIN
             flags = [f"-O{OPT_LEVEL}"] if OPT_LEVEL else flags
-            options["extra_postargs"] = [*extra_postargs, *flags]
+            options["extra_postargs"] = [*extra_postargs, *flags, *quick]
             return compile_in_turn([source], **options)
 
         def compile_at_once(sources, **options):
@@ -238,7 +236,7 @@ def translate():
     for module in modules:
         module.sources = [MODULE_FILE]
     for module in (core, *modules):
-        module.extra_compile_args = [*module.extra_compile_args, *QUICK]
+        module.extra_compile_args = [*module.extra_compile_args, *WARNINGS]
     return [core, *modules]
 
 

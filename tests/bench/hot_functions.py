@@ -10,17 +10,16 @@ import subprocess
 import sys
 from collections import Counter, defaultdict
 from collections.abc import Iterable
-from itertools import takewhile
 from importlib.util import find_spec
+from itertools import takewhile
 from typing import Final
 
 CORE: Final = "zkpy__mypyc"
 MADE: Final = re.compile(r"CPy(Def|Py)_\w+|\w+___\w+_dealloc")
 """Functions of the sources, their wrappers for calls from Python, and destructors."""
-DENSITY: Final = 8
+DENSITY: Final = 6
 """A function is listed if its share of the core's time in a process is so many times its share of
-the core's code.  The compiler's time grows with the code.  With 2 no load was faster, and
-with 5 sessions took 5 % longer."""
+the core's code.  The compiler's time grows with the code."""
 SAMPLES_MIN: Final = 200
 STATIC: Final = ("__top_level__", "_setup", "_clear", "_clear_on_completion")
 """Functions that use what only their own C file knows stay there."""
