@@ -72,7 +72,7 @@ NOT_COMPILED = (
     "sync.py",
 )
 """File names that no pattern means.  `status.py` has attrs classes.  The others, and
-`zkpy/server/members`, run once for a batch at most: compiled, they make no benchmark faster."""
+`zkpy/server/members`, run once for a batch at most: compiled, they gain 3 % at most."""
 HOT = "zkpy/hot_functions.txt"
 """The functions that take time under any load, by their names in C: see
 `tests/bench/hot_functions.py`.  They and mypyc's own are optimised, which takes gcc three times as
