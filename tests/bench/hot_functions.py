@@ -21,6 +21,7 @@ DENSITY: Final = 6
 """A function is listed if its share of the core's time in a process is so many times its share of
 the core's code.  The compiler's time grows with the code."""
 SAMPLES_MIN: Final = 200
+"""A process with fewer samples in the core, such as the benchmark itself, is left out."""
 STATIC: Final = ("__top_level__", "_setup", "_clear", "_clear_on_completion")
 """Functions that use what only their own C file knows stay there."""
 
