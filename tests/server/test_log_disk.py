@@ -2,7 +2,10 @@
 
 import asyncio
 import errno
+import fcntl
+import mmap
 import os
+import re
 import resource
 import select
 import threading
@@ -19,13 +22,14 @@ from zkpy.effects import (
     Entry,
     EntryKind,
     Identity,
+    Truncate,
     WriteIdentity,
     chain_next,
 )
 from zkpy.errors import StorageError
 from zkpy.server.disk import log_disk
 from zkpy.server.disk.log_disk import LogDisk, is_light
-from zkpy.storage import OsFileSystem, Storage, StorageOptions, uring
+from zkpy.storage import OsFileSystem, Storage, StorageOptions, fs, uring
 from zkpy.storage.fs import OsFile
 from zkpy.storage.uring import UNTRIED, KernelSync
 from zkpy.zxid import NONE, make
@@ -68,7 +72,9 @@ class FakeKernel:
         self.busy = not self.refuses
         self.begun.append(descriptor)
         if self.busy and self.failure is None:
-            os.pwrite(descriptor, data, offset)
+            with mmap.mmap(-1, len(data)) as aligned:
+                aligned.write(data)
+                os.pwrite(descriptor, aligned, offset)
         return self.busy
 
     def end(self):
@@ -261,7 +267,7 @@ async def test_the_event_loop_neither_writes_nor_syncs_a_file(tmp_path, monkeypa
         monkeypatch.setattr(OsFile, name, note)
 
     scene = started(Scene(tmp_path, real_kernel() if by_kernel else None, segment_bytes=4096))
-    for name in ("write", "sync", "sync_data", "preallocate", "truncate"):
+    for name in ("read", "write", "sync", "sync_data", "preallocate", "truncate", "open_durable"):
         watch(name)
     for _ in range(8):  # over two segments
         await scene.write(scene.history.append(1, bytes(900)))
@@ -331,10 +337,8 @@ async def test_stop_waits_for_the_current_sync(tmp_path):
     assert scene.read_back() == scene.history.last
 
 
-@pytest.mark.parametrize("silent", [True, False])
-async def test_stop_waits_for_all_results_of_the_kernel(tmp_path, silent):
+async def test_stop_waits_for_the_result_of_the_kernel(tmp_path):
     kernel = real_kernel()
-    kernel._silent = kernel._silent and silent
 
     scene = started(Scene(tmp_path, kernel))
     scene.submit()
@@ -386,43 +390,87 @@ def write(kernel, descriptor, data):
     return failure
 
 
-@pytest.mark.parametrize("silent", [True, False])
-def test_the_kernel_returns_the_error_of_a_write_or_sync(tmp_path, silent):
-    """`silent`: a successful write leaves no result, as in Linux 5.17 and later."""
+def test_the_kernel_returns_the_error_of_a_write(tmp_path):
     kernel = real_kernel()
-    if silent and not kernel._silent:
-        pytest.skip("this kernel reports successful writes, too")
-    kernel._silent = silent
     path = tmp_path / "file"
     path.write_bytes(b"0123456789")
     good = os.open(path, os.O_RDWR)
     read_only = os.open(path, os.O_RDONLY)
-    read, pipe = os.pipe()
     assert kernel.take() == (False, None)
     for data in (b"abc", b"\0def", b"ghi"):  # more often than the rings have entries
         assert write(kernel, good, data) is None
-        for descriptor, code in ((read_only, errno.EBADF), (pipe, errno.EINVAL)):
-            failure = write(kernel, descriptor, data)
-            assert failure.errno == code
+        assert write(kernel, read_only, data).errno == errno.EBADF
     assert path.read_bytes() == b"012ghif789"
-    for descriptor in (good, read_only, read, pipe):
+    assert not kernel.begin(good, 0, bytes(uring.WRITE_BYTES_MAX + 1))
+    assert not select.select((kernel.event,), (), (), 0)[0], "the loop would spin"
+    for descriptor in (good, read_only):
         os.close(descriptor)
-    failure = write(kernel, good, b"x")
-    assert failure.errno == errno.EBADF
+    assert write(kernel, good, b"x").errno == errno.EBADF
     kernel.close()
 
 
-async def test_a_late_signal_of_the_kernel_ends_no_batch(tmp_path):
-    """A thread may be writing that batch: it would be acknowledged before it is durable."""
-    kernel = real_kernel()
+@pytest.mark.parametrize("direct", [True, False])
+async def test_kernel_and_thread_take_turns_within_blocks(tmp_path, monkeypatch, direct, rng):
+    """Each write of the kernel repeats the bytes before it in its block, also after a cut, a start
+    and a new segment.  The thread writes through the cache, and the kernel may write past it."""
+    if not direct:
+        monkeypatch.setattr(fs, "_DIRECT_ON", ())
+    history, wanted, ways = History(), [], set()
+    for _ in range(3):
+        scene = started(Scene(tmp_path, real_kernel(), segment_bytes=100_000, history=history))
+        for _ in range(40):
+            steps = [history.append(1, rng.randbytes(rng.choice([1, 500, 4003, 9000])))]
+            wanted += steps[0].entries
+            if rng.random() < 0.3:  # two steps are the thread's
+                kept = history.last, history.chain
+                steps += [history.append(), Truncate(kept[0])][: rng.choice([1, 2])]
+                if len(steps) == 2:
+                    wanted += steps[1].entries
+                else:
+                    history.last, history.chain = kept
+            await scene.write(*steps)
+        scene.close()
+        assert scene.told == list(range(1, 41))
+        ways |= set(scene.recorder.ways)
+        storage, recovered = Storage.open(OsFileSystem(), str(tmp_path / "data"))
+        storage.close()
+        assert (recovered.suspect, recovered.notes, recovered.entries) == (None, [], wanted)
+    assert ways == {"begin", "finish", "execute", "not begun"}
 
+
+async def test_the_kernel_writes_to_a_descriptor_that_syncs(tmp_path):
+    kernel = FakeKernel(refuses=True)
     scene = started(Scene(tmp_path, kernel))
     await scene.write()
-    os.eventfd_write(kernel.event, 1)
-    await scene.write(scene.history.append(1, bytes(log_disk.BIG_BYTES)))
+    assert fcntl.fcntl(kernel.begun[0], fcntl.F_GETFL) & os.O_DSYNC
     scene.close()
-    assert scene.told == [1, 2]
-    assert scene.recorder.ways == ["begin", "finish", "execute"]
+
+
+def is_awaited(descriptor):
+    """Whether a thread waits for the lock of this file."""
+    return re.search(
+        rf"-> FLOCK .*:{os.fstat(descriptor).st_ino} ", Path("/proc/locks").read_text()
+    )
+
+
+async def test_a_start_waits_for_a_direct_write_of_a_killed_server(tmp_path):
+    """The kernel keeps the descriptor open while it writes, as the copy here does."""
+    kernel = FakeKernel(refuses=True)
+    scene = started(Scene(tmp_path, kernel))
+    await scene.write()
+    copy = os.dup(kernel.begun[0])
+    scene.close()
+    try:
+        if not fcntl.fcntl(copy, fcntl.F_GETFL) & getattr(os, "O_DIRECT", 0):
+            pytest.skip("this file system is written through its cache")
+        start = asyncio.create_task(asyncio.to_thread(scene.read_back))
+        async with asyncio.timeout(LIMIT_S):
+            while not is_awaited(copy):
+                assert not start.done()
+                await asyncio.sleep(0.001)
+    finally:
+        os.close(copy)
+    assert await start == scene.history.last
 
 
 def test_a_short_write_of_the_kernel_is_not_durable(tmp_path):
@@ -453,15 +501,15 @@ def test_io_uring_may_be_missing_or_too_old(monkeypatch):
     assert KernelSync.open() is None
 
 
-def test_a_refused_eventfd_leaves_no_descriptor_open(monkeypatch):
+def test_a_refused_ring_leaves_no_descriptor_open(monkeypatch):
     def held():
-        """Rings and events: what other tests left may close its sockets meanwhile."""
+        """Rings: what other tests left may close its sockets meanwhile."""
         places = [os.path.realpath(f"/proc/self/fd/{each}") for each in os.listdir("/proc/self/fd")]
-        return sorted(each for each in places if each.endswith(("[io_uring]", "[eventfd]")))
+        return sorted(each for each in places if each.endswith("[io_uring]"))
 
     kernel, before = real_kernel(), held()
-    assert len(before) >= 2
-    monkeypatch.setattr(uring, "_REGISTER", -1)
+    assert before
+    monkeypatch.setattr(uring, "_NEEDED", 1 << 31)
     assert KernelSync.open() is None
     assert held() == before
     kernel.close()

@@ -3,6 +3,7 @@
 import errno
 import os
 from dataclasses import replace
+from itertools import pairwise
 
 import pytest
 
@@ -32,6 +33,7 @@ from zkpy.effects import (
 from zkpy.errors import StorageError
 from zkpy.simulator.memfs import MemFile, PowerCut
 from zkpy.storage import OsFileSystem, Storage, StorageOptions
+from zkpy.storage.fs import BLOCK_BYTES
 
 SECOND = replace(IDENTITY, generation=2)
 
@@ -300,8 +302,9 @@ def test_a_batch_that_reaches_unwritten_space_writes_zeros_after_itself(memory, 
         carry_out(begun)
         storage.finish()
     assert len(ends) < 1000
-    filled = [end for end in ends if end in (65_536, 100_000)]
-    assert filled == [65_536, 100_000], "once each, and nothing beyond the segment"
+    assert not any(end % BLOCK_BYTES for end in ends)
+    ahead = [end for end, following in pairwise(ends) if following < end]
+    assert ahead == [65_536, 102_400], "once each, and no block beyond the segment"
     assert ends[0] == 65_536 and max(ends[1:100]) < 65_536
     memory.crash()
     recovered = open_storage(memory, options=options)[1]

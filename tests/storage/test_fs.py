@@ -39,6 +39,16 @@ def test_what_is_written_is_read(place):
     assert read_whole(fs, join(base, "f")) == b"abcdef\0\0\0\0xyz"
 
 
+@pytest.mark.parametrize(("offset", "length"), [(4096, 8192), (3, 5000)])
+def test_zeros_replace_their_range_alone(place, offset, length):
+    fs, base = place
+    file = fs.open(join(base, "f"), create=True)
+    file.write(0, (b"x" * 20_000,))
+    file.write_zeros(offset, length)
+    assert file.read(0, 30_000) == b"x" * offset + bytes(length) + b"x" * (20_000 - offset - length)
+    file.close()
+
+
 def test_truncate_cuts_and_extends_with_zeros(place):
     fs, base = place
     file = fs.open(join(base, "f"), create=True)

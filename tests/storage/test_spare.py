@@ -17,7 +17,7 @@ from zkpy.effects import (
     WriteIdentity,
 )
 from zkpy.errors import StorageError
-from zkpy.simulator.memfs import MemFileSystem
+from zkpy.simulator.memfs import MemFile, MemFileSystem
 from zkpy.storage import OsFileSystem, Storage, StorageOptions, txnlog
 from zkpy.storage.fs import TEMP_SUFFIX
 from zkpy.storage.segments import segment_bases, segment_name
@@ -108,7 +108,9 @@ def test_slices_are_due_from_the_second_eighth_of_a_segment_on(log):
 
 
 def test_every_byte_of_a_prepared_segment_is_written(log, monkeypatch):
-    monkeypatch.setattr(txnlog, "_ZEROS", b"0" * 64)
+    monkeypatch.setattr(
+        MemFile, "write_zeros", lambda file, at, size: file.write(at, [b"0" * size])
+    )
     while ("sync", SPARE) not in log.written:
         log.until_due()
         log.storage.prepare_slice()

@@ -203,9 +203,11 @@ class MemFile:
     _node: _Node
     _life: int
 
-    @property
-    def descriptor(self) -> int | None:
+    def open_durable(self) -> int | None:
         return None
+
+    def await_durable(self) -> None:
+        self._check()
 
     def size(self) -> int:
         self._check()
@@ -236,8 +238,8 @@ class MemFile:
         if size > len(self._node.seen):
             self._node.resize(size)
 
-    def write_out(self, offset: int, length: int) -> None:
-        self._check()
+    def write_zeros(self, offset: int, length: int) -> None:
+        self.write(offset, (bytes(length),))
 
     def sync_data(self) -> None:
         self._sync("sync_data")

@@ -9,6 +9,8 @@ Every link is checked: header to header, batch to batch, entry to entry.
   unsealed one before a segment with a batch, or an intact batch after a damaged one.
 """
 
+from contextlib import closing
+
 import attrs
 
 from zkpy.effects import Entry
@@ -73,6 +75,7 @@ class _Reader:
     def read(self) -> LogContents:
         try:
             if not self.in_use:
+                self._await_writes()
                 self._finish_cut()
             self._read_segments()
         except CorruptionError as error:
@@ -80,6 +83,11 @@ class _Reader:
         else:
             self.contents.tail = self.tail
         return self.contents
+
+    def _await_writes(self) -> None:
+        for base in segment_bases(self.fs, self.directory)[-1:]:
+            with closing(self.fs.open(join(self.directory, segment_name(base)))) as file:
+                file.await_durable()
 
     def _finish_cut(self) -> None:
         """Repeat a cut that was interrupted."""

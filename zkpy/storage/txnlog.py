@@ -28,7 +28,7 @@ import attrs
 from zkpy.effects import Append
 from zkpy.errors import StorageError
 from zkpy.storage import record
-from zkpy.storage.fs import TEMP_SUFFIX, File, FileSystem, is_full, join
+from zkpy.storage.fs import BLOCK_BYTES, TEMP_SUFFIX, File, FileSystem, is_full, join
 from zkpy.storage.log_cut import carry_out_cut, plan_cut, record_cut
 from zkpy.storage.log_reader import LogContents, Tail
 from zkpy.storage.record import BATCH_HEADER_BYTES, SEGMENT_HEADER_BYTES, SegmentHeader
@@ -39,15 +39,20 @@ SPARE_NAME: Final = "log-spare" + TEMP_SUFFIX
 SLICE_BYTES: Final = 1024 * 1024
 """Zeros written at a time.  A sync of the log may wait for them: with smaller slices more syncs
 wait, with larger ones they wait longer."""
-_ZEROS: Final = bytes(64 * 1024)
+_ZEROS_MAX: Final = 64 * 1024
 """The most zeros that a batch writes after itself."""
 
 
 @attrs.define
 class Write:
-    """Bytes that make a batch durable once they are written there and the file is synced."""
+    """Whole blocks that make a batch durable once they are durable there.
+
+    The first one begins with the end of the batch before, which the system's cache would write
+    again as well."""
 
     file: File
+    descriptor: int | None
+    """See `File.open_durable`."""
     offset: int
     data: bytes
 
@@ -70,14 +75,17 @@ class TxnLog:
     """Zxid of the last durable entry."""
     chain: int = attrs.field(init=False)
     _file: File = attrs.field(init=False)
+    _descriptor: int | None = attrs.field(init=False)
     _salt: int = attrs.field(init=False)
     _end: int = attrs.field(init=False)
+    _block: bytes = attrs.field(init=False)
+    """The bytes before `_end` in its block."""
     _committed: int = 0
     """The highest commit watermark written."""
     _written: int = 0
     """The end of the space in this segment that was written before, if only with zeros."""
-    _begun: tuple[Append, int] | None = None
-    """The batch that is being written, and its size."""
+    _begun: tuple[Append, bytes, bytes] | None = None
+    """The batch that is being written, its header and its payload."""
     _spare: File | None = None
     """The next segment, being prepared."""
     _filled: int = 0
@@ -94,9 +102,15 @@ class TxnLog:
     def create(self, base: int, chain: int) -> Self:
         """Make an empty log that begins after (`base`, `chain`); durable on return."""
         self.last, self.chain = base, chain
-        self._file, self._salt = self._create_next()
-        self._end = SEGMENT_HEADER_BYTES
+        self._append_to(*self._create_next(), SEGMENT_HEADER_BYTES)
         return self
+
+    def _append_to(self, file: File, salt: int, end: int) -> None:
+        self._file, self._salt, self._end = file, salt, end
+        self._descriptor = file.open_durable()
+        self._block = file.read(end - end % BLOCK_BYTES, end % BLOCK_BYTES)
+        if len(self._block) != end % BLOCK_BYTES:
+            raise StorageError(f"{file.path} ends before byte {end}: another program has cut it")
 
     def resume(self, contents: LogContents) -> Self:
         """Repair the end of a sound log, and continue after it.
@@ -119,9 +133,8 @@ class TxnLog:
             with closing(self.fs.open(self._path(tail.record_base))) as file:
                 file.write(tail.record_offset, (tail.record_bytes,))
                 file.sync()
-        self._file = self._reopen(tail)
-        self.last, self.chain = tail.last, tail.chain
-        self._salt, self._end, self._committed = tail.header.salt, tail.end, contents.committed
+        self._append_to(self._reopen(tail), tail.header.salt, tail.end)
+        self.last, self.chain, self._committed = tail.last, tail.chain, contents.committed
         return self
 
     def _reopen(self, tail: Tail) -> File:
@@ -145,16 +158,16 @@ class TxnLog:
     def append(self, step: Append) -> None:
         """Write one batch and wait until it is durable."""
         header, payload = record.encode_batch(self._salt, self.last, self.chain, step)
-        size = BATCH_HEADER_BYTES + len(payload)
-        if self._is_full(size):
+        if self._is_full(BATCH_HEADER_BYTES + len(payload)):
             self._roll()
             header, payload = record.encode_batch(self._salt, self.last, self.chain, step)
-        self._begun = step, size
-        self._write_durably(self._with_zeros(header, payload))
+        self._begun = step, header, payload
+        end = self._end + BATCH_HEADER_BYTES + len(payload)
+        self._write_durably((header, payload, bytes(self._end_of_write(end) - end)))
         self.finish()
 
     def begin(self, step: Append) -> Write | None:
-        """Return the bytes of a batch for the caller to write and sync; then call `finish`.
+        """Return the bytes of a batch for the caller to make durable; then call `finish`.
 
         None if a new segment is due: then use `append`.  `append` also repeats a batch that the
         caller could not write: it writes the same bytes at the same place.
@@ -163,29 +176,30 @@ class TxnLog:
         size = BATCH_HEADER_BYTES + len(payload)
         if self._is_full(size):
             return None
-        self._begun = step, size
-        return Write(self._file, self._end, b"".join(self._with_zeros(header, payload)))
+        self._begun = step, header, payload
+        end = self._end + size
+        zeros = self._end_of_write(end) - end
+        zeros += -(end + zeros) % BLOCK_BYTES
+        data = b"".join((self._block, header, payload, bytes(zeros)))
+        return Write(self._file, self._descriptor, self._end - len(self._block), data)
 
-    def _with_zeros(self, header: bytes, payload: bytes) -> Sequence[bytes]:
-        """The batch, and if it reaches unwritten space, zeros after it: up to the next multiple of
-        their number, or to the end of the segment."""
-        end = self._end + len(header) + len(payload)
+    def _end_of_write(self, end: int) -> int:
+        """A batch with this end that reaches unwritten space has zeros after it: up to the next
+        multiple of their number, or to the end of the segment."""
         if end <= self._written:
-            return header, payload
-        return header, payload, _ZEROS[: self._written_with(end) - end]
-
-    def _written_with(self, end: int) -> int:
-        """The end of the zeros that are written after a batch with this end."""
-        return max(end, min(end - end % len(_ZEROS) + len(_ZEROS), self.segment_bytes))
+            return end
+        return max(end, min(end - end % _ZEROS_MAX + _ZEROS_MAX, self.segment_bytes))
 
     def finish(self) -> None:
         """Take note that the batch is durable: the log continues after it."""
         assert self._begun is not None, "nothing was begun"
-        step, size = self._begun
+        step, header, payload = self._begun
         self._begun = None
-        self._end += size
-        if self._end > self._written:
-            self._written = self._written_with(self._end)
+        self._end = end = self._end + BATCH_HEADER_BYTES + len(payload)
+        if end > self._written:
+            self._written = self._end_of_write(end)
+        recent = b"".join((self._block, header, payload[-BLOCK_BYTES:]))
+        self._block = recent[len(recent) - end % BLOCK_BYTES :]
         tail = step.entries[-1]
         self.last, self.chain = tail.zxid, tail.chain
         if step.committed > self._committed:
@@ -237,9 +251,7 @@ class TxnLog:
         pos, size = self._filled, min(SLICE_BYTES, self.segment_bytes - self._filled)
         if not pos:
             spare.preallocate(self.segment_bytes)
-        whole, rest = divmod(size, len(_ZEROS))
-        spare.write(pos, [_ZEROS] * whole + [_ZEROS[:rest]])
-        spare.write_out(pos, size)
+        spare.write_zeros(pos, size)
         if pos + size == self.segment_bytes:
             spare.sync()
         self._filled = pos + size
@@ -312,7 +324,7 @@ class TxnLog:
         file, salt = self._create_next()
         self._write_durably((record.encode_seal(self._salt, self.last, self.chain),))
         self._file.close()
-        self._file, self._salt, self._end = file, salt, SEGMENT_HEADER_BYTES
+        self._append_to(file, salt, SEGMENT_HEADER_BYTES)
 
     def _create_next(self) -> tuple[File, int]:
         """Make the next segment, and return it with its salt.  The remains of each try that finds
@@ -393,9 +405,8 @@ class TxnLog:
         record_cut(self.fs, self.directory, zxid)
         self._file.close()
         carry_out_cut(self.fs, self.directory, cut, self.segment_bytes)
-        self._file = self.fs.open(self._path(cut.base))
-        self._salt = cut.header.salt
-        self._end = cut.end + sum(map(len, cut.rest))
+        end = cut.end + sum(map(len, cut.rest))
+        self._append_to(self.fs.open(self._path(cut.base)), cut.header.salt, end)
         self._written = 0
         self.last, self.chain = cut.zxid, cut.chain
 

@@ -26,14 +26,14 @@ from zkpy.server.clock import NS_PER_MS, monotonic_ns
 from zkpy.server.disk.threads import Worker
 from zkpy.storage.fs import is_full
 from zkpy.storage.txnlog import Write
-from zkpy.storage.uring import UNTRIED, KernelSync
+from zkpy.storage.uring import UNTRIED, WRITE_BYTES_MAX, KernelSync
 
 log = logging.getLogger("zkpy.server")
 
 ENTRIES_MAX: Final = 1000
 """Longer batches are encoded by the thread, so that the loop can serve clients meanwhile."""
-BIG_BYTES: Final = 1 << 16
-"""So are those with an entry of this size."""
+BIG_BYTES: Final = WRITE_BYTES_MAX // 2
+"""So are those with so much data."""
 
 
 class Disk(Protocol):
@@ -101,7 +101,7 @@ class LogDisk:
             waiting = select.poll()
             waiting.register(self._kernel.event, select.POLLIN)
             over = False
-            while not over and waiting.poll(timeout_s * 1000):  # there may be two results
+            while not over and waiting.poll(timeout_s * 1000):
                 over, failure = self._kernel.take()
             if over:
                 # Only log a failure: no client waits for this batch any more.
@@ -122,10 +122,10 @@ class LogDisk:
             return False
         self._begun_ns = monotonic_ns()
         write = self._disk.begin(batch)
-        if write is None or (descriptor := write.file.descriptor) is None:
+        if write is None or write.descriptor is None:
             return False
         self._batch, self._path = batch, write.file.path
-        return self._kernel.begin(descriptor, write.offset, write.data)
+        return self._kernel.begin(write.descriptor, write.offset, write.data)
 
     def _on_event(self) -> None:
         assert self._kernel is not None
@@ -188,4 +188,7 @@ def is_light(batch: DiskBatch) -> bool:
     step = batch.steps[0]
     if not isinstance(step, Append) or len(step.entries) > ENTRIES_MAX:
         return False
-    return all(len(entry.data) < BIG_BYTES for entry in step.entries)
+    size = 0
+    for entry in step.entries:
+        size += len(entry.data)
+    return size < BIG_BYTES
