@@ -85,6 +85,15 @@ FAST = (
     *("-foptimize-sibling-calls", "-fno-plt"),
 )
 """-O1 and some of -O2, for two thirds of the time that -O2 takes."""
+NEEDLESS = (
+    *("-fno-tree-pta", "-fno-tree-fre", "-fno-tree-dse", "-fno-dse", "-fno-ipa-modref"),
+    *("-fno-tree-loop-optimize", "-fno-tree-ch", "-fno-move-loop-invariants", "-fira-region=one"),
+    *("-fno-tree-bit-ccp", "-fno-tree-slsr", "-fno-tree-reassoc", "-fno-tree-sink"),
+    *("-fno-tree-copy-prop", "-fno-forward-propagate", "-fno-cprop-registers"),
+    *("-fno-if-conversion", "-fno-if-conversion2"),
+)
+"""Passes of -O1 that take a fifth of its time, and gain nothing in code that calls Python's library
+in every other line."""
 QUICK = ("--param=ggc-min-heapsize=500000", "-ftrack-macro-expansion=0")
 """gcc collects no garbage, and keeps no notes for its messages: that saves a tenth of its time."""
 PLAIN = ("-O0", "-fno-asynchronous-unwind-tables")
@@ -103,10 +112,23 @@ HEADERS = """\
 #pragma GCC visibility push(hidden)
 #include "__native_internal_zkpy.h"
 #pragma GCC visibility pop
-void CPy_AddTraceback(const char *, const char *, int, PyObject *) __attribute__((cold));
+void add_traceback(int place) __attribute__((cold, visibility("hidden")));
 """
 """Those of each part.  Hidden names need no look-up table, and code that leads to a traceback is
 kept away from the rest."""
+NO_HINTS = "#undef likely\n#undef unlikely\n#define likely\n#define unlikely\n"
+"""In a part that is not optimised, hints at branches only cost a tenth of gcc's time."""
+TRACEBACK = re.compile(r'CPy_AddTraceback\(("[^"]*", "[^"]*"), (-?\d+), (\w+)\)')
+"""A call with file and function, line, and globals.  There are 25,000 of them: one number as their
+argument saves another tenth."""
+ADD_TRACEBACK = """\
+static const struct { const char *file, *name; PyObject **globals; } functions[] = {%s};
+void add_traceback(int place)
+{
+    int at = place >> 16, line = (short)place;
+    CPy_AddTraceback(functions[at].file, functions[at].name, line, *functions[at].globals);
+}
+"""
 MODULE = """\
 #include <Python.h>
 static PyObject *create(PyObject *spec, PyModuleDef *definition)
@@ -187,7 +209,8 @@ class CompileCore(build_ext):
         """All cores take part: setuptools does extension modules at once, and this is one of many
         files."""
         compile_in_turn = self.compiler.compile
-        fast, quick = (FAST, QUICK) if compiles(*FAST, *QUICK) else (["-O1"], [])  # clang
+        is_gcc = compiles(*FAST, *NEEDLESS, *QUICK)
+        fast, quick = (FAST + NEEDLESS, QUICK) if is_gcc else (["-O1"], [])
 
         def compile_one(source, extra_postargs, **options):
             flags = fast if source == HOT_PART else PLAIN
@@ -244,7 +267,12 @@ def divide(sources):
     """One file with the hot functions, and a few with all others: each file includes 900 kB of
     headers, which takes 0.14 s."""
     hot_functions = {*Path(HOT).read_text().split()}
-    hot, others = [], []
+    hot, others, traced = [], [], {}
+
+    def shorten(traceback):
+        names, line, module = traceback.groups()
+        at = traced.setdefault(f"{{{names}, &{module}}}", len(traced))
+        return f"add_traceback({at << 16 | int(line) & 0xFFFF})"
 
     def sort_out(function):
         """What stays in place of a function."""
@@ -261,11 +289,13 @@ def divide(sources):
 
     for source in sources:
         if source.startswith("build/__native_zkpy"):
-            others.append(FUNCTION.sub(sort_out, Path(source).read_text()))
+            others.append(FUNCTION.sub(sort_out, TRACEBACK.sub(shorten, Path(source).read_text())))
         else:
             hot.append(f'#include "{os.path.relpath(source, "build")}"\n')
     others.sort(key=len)
-    parts = {HOT_PART: hot} | {f"build/part{at}.c": others[at::PARTS] for at in range(PARTS)}
+    others.append(ADD_TRACEBACK % ",\n".join(traced))
+    parts = {HOT_PART: hot}
+    parts |= {f"build/part{at}.c": [NO_HINTS, *others[at::PARTS]] for at in range(PARTS)}
     for part, texts in parts.items():
         Path(part).write_text("".join([HEADERS, *texts]))
     return [*parts]

@@ -115,6 +115,16 @@ def test_the_functions_to_optimise_are_in_the_core(compiled, tmp_path):
     assert sorted({*listed} - {*there}) == []
 
 
+def test_a_traceback_of_the_core_names_file_line_and_function(compiled, tmp_path):
+    """`setup.py` rewrites the calls that note them."""
+    program = "from zkpy.state import znode; znode.facts_of(b'')"
+    failed = subprocess.run(
+        [compiled / "bin/python", "-c", program], cwd=tmp_path, capture_output=True
+    )
+    line = re.search(rb'File "zkpy/state/znode.py", line (\d+), in facts_of', failed.stderr)[1]
+    assert "end - 36" in (ROOT / "zkpy/state/znode.py").read_text().splitlines()[int(line) - 1]
+
+
 def test_all_packages_and_the_licence_are_installed(installed):
     assert all((installed.site / name / "py.typed").is_file() for name in PACKAGES)
     assert not (installed.site / "tests").exists()
