@@ -118,9 +118,7 @@ def test_the_functions_to_optimise_are_in_the_core(compiled, tmp_path):
 def test_a_traceback_of_the_core_names_file_line_and_function(compiled, tmp_path):
     """`setup.py` rewrites the calls that note them."""
     program = "from zkpy.state import znode; znode.facts_of(b'')"
-    failed = subprocess.run(
-        [compiled / "bin/python", "-c", program], cwd=tmp_path, capture_output=True
-    )
+    failed = subprocess.run([compiled.python, "-c", program], cwd=tmp_path, capture_output=True)
     line = re.search(rb'File "zkpy/state/znode.py", line (\d+), in facts_of', failed.stderr)[1]
     assert "end - 36" in (ROOT / "zkpy/state/znode.py").read_text().splitlines()[int(line) - 1]
 
