@@ -4,8 +4,9 @@ import json
 from contextlib import asynccontextmanager
 
 from tests.server.inside import serving
+from zkpy.admin.web import API
 from zkpy.replica.status import Tables
-from zkpy.server.http.console import API, Console
+from zkpy.server.http.console import Console
 from zkpy.server.http.step_runner import StepRunner
 from zkpy.web import Request, Response
 

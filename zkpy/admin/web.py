@@ -35,11 +35,14 @@ from zkpy.admin.documents import (
 )
 from zkpy.admin.fourletter import is_allowed
 from zkpy.admin.view import ServerView
-from zkpy.web import HTML, JSON, Request, Response, Site, is_from_browser, is_own_host, say
+from zkpy.web import HTML, JSON, Request, Response, is_from_browser, is_own_host, say
 
 METRICS_PATH: Final = "/metrics"
 CONSOLE: Final = "/console/"
 """Below it is all that the page at `/` asks for."""
+API: Final = f"{CONSOLE}api/"
+OVERHEAD_BYTES: Final = 16 * 1024
+"""A request of the page, besides the data that it writes."""
 CONNECTIONS_MAX: Final = 64
 NAME_SHOWN_MAX: Final = 64
 OTHER_HOST: Final = (
@@ -75,28 +78,26 @@ class Pages:
 class AdminSite:
     """Answers with these pages; commands have no body.
 
-    The console has pages of its own, and `open_console` makes it for the first request there."""
+    The console has pages of its own, and `ask_console` answers the requests for them."""
 
     connections_max = CONNECTIONS_MAX
 
     _pages: Pages
     _view: Callable[[], ServerView]
-    _open_console: Callable[[], Site] | None = None
+    _ask_console: Callable[[Request], Awaitable[Response]] | None = None
+    _data_bytes_max: int = 0
+    """How much the console may write to a znode."""
 
     def body_bytes_max(self, request: Request) -> int:
-        console = self._find_console(request)
-        return 0 if console is None else console.body_bytes_max(request)
+        """The console's page sends data as base64."""
+        if self._ask_console is None or not request.path.startswith(API):
+            return 0
+        return self._data_bytes_max * 4 // 3 + OVERHEAD_BYTES
 
     def answer(self, request: Request) -> Response | Awaitable[Response]:
-        console = self._find_console(request)
-        if console is not None:
-            return console.answer(request)
+        if self._ask_console is not None and is_for_console(request.path):
+            return self._ask_console(request)
         return respond(request, self._pages, self._view)
-
-    def _find_console(self, request: Request) -> Site | None:
-        if self._open_console is None or not is_for_console(request.path):
-            return None
-        return self._open_console()
 
 
 def is_for_console(path: str) -> bool:

@@ -12,6 +12,7 @@ sockets.py            binds this server's ports, and makes addresses for sockets
 signals.py            signals that do not end it
 clock.py              time
 aside.py              work that may hang, in a thread
+loading.py            imports modules while it runs, in a thread
 log_limits.py         limits log lines that clients and strangers cause
 log_writer.py         log lines, written in a thread
 

@@ -407,7 +407,7 @@ class Server:
         """No reader is left."""
         await self._listen()
         if self._http is not None:
-            await self._http.take_over()
+            self._http.take_over()
 
     async def _listen(self) -> None:
         """Accept clients.  The port for TLS may be the only one."""

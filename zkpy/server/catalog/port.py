@@ -42,6 +42,7 @@ from zkpy.server.driver import Driver
 from zkpy.server.http.connections import ChangeSignal
 from zkpy.server.http.step_runner import StepRunner
 from zkpy.server.in_process_client import InProcessClient, RequestError
+from zkpy.server.loading import load
 from zkpy.server.serving.descriptors import find_limit, share_for_port
 from zkpy.state import paths
 from zkpy.web import JSON, Request, Response, is_from_browser, is_own_host, say
@@ -340,6 +341,7 @@ class CatalogSite:
     async def _resolve(self, request: Request) -> Response:
         """A DNS question from the member of another data centre."""
         try:
+            await load("zkpy.server.catalog.dns")
             resolver = self.resolver
         except ImportError:
             return say(501, "DNS questions need the package dnspython on this server")

@@ -1,7 +1,7 @@
 """The HTTP ports: which ones a server has, and when it goes on without them.
 
 The modules that answer are imported with the first connection: most servers get few HTTP requests,
-and an HTTP library takes memory.
+and an HTTP library takes memory.  A thread imports them, while connections wait in the kernel.
 """
 
 import asyncio
@@ -9,7 +9,7 @@ import importlib.util
 import logging
 import socket
 import threading
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import ExitStack
 from functools import partial
 from typing import TYPE_CHECKING, Final
@@ -20,9 +20,12 @@ from zkpy.admin.view import ServerView
 from zkpy.config import ClientAddress, Config
 from zkpy.config.member_lines import is_wildcard
 from zkpy.errors import ConfigError
+from zkpy.server.loading import load
 from zkpy.server.sockets import bind, bind_one, close_all, refusal_of, wait_to_bind
 
 if TYPE_CHECKING:
+    from ssl import SSLContext
+
     from zkpy.replica.core import Replica
     from zkpy.server.catalog.dns import DnsServer
     from zkpy.server.catalog.port import CatalogSite
@@ -32,7 +35,7 @@ if TYPE_CHECKING:
     from zkpy.server.http.connections import Hub
     from zkpy.server.http.console import Console
     from zkpy.server.readers.supervisor import Readers
-    from zkpy.web import Site
+    from zkpy.web import Request, Response, Site
 
 log = logging.getLogger("zkpy.server")
 
@@ -48,6 +51,12 @@ SECURE_METRICS: Final = "metrics over HTTPS"
 CATALOG: Final = "catalog"
 DNS: Final = "catalog for DNS"
 ETCD: Final = "etcd's API"
+_MODULES: Final = {
+    **dict.fromkeys((ADMIN, METRICS, SECURE_METRICS), "zkpy.admin.web"),
+    CATALOG: "zkpy.server.catalog.port",
+    ETCD: "zkpy.server.etcd.port",
+}
+"""Name of a port -> the module that answers there."""
 
 
 @attrs.define
@@ -68,6 +77,12 @@ class Port:
     def bound(self) -> ClientAddress:
         """The address, with the port that port 0 became."""
         return ClientAddress(self.address.host, self.sockets[0].getsockname()[1])
+
+    @property
+    def modules(self) -> list[str]:
+        """Those that its connections need."""
+        https = ["zkpy.server.http.https"] if self.takes_https else []
+        return ["zkpy.server.http.connections", _MODULES[self.name], *https]
 
     @property
     def url(self) -> str:
@@ -179,6 +194,8 @@ class HttpServer:
     _console: "Console | None" = attrs.field(default=None, init=False)
     _etcd: "EtcdPort | None" = attrs.field(default=None, init=False)
     _servers: list[asyncio.Server] = attrs.field(factory=list, init=False)
+    _openings: list[asyncio.Task[None]] = attrs.field(factory=list, init=False)
+    """For each socket, the task that waits for its first connection."""
     _hub: "Hub | None" = attrs.field(default=None, init=False)
     _catalog: "CatalogSite | None" = attrs.field(default=None, init=False)
     _dns: "DnsServer | None" = attrs.field(default=None, init=False)
@@ -193,11 +210,11 @@ class HttpServer:
             if port.name == DNS:
                 await self._listen_for_dns(port)
                 continue
-            await self._listen_on(port)
+            self._listen_on(port)
             if port.name == CATALOG:
                 self._find_site(port)  # it has work without connections, too
 
-    async def _listen_on(self, port: Port) -> None:
+    def _listen_on(self, port: Port) -> None:
         # The other members have to know of the port before its first client.
         etcd = port.name == ETCD and (self._config.is_ensemble or self._config.etcd.tls)
         tls = self._begin_etcd(port).tls if etcd else None
@@ -205,16 +222,25 @@ class HttpServer:
             self._readers.listen_for_etcd(port.sockets, BACKLOG)
             return
         for each in port.sockets:
-            server = await asyncio.get_running_loop().create_server(
-                partial(self._welcome, port), sock=each, backlog=BACKLOG, ssl=tls
-            )
-            self._servers.append(server)
+            self._openings.append(asyncio.create_task(self._accept_on(each, port, tls)))
 
-    async def take_over(self) -> None:
+    async def _accept_on(self, opened: socket.socket, port: Port, tls: "SSLContext | None") -> None:
+        """Wait for a connection, load what answers it, and accept all from then on."""
+        await _until_readable(opened)
+        try:
+            await load(*port.modules)
+        except Exception:
+            self._tell_broken()
+        server = await asyncio.get_running_loop().create_server(
+            partial(self._welcome, port), sock=opened, backlog=BACKLOG, ssl=tls
+        )
+        self._servers.append(server)
+
+    def take_over(self) -> None:
         """Serve what no reader serves any more."""
         for port in self._ports:
             if port.name == ETCD:
-                await self._listen_on(port)
+                self._listen_on(port)
 
     async def _listen_for_dns(self, port: Port) -> None:
         from zkpy.server.catalog.dns import DnsServer
@@ -231,6 +257,8 @@ class HttpServer:
                 log.info("web console on %s", port.url.removesuffix(port.path) + "/")
 
     def stop(self) -> None:
+        for opening in self._openings:
+            opening.cancel()
         for server in self._servers:
             server.close()
         for certificates in filter(None, (self._certificates, self._metrics_certificates)):
@@ -251,15 +279,17 @@ class HttpServer:
         try:
             return self._open(port)
         except Exception:
-            if not self._told_broken:
-                log.exception("cannot answer HTTP requests: closing their connections")
-            self._told_broken = True
+            self._tell_broken()
             return Closed()
+
+    def _tell_broken(self) -> None:
+        if not self._told_broken:
+            log.exception("cannot answer HTTP requests: closing their connections")
+        self._told_broken = True
 
     def _open(self, port: Port) -> asyncio.BaseProtocol:
         if port.name == ETCD:
             return self._begin_etcd(port).welcome()
-        # Imported with the first connection: see above.
         from zkpy.server.http.connections import Connection
 
         site, hub = self._find_site(port)
@@ -308,8 +338,8 @@ class HttpServer:
         from zkpy.admin.web import AdminSite, Pages
 
         pages = Pages(port.commands, self._config.four_letter_words, port.address.host)
-        open_console = self._open_console if self._has_console(port) else None
-        site = AdminSite(pages, self._view, open_console)
+        ask_console = self._ask_console if self._has_console(port) else None
+        site = AdminSite(pages, self._view, ask_console, self._config.limits.frame_bytes_max)
         return site if self._readers is None else self._readers.freshen(site)
 
     def _has_console(self, port: Port) -> bool:
@@ -317,7 +347,12 @@ class HttpServer:
         is_free = port.commands is not None and not port.commands.startswith("/console")
         return self._config.admin.console and self._driver is not None and is_free
 
-    def _open_console(self) -> "Site":
+    async def _ask_console(self, request: "Request") -> "Response":
+        await load("zkpy.server.http.console")
+        answer = self._find_console().answer(request)
+        return await answer if isinstance(answer, Awaitable) else answer
+
+    def _find_console(self) -> "Console":
         if self._console is None:
             from zkpy.server.http.console import Console
 
@@ -327,6 +362,15 @@ class HttpServer:
                 self._driver, self._view, address.host, self._hub.step_runner, bytes_max
             )
         return self._console
+
+
+async def _until_readable(opened: socket.socket) -> None:
+    loop, readable, descriptor = asyncio.get_running_loop(), asyncio.Event(), opened.fileno()
+    loop.add_reader(descriptor, readable.set)
+    try:
+        await readable.wait()
+    finally:
+        loop.remove_reader(descriptor)
 
 
 class Closed(asyncio.Protocol):

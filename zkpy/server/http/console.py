@@ -26,7 +26,7 @@ import attrs
 
 from zkpy.admin.members import member_specs
 from zkpy.admin.view import ServerView, tables_of
-from zkpy.admin.web import CONNECTIONS_MAX, CONSOLE
+from zkpy.admin.web import API, CONSOLE
 from zkpy.console import tree
 from zkpy.console.csrf import OTHER_HOST, find_refusal, is_known_host
 from zkpy.console.overview import describe
@@ -39,6 +39,7 @@ from zkpy.server.driver import Driver
 from zkpy.server.http.member_poll import MemberPoll
 from zkpy.server.http.step_runner import SLICE_NS, StepRunner
 from zkpy.server.in_process_client import InProcessClient, Pool
+from zkpy.server.loading import load
 from zkpy.state.keys.keyspaces import CONSUL, ETCD
 from zkpy.web import JSON, Request, Response, say
 from zkpy.wire.codes import ErrorCode, EventType, KeeperState, OpCode
@@ -46,9 +47,12 @@ from zkpy.wire.records import ExistsRequest, SetWatches
 
 log = logging.getLogger("zkpy.server")
 
-API: Final = f"{CONSOLE}api/"
-OVERHEAD_BYTES: Final = 16 * 1024
-"""A request of the page, besides the data that it writes."""
+FILES: Final = {
+    each.name: each.read_bytes()
+    for each in (resources.files("zkpy.console") / "page").iterdir()
+    if each.is_file()
+}
+"""Those of the page.  The thread that imports this module reads them."""
 PAGES_MAX: Final = 16
 MEASURE_S: Final = 2.0
 WATCHED_USES_MAX: Final = 50
@@ -95,9 +99,7 @@ class Page:
 
 
 class Console:
-    """Answers the requests of all pages: a `zkpy.web.Site`."""
-
-    connections_max = CONNECTIONS_MAX
+    """Answers the requests of all pages."""
 
     def __init__(
         self,
@@ -113,8 +115,6 @@ class Console:
         self._host = host
         self._step_runner = step_runner
         self._pool = Pool(driver, "console", request_bytes_max=request_bytes_max)
-        self._body_bytes_max = request_bytes_max * 4 // 3 + OVERHEAD_BYTES
-        self._files = _read_files()
         self._pages: dict[str, Page] = {}
         self._watchers: dict[tuple[str | None, str], dict[tuple[Page, str], None]] = {}
         """User and path -> pages that are told of the next change, each with the path that it
@@ -142,10 +142,6 @@ class Console:
             self._leave(page)
         self._pool.close()
 
-    def body_bytes_max(self, request: Request) -> int:
-        """Data are sent as base64."""
-        return self._body_bytes_max if request.path.startswith(API) else 0
-
     def answer(self, request: Request) -> Response | Awaitable[Response]:
         if not request.path.startswith(API):
             return self._show_file(request)
@@ -165,10 +161,10 @@ class Console:
         if request.method not in ("GET", "HEAD"):
             return say(405, "use GET or HEAD", allow="GET, HEAD")
         name = "index.html" if request.path == "/" else request.path.removeprefix(CONSOLE)
-        if name not in self._files:
+        if name not in FILES:
             return say(404, "no such page; / is the console")
         kind = TYPES[name.rpartition(".")[2]]
-        return Response(200, kind, self._files[name], headers=SAFETY)
+        return Response(200, kind, FILES[name], headers=SAFETY)
 
     # --- requests -------------------------------------------------------------------------
 
@@ -275,17 +271,19 @@ class Console:
             await self._watch(reader, question, SetWatches(zxid, [path], [], [path]))
             await self._watch_use(reader, question, zxid, use, path)
         if below == "/":
-            found["uses"] += self._show_keys(reader.client.session)
+            found["uses"] += await self._show_keys(reader.client.session)
         return found
 
-    def _show_keys(self, session: int) -> list[dict[str, Any]]:
+    async def _show_keys(self, session: int) -> list[dict[str, Any]]:
         """The keys of Consul's and etcd's clients.  Their code is loaded when there are any."""
         uses: list[dict[str, Any]] = []
         if self._tables.keyspace(CONSUL).table.count:
+            await load("zkpy.server.catalog.console_keys")
             from zkpy.server.catalog import console_keys as consul
 
             uses += consul.show_keys(self._tables, session)
         if self._tables.keyspace(ETCD).table.count:
+            await load("zkpy.server.etcd.console_keys")
             from zkpy.server.etcd import console_keys as etcd
 
             uses += etcd.show_keys(self._tables, session)
@@ -403,11 +401,6 @@ class Pace:
             return
         await self._step_runner.turn()
         self._since_ns = monotonic_ns()
-
-
-def _read_files() -> dict[str, bytes]:
-    files = resources.files("zkpy.console") / "page"
-    return {each.name: each.read_bytes() for each in files.iterdir() if each.is_file()}
 
 
 def _read_question(body: bytes) -> Question:

@@ -1,0 +1,96 @@
+"""A server that runs imports no code on its event loop."""
+
+import asyncio
+import http.client
+import sys
+import threading
+from types import SimpleNamespace
+
+import pytest
+
+from tests.server.fakes import LIMIT_S
+from tests.server.test_admin_http import serving
+from zkpy.server import loading
+from zkpy.testing.realserver import HOST, RealServer, free_ports
+
+TELLING = """
+import asyncio, runpy, sys
+
+class Finder:
+    def find_spec(self, name, path, target=None):
+        print("import", name, "on the loop" if asyncio._get_running_loop() else "aside", flush=True)
+
+sys.meta_path.insert(0, Finder())
+runpy.run_module("zkpy", run_name="__main__")
+"""
+"""A server that says where it imports each module."""
+
+
+@pytest.fixture(autouse=True)
+def nothing_loaded(monkeypatch):
+    monkeypatch.setattr(loading, "_loaded", set())
+
+
+@pytest.mark.served
+def test_first_requests_import_nothing_on_the_loop(tmp_path):
+    admin, etcd = free_ports(2)
+    more = f"admin.enableServer=true\nadmin.serverPort={admin}\netcdPort={etcd}\n"
+    with RealServer(tmp_path, (sys.executable, "-c", TELLING), more=more) as server:
+        at_rest = server.log.read_text()
+        for port, path in ((admin, "/commands/ruok"), (admin, "/"), (etcd, "/version")):
+            connection = http.client.HTTPConnection(HOST, port, timeout=LIMIT_S)
+            connection.request("GET", path)
+            assert connection.getresponse().status == 200
+            connection.close()
+        later = server.log.read_text().removeprefix(at_rest)
+    for name in ("h11", "zkpy.server.http.console", "zkpy.server.etcd.port"):
+        assert f"import {name} aside" in later
+    assert "on the loop" not in later
+
+
+@pytest.fixture
+def slow_import(monkeypatch):
+    """Imports wait for `may_end`."""
+    slow = SimpleNamespace(begun=threading.Event(), may_end=threading.Event(), names=[])
+
+    def import_module(name):
+        slow.names.append(name)
+        slow.begun.set()
+        assert slow.may_end.wait(LIMIT_S)
+
+    monkeypatch.setattr(loading, "import_module", import_module)
+    yield slow
+    slow.may_end.set()
+    with loading._one_at_a_time:  # a thread that is left must not reach the next test
+        monkeypatch.undo()
+
+
+async def test_connections_wait_while_code_is_loaded(slow_import):
+    async with serving() as site:
+        asked = asyncio.gather(*[site.get("/commands/ruok") for _ in range(3)])
+        assert await asyncio.to_thread(slow_import.begun.wait, LIMIT_S)
+        assert not asked.done()
+        slow_import.may_end.set()
+        assert [status for status, _ in await asked] == [200] * 3
+
+
+async def test_a_port_that_stops_while_code_is_loaded_leaves_no_task(slow_import):
+    before = asyncio.all_tasks()
+    async with serving() as site:
+        await site.connect()
+        assert await asyncio.to_thread(slow_import.begun.wait, LIMIT_S)
+    await asyncio.sleep(0)
+    assert asyncio.all_tasks() == before
+
+
+async def test_a_module_is_loaded_once(slow_import):
+    slow_import.may_end.set()
+    for _ in range(2):
+        await loading.load("a")
+    assert slow_import.names == ["a"]
+
+
+async def test_a_missing_module_is_missed_each_time():
+    for _ in range(2):
+        with pytest.raises(ModuleNotFoundError):
+            await loading.load("a_missing_module")
