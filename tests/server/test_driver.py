@@ -18,6 +18,7 @@ from zkpy.limits import Limits
 from zkpy.server.app import EXIT_HALTED, EXIT_STOPPED
 from zkpy.server.clock import monotonic_ms, monotonic_ns
 from zkpy.server.disk.housekeeping import SNAPSHOT_BACKLOG_MAX
+from zkpy.server.driver import CLOSES_PER_PASS
 from zkpy.server.log_limits import LOG_BURST
 from zkpy.server.serving.tcp import ACCEPTORS
 
@@ -546,3 +547,34 @@ async def churn(bench, times):
         else:
             opened.close()
             await bench.core.until_called("down", downs + 1)
+
+
+async def count_closes(bench):
+    """How many connections each turn of the event loop closes, until none is left."""
+    links, counts = bench.server.clients.links, []
+    while left := len(links):
+        await asyncio.sleep(0)
+        counts.append(left - len(links))
+    return counts
+
+
+async def test_many_connections_are_closed_in_several_passes():
+    async with Bench(limits=Limits(connections_per_address_max=0)) as bench:
+        readers = [(await bench.connect())[0] for _ in range(3 * CLOSES_PER_PASS)]
+        numbers = list(bench.server.clients.links)
+        bench.core.next = Ready(clients=[(each, b"bye") for each in numbers], closes=numbers)
+        bench.server.driver.request_pass()
+        assert max(await count_closes(bench)) == CLOSES_PER_PASS
+        assert [await reader.read() for reader in readers] == [b"bye"] * len(readers)
+        assert "down" not in bench.core.names()
+
+
+async def test_clients_that_leave_together_are_forgotten_in_several_passes():
+    async with Bench(limits=Limits(connections_per_address_max=0)) as bench:
+        count, address = 4 * CLOSES_PER_PASS, ("127.0.0.1", bench.server.address.port)
+        with contextlib.ExitStack() as stack:
+            for _ in range(count):
+                stack.enter_context(socket.create_connection(address))
+            await bench.core.until_called("up", count)
+        assert max(await count_closes(bench)) == CLOSES_PER_PASS
+        assert bench.core.names().count("down") == bench.server.metrics.connections_lost == count

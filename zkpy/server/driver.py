@@ -16,6 +16,7 @@ import asyncio
 import logging
 import sys
 from abc import ABC, abstractmethod
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final, Protocol
 
@@ -33,6 +34,8 @@ log = logging.getLogger("zkpy.server")
 SOON_MS: Final = 1000
 """A new connection needs no pass of its own if the timer is due within this time."""
 WEIGH_BYTES: Final = 32 * 1024 * 1024
+CLOSES_PER_PASS: Final = 50
+"""Connections that are closed in one pass, at 10 to 30 us for each.  Thousands may end together."""
 
 
 class Snapshots(Protocol):
@@ -175,6 +178,10 @@ class Driver:
         """Limits log lines about errors of clients and connections."""
         self._links: dict[int, Link] = {}
         self._held: dict[int, Link] = {}
+        self._closing: deque[Link] = deque()
+        """Connections that later passes close."""
+        self._closed = 0
+        """How many the last pass has closed, and the event loop since."""
         self._last_number = first_number
         self._due = False
         self._passes = 0
@@ -244,6 +251,17 @@ class Driver:
     def choke(self, link: Link, choked: bool) -> None:
         """The client has stopped reading, or reads again."""
         self._guard(self._core.choke_client, link.number, choked, monotonic_ms())
+
+    def put_off_close(self, link: Link) -> bool:
+        """The connection has to be closed.  Returns True if a later pass does that, because this
+        one has closed enough; otherwise the caller does."""
+        if self._closed < CLOSES_PER_PASS:
+            self._closed += 1
+            return False
+        self._closing.append(link)
+        if not self._due:
+            self.request_pass()
+        return True
 
     def down(self, link: Link) -> None:
         """The connection is closed."""
@@ -380,6 +398,9 @@ class Driver:
             self._submit(ready.disk)
         if ready.clients:
             self._write(ready.clients, ready.updated, now_ns)
+        self._closed = 0
+        if self._closing:
+            self._close_more()
         for number in ready.closes:
             self._close(number)
         for word_link, word in self._core.take_admin():
@@ -433,8 +454,15 @@ class Driver:
 
     def _close(self, number: int) -> None:
         link = self._links.pop(number, None)
-        if link is not None:
+        if link is not None and not self.put_off_close(link):
             link.close()
+
+    def _close_more(self) -> None:
+        self._closed = min(len(self._closing), CLOSES_PER_PASS)
+        for _ in range(self._closed):
+            self._closing.popleft().close()
+        if self._closing and not self._due:
+            self.request_pass()
 
     def _release(self) -> None:
         overloaded = self._core.overloaded

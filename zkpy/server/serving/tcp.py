@@ -250,9 +250,12 @@ class TcpClientLink(Link):
     def data_received(self, data: bytes) -> None:
         self._driver.receive(self, data)
 
-    def eof_received(self) -> None:
-        """The client closed first.  One that ends its session waits for the server to close."""
+    def eof_received(self) -> bool:
+        """The client closed first.  One that ends its session waits for the server to close.
+
+        The event loop closes the connection unless this returns True."""
         self._clients.metrics.connections_lost += 1
+        return self._driver.put_off_close(self)
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._transport = None
