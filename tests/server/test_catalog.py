@@ -24,7 +24,7 @@ from zkpy.server.boot import bind_clients, build_replica
 from zkpy.server.catalog import short_connections
 from zkpy.server.catalog.checks import Calls
 from zkpy.server.catalog.short_connections import Login, send_requests
-from zkpy.server.http.admin_ports import bind_http
+from zkpy.server.http.admin_ports import CATALOG, DNS, bind_http
 from zkpy.state.znode import data_of
 from zkpy.testing.realserver import free_ports
 from zkpy.wire.codes import OpCode
@@ -47,11 +47,13 @@ LOOPS = ["uvloop"]
 class Port:
     """A client of the port, and the znodes of the server behind it."""
 
-    def __init__(self, driver, replica, port, dns=0):
+    def __init__(self, driver, replica, ports):
+        """`ports`: name -> number."""
         self.driver = driver
         self.replica = replica
-        self.port = port
-        self.dns = dns
+        self.ports = ports
+        self.port = ports[CATALOG]
+        self.dns = ports.get(DNS)
         self.last_head = ""
 
     async def ask(self, method, path, body=None, host="127.0.0.1", **headers):
@@ -107,8 +109,8 @@ async def serving(directory, *options):
         running = asyncio.create_task(server.run())
         await server.listening.wait()
         try:
-            found = [port.sockets[0].getsockname()[1] for port in ports]
-            yield Port(server.driver, replica, *found)
+            found = {port.name: port.bound.port for port in ports}
+            yield Port(server.driver, replica, {"client": server.address.port, **found})
         finally:
             server.stop()
             assert await running == 0

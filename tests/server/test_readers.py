@@ -15,6 +15,7 @@ from types import SimpleNamespace
 import pytest
 
 from tests.server.test_process import LIMIT_S, connect, serve, start
+from zkpy.server.http.step_runner import StepRunner
 from zkpy.server.readers.inquiries import Inquiries
 from zkpy.server.readers.reports import PATHS_AT_ONCE
 from zkpy.server.readers.supervisor import Line, Readers
@@ -336,7 +337,7 @@ async def test_a_command_waits_as_long_as_pieces_of_a_report_come(monkeypatch):
     line = SimpleNamespace(number=1, is_ready=True, write=lambda data: None)
     shown = []
     figures = SimpleNamespace(show=lambda listed, tables: shown.append(listed))
-    asking = Inquiries({1: line}, figures, None)
+    asking = Inquiries({1: line}, figures, None, StepRunner(asyncio.get_running_loop()))
     pieces = [b'["watches", [[1, 2, "/%d"]]]' % number for number in range(3)]
 
     async def wait(futures, **options):
@@ -351,7 +352,7 @@ async def test_a_command_waits_as_long_as_pieces_of_a_report_come(monkeypatch):
 
 async def test_a_command_whose_client_has_left_keeps_no_table():
     line = SimpleNamespace(number=1, is_ready=True, write=lambda data: None)
-    asking = Inquiries({1: line}, None, None)
+    asking = Inquiries({1: line}, None, None, None)
     command = asyncio.create_task(asking.refresh(["watches"]))
     await asyncio.sleep(0)
     command.cancel()

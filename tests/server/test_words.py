@@ -3,6 +3,7 @@
 import asyncio
 import logging
 
+from zkpy.server.http.step_runner import StepRunner
 from zkpy.server.serving.fourletter import WordAnswers
 
 
@@ -23,15 +24,19 @@ class FakeLink:
         self.closed.set()
 
 
+def answers_of(answer):
+    return WordAnswers(StepRunner(asyncio.get_running_loop()), answer)
+
+
 async def test_a_short_answer_is_sent_at_once():
     link = FakeLink()
-    WordAnswers(asyncio.get_running_loop(), lambda word: iter([word.encode()])).send(link, "ruok")
+    answers_of(lambda word: iter([word.encode()])).send(link, "ruok")
     assert link.done == ["hold", b"ruok", "close"]
 
 
 async def test_a_long_answer_leaves_the_loop_free_between_its_pieces():
     link, between = FakeLink(), 0
-    answers = WordAnswers(asyncio.get_running_loop(), lambda word: iter([b"1", b"2", b"3"]))
+    answers = answers_of(lambda word: iter([b"1", b"2", b"3"]))
     answers.send(link, "wchp")
     while not link.closed.is_set():
         between += 1
@@ -49,7 +54,7 @@ async def test_an_answer_ends_with_its_connection():
             yield b"x"
 
     link = FakeLink()
-    WordAnswers(asyncio.get_running_loop(), pieces).send(link, "wchp")
+    answers_of(pieces).send(link, "wchp")
     link.is_open = False
     await asyncio.sleep(0.01)
     assert len(made) == 2
@@ -63,6 +68,18 @@ async def test_an_error_ends_the_answer_and_is_logged(caplog):
             raise ValueError
 
         link = FakeLink()
-        WordAnswers(asyncio.get_running_loop(), pieces).send(link, "wchp")
+        answers_of(pieces).send(link, "wchp")
         assert link.done == ["hold", b"1", "close"]
     assert "cannot complete the answer to a four-letter word" in caplog.text
+
+
+async def test_a_word_is_not_looked_at_while_steps_must_wait():
+    link, state = FakeLink(), ["half"]
+    step_runner = StepRunner(asyncio.get_running_loop(), lambda: state == ["half"])
+    WordAnswers(step_runner, lambda word: iter([state[0].encode()])).send(link, "mntr")
+    for _ in range(3):
+        await asyncio.sleep(0)
+    assert link.done == ["hold"]
+    state[0] = "whole"
+    await link.closed.wait()
+    assert link.done == ["hold", b"whole", "close"]

@@ -161,7 +161,7 @@ class Tables:
     @property
     def zxid(self) -> int:
         """The zxid of the last applied transaction."""
-        return self._replica.state.zxid
+        return self._replica.zxid
 
     def watched_paths(self) -> Iterator[str]:
         return self._watches.watched_paths()

@@ -23,6 +23,7 @@ from typing import Final, Protocol
 from zkpy.admin.metrics import Metrics
 from zkpy.effects import DiskBatch, Ready, SnapshotStep
 from zkpy.server.clock import NS_PER_MS, monotonic_ms, monotonic_ns
+from zkpy.server.http.step_runner import StepRunner
 from zkpy.server.log_limits import FailureLog
 from zkpy.server.serving.fourletter import WordAnswers
 from zkpy.summary import Summary
@@ -48,6 +49,8 @@ class Core(Protocol):
 
     @property
     def snapshots(self) -> Snapshots: ...
+    @property
+    def amid_multi(self) -> bool: ...
     def overloaded(self, link: int) -> bool:
         """Too much is outstanding, in all or from this client: stop reading from it for now."""
 
@@ -172,7 +175,7 @@ class Driver:
         self._metrics = metrics
         self._submit = submit
         self._submit_snapshot = submit_snapshot
-        self._words = WordAnswers(loop, answer)
+        self._words = WordAnswers(StepRunner(loop, lambda: core.amid_multi), answer)
         self._on_halt = on_halt
         self._failures = FailureLog()
         """Limits log lines about errors of clients and connections."""

@@ -270,6 +270,11 @@ class Reader(ClientServer):
     def state(self) -> ReplicatedState:
         return self._copy.state
 
+    @property
+    def amid_multi(self) -> bool:
+        """Never, for those who ask: a reader answers no command from its tree."""
+        return False
+
     # --- from the main process ---
 
     def receive_peer(self, sid: int, message: Frame, now: int) -> None:

@@ -164,6 +164,7 @@ class Keys:
     async def answer(self, request: Request, query: Query, caller: Caller) -> Response:
         """Raises Refusal."""
         kind, _, rest = query.path.partition("/")
+        await self._step_runner.until_free()
         access = kv.Access(self._replica.state.tree, caller.identities)
         if kind == "kv":
             return await self._answer_kv(request, query, rest, access)

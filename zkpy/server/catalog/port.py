@@ -294,7 +294,7 @@ class CatalogSite:
     async def _look_up(self, asked: Asked) -> tuple[int, Response]:
         """An answer with all that has happened until now, and its index.  Thousands may ask the
         same."""
-        query, zxid = asked.query, self._replica.state.zxid
+        query, zxid = asked.query, self._replica.zxid
         wanted = {key: each for key, each in query.parameters.items() if key not in SAY_WHEN}
         known = (
             *(query.path, tuple(wanted.items()), asked.identities, asked.machines),
@@ -306,7 +306,8 @@ class CatalogSite:
             del self._answers[next(iter(self._answers))]
         async with made.lock:
             if made.response is None or made.zxid < zxid:
-                begun = self._replica.state.zxid
+                await self._step_runner.until_free()
+                begun = self._replica.zxid
                 view = self._view(asked.identities, asked.machines)
                 work = queries.respond(query, view, asked.route, asked.rest)
                 answer = await self._step_runner.finish(work)
@@ -315,6 +316,7 @@ class CatalogSite:
 
     async def _write(self, request: Request, query: Query, act: Action, rest: str) -> Response:
         caller = self._find_caller(request, query)
+        await self._step_runner.until_free()
         await act(self._registrations, caller, query, rest, request.body)
         return Response(200, JSON, b"")
 

@@ -68,6 +68,8 @@ class Members:
 
     def publish(self, api: Api) -> None:
         """Have the others know where this member is.  It is called now and then."""
+        if self._replica.amid_multi:
+            return
         me = b"%d" % self._me
         rows = self._replica.keys.rows(ETCD_MEMBERS)
         url = self._own_url().encode()

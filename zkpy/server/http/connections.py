@@ -137,10 +137,16 @@ def _settle(future: asyncio.Future[bool], result: bool) -> None:
 class Hub:
     """Shared by all HTTP connections of one server."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, idle_s: float) -> None:
+    def __init__(
+        self,
+        loop: asyncio.AbstractEventLoop,
+        idle_s: float,
+        must_wait: Callable[[], bool] = lambda: False,
+    ) -> None:
+        """`must_wait`: see `StepRunner`."""
         self.loop = loop
         self.idle_s = idle_s
-        self.step_runner = StepRunner(loop)
+        self.step_runner = StepRunner(loop, must_wait)
         self.rooms: dict[str, Room] = {}
         """The connections of each port, by its name."""
         self.changes = Complaints()

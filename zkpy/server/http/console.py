@@ -360,7 +360,9 @@ class Console:
     async def _measure(self) -> None:
         while True:
             try:
+                await self._step_runner.until_free()
                 await self._member_poll.ask(self._view())
+                await self._step_runner.until_free()
                 self._look()
             except Exception:  # a wrong figure must not end the server
                 log.exception("cannot make the overview of the console")
@@ -397,7 +399,7 @@ class Pace:
         self._since_ns = monotonic_ns()
 
     async def __call__(self) -> None:
-        if monotonic_ns() - self._since_ns < SLICE_NS:
+        if monotonic_ns() - self._since_ns < SLICE_NS and not self._step_runner.must_wait():
             return
         await self._step_runner.turn()
         self._since_ns = monotonic_ns()

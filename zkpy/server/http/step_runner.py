@@ -22,10 +22,16 @@ class StepRunner:
     """Runs steps in turn for a millisecond or so, and rests as long as they took.
 
     A step may wake a coroutine, whose work then counts as the step's.  Processor time counts: on a
-    busy machine, the time of other programs would make the rests many times as long."""
+    busy machine, the time of other programs would make the rests many times as long.
 
-    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+    No step runs while `must_wait()`, which is while the replica applies a long multi in parts.  The
+    step would see half of it, or make the replica apply the rest at once."""
+
+    def __init__(
+        self, loop: asyncio.AbstractEventLoop, must_wait: Callable[[], bool] = lambda: False
+    ) -> None:
         self._loop = loop
+        self.must_wait = must_wait
         self._steps: deque[Callable[[], None]] = deque()
         self._due: asyncio.Handle | None = None
         self._at_once = 1
@@ -41,12 +47,22 @@ class StepRunner:
 
     async def turn(self) -> None:
         """Wait for a turn, as a step does."""
+        await self._next_turn()
+        await self.until_free()  # a pass of the core may have come first
+
+    async def until_free(self) -> None:
+        """Wait only while steps must.  For a coroutine that something else has woken."""
+        while self.must_wait():
+            await self._next_turn()
+
+    def _next_turn(self) -> "asyncio.Future[None]":
         turn = self._loop.create_future()
         self.add(partial(_wake, turn))
-        await turn
+        return turn
 
     async def finish(self, work: Generator[None, None, _T]) -> _T:
         """Do long work, which yields after each short step, and return its result."""
+        await self.until_free()
         until_ns = thread_time_ns() + SLICE_NS
         while True:
             for _ in range(STEPS_AT_ONCE):
@@ -66,6 +82,9 @@ class StepRunner:
         """Rest after the last step too: another may be added right after it."""
         if not self._steps:
             self._due = None
+            return
+        if self.must_wait():
+            self._due = self._loop.call_later(REST_S_MIN, self._run)
             return
         # The event loop runs the coroutines that the steps wake between these two calls.
         self._loop.call_soon(self._begin_woken)

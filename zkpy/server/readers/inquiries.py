@@ -12,6 +12,7 @@ import attrs
 
 from zkpy.admin.documents import BY_NAME
 from zkpy.admin.web import is_for_console
+from zkpy.server.http.step_runner import StepRunner
 from zkpy.server.readers.reports import CONNECTIONS, RESET, Figures, Listed, asks_for
 from zkpy.server.serving.fourletter import WordAnswers
 from zkpy.web import Request, Response, Site
@@ -46,13 +47,18 @@ class _Question:
 
 class Inquiries:
     def __init__(
-        self, lines: Mapping[int, Line], figures: Figures, answer: Callable[[str], Iterator[bytes]]
+        self,
+        lines: Mapping[int, Line],
+        figures: Figures,
+        answer: Callable[[str], Iterator[bytes]],
+        step_runner: StepRunner,
     ) -> None:
         """`answer` answers a four-letter word."""
         self._loop = asyncio.get_running_loop()
         self._lines = lines
         self._figures = figures
-        self._words = WordAnswers(self._loop, answer)
+        self._step_runner = step_runner
+        self._words = WordAnswers(step_runner, answer)
         self._questions: dict[int, _Question] = {}
         self._last_question = 0
         self._tasks: set[asyncio.Task[None]] = set()
@@ -77,6 +83,7 @@ class Inquiries:
         finally:  # an HTTP client that leaves cancels this
             del self._questions[number]
         self._figures.show(question.listed, tables)
+        await self._step_runner.until_free()
 
     def receive(self, reader: int, body: bytes) -> None:
         """Take a piece of a reader's report."""

@@ -33,6 +33,7 @@ from zkpy.replica.readers.relaying import EVERY, TEMPLATE, Relay, open_relay
 from zkpy.replica.status import Status, status_of
 from zkpy.server.clock import monotonic_ms
 from zkpy.server.driver import Driver
+from zkpy.server.http.step_runner import StepRunner
 from zkpy.server.members.connections import OtherMembers
 from zkpy.server.readers.acceptors import (
     EITHER,
@@ -247,7 +248,8 @@ class Readers:
         self._driver = driver
         self._members = members
         driver.ensemble = self
-        self.inquiries = Inquiries(self._lines, self.figures, answer)
+        step_runner = StepRunner(self._loop, lambda: self._replica.amid_multi)
+        self.inquiries = Inquiries(self._lines, self.figures, answer, step_runner)
         self.acceptors = Acceptors(clients, self._choose)
         self._template: Line | None = Line(self, TEMPLATE, self._channel)
         template = self._template

@@ -1,6 +1,5 @@
 """Sends the answers to four-letter words, long ones piece by piece."""
 
-import asyncio
 import logging
 from collections.abc import Callable, Iterator
 from functools import partial
@@ -22,16 +21,20 @@ class Asking(Protocol):
 
 
 class WordAnswers:
-    def __init__(
-        self, loop: asyncio.AbstractEventLoop, answer: Callable[[str], Iterator[bytes]]
-    ) -> None:
+    def __init__(self, step_runner: StepRunner, answer: Callable[[str], Iterator[bytes]]) -> None:
         self._answer = answer
-        self._step_runner = StepRunner(loop)
+        self._step_runner = step_runner
 
     def send(self, link: Asking, word: str) -> None:
         """Answer and close.  A short answer leaves as one write, since clients such as kazoo read
         it with a single recv."""
         link.hold()  # nothing behind a word is read, and `stat` shows that
+        if self._step_runner.must_wait():
+            self._step_runner.add(partial(self._begin, link, word))
+        else:
+            self._begin(link, word)
+
+    def _begin(self, link: Asking, word: str) -> None:
         pieces = self._answer(word)
         self._send_piece(link, _next(pieces), pieces)
 
