@@ -17,7 +17,7 @@ import pytest
 from tests.server.test_process import LIMIT_S, connect, serve, start
 from zkpy.server.http.step_runner import StepRunner
 from zkpy.server.readers.inquiries import Inquiries
-from zkpy.server.readers.reports import PATHS_AT_ONCE
+from zkpy.server.readers.reports import PATHS_AT_ONCE, SHARDS, Figures
 from zkpy.server.readers.supervisor import Line, Readers
 from zkpy.wire.client import ClientConnection, Request, Role
 from zkpy.wire.codes import OpCode
@@ -335,8 +335,7 @@ def test_long_tables_of_readers_come_in_pieces(start, connect, tmp_path):
 
 async def test_a_command_waits_as_long_as_pieces_of_a_report_come(monkeypatch):
     line = SimpleNamespace(number=1, is_ready=True, write=lambda data: None)
-    shown = []
-    figures = SimpleNamespace(show=lambda listed, tables: shown.append(listed))
+    figures = Figures(None, None)
     asking = Inquiries({1: line}, figures, None, StepRunner(asyncio.get_running_loop()))
     pieces = [b'["watches", [[1, 2, "/%d"]]]' % number for number in range(3)]
 
@@ -347,7 +346,23 @@ async def test_a_command_waits_as_long_as_pieces_of_a_report_come(monkeypatch):
 
     monkeypatch.setattr(asyncio, "wait", wait)
     await asking.refresh(["watches"])
-    assert shown[0].watches.by_link == {1: (2, ["/0", "/1", "/2"])}
+    assert figures.listed.watches.by_link == {1: (2, ["/0", "/1", "/2"])}
+
+
+async def test_the_watches_of_the_last_report_are_freed_in_steps():
+    """An answer that has begun to read them goes on."""
+    figures, paths = Figures(None, None), [f"/{number}" for number in range(10 * SHARDS)]
+    old = figures.listed.watches
+    old.add([[1, 2, path] for path in paths])
+    reading, left = old.paths(), []
+
+    async def finish(work):
+        left.extend(len(old.shards) for _ in work)
+
+    await Inquiries({}, figures, None, SimpleNamespace(finish=finish)).refresh(["watches"])
+    assert left == list(range(left[0], -1, -1)) and left[0] > SHARDS // 2
+    assert not old.by_link and not list(figures.listed.watches.paths())
+    assert sorted(reading) == sorted(paths)
 
 
 async def test_a_command_whose_client_has_left_keeps_no_table():

@@ -66,9 +66,11 @@ class Inquiries:
     async def refresh(self, tables: Sequence[str]) -> None:
         """Get the figures of all readers, and these tables."""
         asked = [line for line in self._lines.values() if line.is_ready]
-        if not asked:
-            self._figures.show(Listed(), tables)
-            return
+        listed = await self._ask(asked, tables) if asked else Listed()
+        self._figures.show(listed, tables)
+        await self._step_runner.finish(listed.watches.free())
+
+    async def _ask(self, asked: list[Line], tables: Sequence[str]) -> Listed:
         self._last_question += 1
         number = self._last_question
         missing = dict.fromkeys(line.number for line in asked)
@@ -82,8 +84,7 @@ class Inquiries:
                 await asyncio.wait([question.answered], timeout=REPORT_S)
         finally:  # an HTTP client that leaves cancels this
             del self._questions[number]
-        self._figures.show(question.listed, tables)
-        await self._step_runner.until_free()
+        return question.listed
 
     def receive(self, reader: int, body: bytes) -> None:
         """Take a piece of a reader's report."""

@@ -6,14 +6,15 @@ the counts and in pieces, so that both processes serve clients in between.
 """
 
 import json
-from collections.abc import Iterable, Iterator, Sequence
-from itertools import chain, islice
+from collections.abc import Generator, Iterable, Iterator, Sequence
+from itertools import chain, filterfalse, islice
 from typing import TYPE_CHECKING, Any, Final
 
 import attrs
 
 from zkpy.admin.metrics import Metrics
 from zkpy.admin.view import ConnectionView
+from zkpy.catalog.steps import use_up
 from zkpy.replica.clients.connections import Clients
 from zkpy.replica.clients.links import ClientLink
 from zkpy.replica.core import Replica
@@ -38,6 +39,9 @@ _TABLES: Final[dict[str, tuple[str, ...]]] = {
 CONNECTIONS_AT_ONCE: Final = 100
 PATHS_AT_ONCE: Final = 1000
 """A piece with so many takes each process about a millisecond."""
+SHARDS: Final = 256
+"""Dicts among which the watched paths are divided: one dict of 200,000 takes 10 ms to grow, and as
+long to free."""
 SAMPLES_SENT: Final = 1024
 """Values that a report has for percentiles, out of those since the last one."""
 
@@ -181,15 +185,29 @@ class WatchTable:
 
     by_link: dict[int, tuple[int, list[str]]] = attrs.field(factory=dict)
     """Link -> its session and the paths that it watches."""
-    by_path: dict[str, list[int]] = attrs.field(factory=dict)
-    """Path -> the sessions that watch it."""
+    shards: dict[int, dict[str, list[int]]] = attrs.field(factory=dict)
+    """Each of them: path -> the sessions that watch it."""
     count: int = 0
 
     def add(self, rows: list[Any]) -> None:
         self.count += len(rows)
         for link, session, path in rows:
             self.by_link.setdefault(link, (session, []))[1].append(path)
-            self.by_path.setdefault(path, []).append(session)
+            self.shards.setdefault(hash(path) % SHARDS, {}).setdefault(path, []).append(session)
+
+    def watchers(self, path: str) -> list[int]:
+        return self.shards.get(hash(path) % SHARDS, {}).get(path, [])
+
+    def paths(self) -> Iterator[str]:
+        """All that are there now, also after `free`."""
+        return chain.from_iterable(use_up(list(self.shards.values())))
+
+    def free(self) -> Generator[None, None, None]:
+        """Drop the parts, one in each step.  They stay whole for answers that still read them."""
+        for parts in (self.by_link, self.shards):
+            while parts:
+                parts.popitem()
+                yield
 
 
 @attrs.define
@@ -217,11 +235,11 @@ class Figures:
         self._last.pop(reader, None)
 
     def show(self, listed: Listed, tables: Sequence[str]) -> None:
-        """These tables are complete."""
+        """These tables are complete.  `listed` gets the watches that they replace."""
         if CONNECTIONS in tables:
             self.listed.connections = listed.connections
         if WATCHES in tables:
-            self.listed.watches = listed.watches
+            self.listed.watches, listed.watches = listed.watches, self.listed.watches
 
     def add(self, reader: int, found: dict[str, Any]) -> None:
         """Add the counts of a report."""
@@ -272,18 +290,18 @@ class AllTables(Tables):
         self._listed = figures.listed
 
     def watched_paths(self) -> Iterator[str]:
-        theirs = self._listed.watches.by_path
-        return chain((path for path in super().watched_paths() if path not in theirs), theirs)
+        theirs = self._listed.watches
+        return chain(filterfalse(theirs.watchers, super().watched_paths()), theirs.paths())
 
     def watchers(self, path: str) -> list[int]:
-        return super().watchers(path) + self._listed.watches.by_path.get(path, [])
+        return super().watchers(path) + self._listed.watches.watchers(path)
 
     def count_watches(self) -> WatchCounts:
         own, theirs = super().count_watches(), self._listed.watches
-        shared = sum(map(theirs.by_path.__contains__, super().watched_paths()))
+        shared = sum(1 for path in super().watched_paths() if theirs.watchers(path))
         return WatchCounts(
             own.connections + len(theirs.by_link),
-            own.paths + len(theirs.by_path) - shared,
+            own.paths + sum(map(len, theirs.shards.values())) - shared,
             own.watches + theirs.count,
         )
 
