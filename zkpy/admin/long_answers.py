@@ -3,8 +3,8 @@
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-PIECE_CHARACTERS: Final = 16 * 1024
-"""About two milliseconds of work."""
+PIECE_CHARACTERS: Final = 8 * 1024
+"""One to two milliseconds of work."""
 TEXT_CHARACTERS: Final = 16
 """The least that a text counts for, since even an empty one took some work."""
 

@@ -37,7 +37,7 @@ _TABLES: Final[dict[str, tuple[str, ...]]] = {
     **dict.fromkeys(("wchs", "wchc", "wchp"), (WATCHES,)),
 }
 CONNECTIONS_AT_ONCE: Final = 100
-PATHS_AT_ONCE: Final = 1000
+PATHS_AT_ONCE: Final = 500
 """A piece with so many takes each process about a millisecond."""
 SHARDS: Final = 256
 """Dicts among which the watched paths are divided: one dict of 200,000 takes 10 ms to grow, and as
