@@ -101,6 +101,18 @@ async def test_a_past_deadline_asks_for_another_pass():
         await bench.core.until(lambda: "timer" in bench.core.names())
 
 
+async def test_long_work_gets_one_pass_in_each_loop_turn():
+    """Also after saved batches, whose passes come before the one that was asked for."""
+    async with Bench() as bench:
+        bench.core.deadline = lambda: 0
+        for number in range(5):
+            bench.server.driver.saved(number)
+        settled = bench.core.passes
+        for _ in range(3):
+            await asyncio.sleep(0)
+        assert bench.core.passes == settled + 3
+
+
 async def test_a_connection_closes_after_its_last_bytes():
     async with Bench() as bench:
         reader, _ = await bench.connect()

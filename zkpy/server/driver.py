@@ -187,6 +187,8 @@ class Driver:
         """How many the last pass has closed, and the event loop since."""
         self._last_number = first_number
         self._due = False
+        self._queued = False
+        """The event loop will call `_pass_if_due`."""
         self._passes = 0
         """Passes that wrote to clients."""
         self._received_bytes = 0
@@ -327,7 +329,6 @@ class Driver:
             return
         if following is not None:
             self._submit(following)
-        self._due = True
         self._pass()
 
     def set_low_space(self, low: bool) -> None:
@@ -364,11 +365,20 @@ class Driver:
     # --- the pass ---------------------------------------------------------------
 
     def request_pass(self) -> None:
+        """At most one call waits in the event loop.  During long work, each pass asks for the next
+        one: a second call would run a second pass in each round, before any client is read."""
         self._due = True
-        self._loop.call_soon(self._pass)
+        if not self._queued:
+            self._queued = True
+            self._loop.call_soon(self._pass_if_due)
+
+    def _pass_if_due(self) -> None:
+        self._queued = False
+        if self._due:  # `saved` or the timer may have run it already
+            self._pass()
 
     def _pass(self) -> None:
-        if self.stopped or not self._due:  # `saved` may have run it already
+        if self.stopped:
             return
         self._due = False
         try:
@@ -491,7 +501,6 @@ class Driver:
 
     def _on_timer(self) -> None:
         self._timer = None
-        self._due = True
         self._pass()
 
     # --- failures ---------------------------------------------------------------
