@@ -16,12 +16,14 @@ import asyncio
 import logging
 import sys
 from abc import ABC, abstractmethod
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final, Protocol
 
 from zkpy.admin.metrics import Metrics
 from zkpy.effects import DiskBatch, Ready, SnapshotStep
 from zkpy.server.clock import NS_PER_MS, monotonic_ms, monotonic_ns
+from zkpy.server.http.step_runner import StepRunner
 from zkpy.server.log_limits import FailureLog
 from zkpy.server.serving.fourletter import WordAnswers
 from zkpy.summary import Summary
@@ -33,6 +35,8 @@ log = logging.getLogger("zkpy.server")
 SOON_MS: Final = 1000
 """A new connection needs no pass of its own if the timer is due within this time."""
 WEIGH_BYTES: Final = 32 * 1024 * 1024
+CLOSES_PER_PASS: Final = 50
+"""Connections that are closed in one pass, at 10 to 30 us for each.  Thousands may end together."""
 
 
 class Snapshots(Protocol):
@@ -45,6 +49,8 @@ class Core(Protocol):
 
     @property
     def snapshots(self) -> Snapshots: ...
+    @property
+    def amid_multi(self) -> bool: ...
     def overloaded(self, link: int) -> bool:
         """Too much is outstanding, in all or from this client: stop reading from it for now."""
 
@@ -169,14 +175,20 @@ class Driver:
         self._metrics = metrics
         self._submit = submit
         self._submit_snapshot = submit_snapshot
-        self._words = WordAnswers(loop, answer)
+        self._words = WordAnswers(StepRunner(loop, lambda: core.amid_multi), answer)
         self._on_halt = on_halt
         self._failures = FailureLog()
         """Limits log lines about errors of clients and connections."""
         self._links: dict[int, Link] = {}
         self._held: dict[int, Link] = {}
+        self._closing: deque[Link] = deque()
+        """Connections that later passes close."""
+        self._closed = 0
+        """How many the last pass has closed, and the event loop since."""
         self._last_number = first_number
         self._due = False
+        self._queued = False
+        """The event loop will call `_pass_if_due`."""
         self._passes = 0
         """Passes that wrote to clients."""
         self._received_bytes = 0
@@ -245,6 +257,17 @@ class Driver:
         """The client has stopped reading, or reads again."""
         self._guard(self._core.choke_client, link.number, choked, monotonic_ms())
 
+    def put_off_close(self, link: Link) -> bool:
+        """The connection has to be closed.  Returns True if a later pass does that, because this
+        one has closed enough; otherwise the caller does."""
+        if self._closed < CLOSES_PER_PASS:
+            self._closed += 1
+            return False
+        self._closing.append(link)
+        if not self._due:
+            self.request_pass()
+        return True
+
     def down(self, link: Link) -> None:
         """The connection is closed."""
         self._held.pop(link.number, None)
@@ -306,7 +329,6 @@ class Driver:
             return
         if following is not None:
             self._submit(following)
-        self._due = True
         self._pass()
 
     def set_low_space(self, low: bool) -> None:
@@ -343,11 +365,20 @@ class Driver:
     # --- the pass ---------------------------------------------------------------
 
     def request_pass(self) -> None:
+        """At most one call waits in the event loop.  During long work, each pass asks for the next
+        one: a second call would run a second pass in each round, before any client is read."""
         self._due = True
-        self._loop.call_soon(self._pass)
+        if not self._queued:
+            self._queued = True
+            self._loop.call_soon(self._pass_if_due)
+
+    def _pass_if_due(self) -> None:
+        self._queued = False
+        if self._due:  # `saved` or the timer may have run it already
+            self._pass()
 
     def _pass(self) -> None:
-        if self.stopped or not self._due:  # `saved` may have run it already
+        if self.stopped:
             return
         self._due = False
         try:
@@ -380,6 +411,9 @@ class Driver:
             self._submit(ready.disk)
         if ready.clients:
             self._write(ready.clients, ready.updated, now_ns)
+        self._closed = 0
+        if self._closing:
+            self._close_more()
         for number in ready.closes:
             self._close(number)
         for word_link, word in self._core.take_admin():
@@ -433,8 +467,15 @@ class Driver:
 
     def _close(self, number: int) -> None:
         link = self._links.pop(number, None)
-        if link is not None:
+        if link is not None and not self.put_off_close(link):
             link.close()
+
+    def _close_more(self) -> None:
+        self._closed = min(len(self._closing), CLOSES_PER_PASS)
+        for _ in range(self._closed):
+            self._closing.popleft().close()
+        if self._closing and not self._due:
+            self.request_pass()
 
     def _release(self) -> None:
         overloaded = self._core.overloaded
@@ -460,7 +501,6 @@ class Driver:
 
     def _on_timer(self) -> None:
         self._timer = None
-        self._due = True
         self._pass()
 
     # --- failures ---------------------------------------------------------------

@@ -42,6 +42,7 @@ from zkpy.server.driver import Driver
 from zkpy.server.http.connections import ChangeSignal
 from zkpy.server.http.step_runner import StepRunner
 from zkpy.server.in_process_client import InProcessClient, RequestError
+from zkpy.server.loading import load
 from zkpy.server.serving.descriptors import find_limit, share_for_port
 from zkpy.state import paths
 from zkpy.web import JSON, Request, Response, is_from_browser, is_own_host, say
@@ -293,7 +294,7 @@ class CatalogSite:
     async def _look_up(self, asked: Asked) -> tuple[int, Response]:
         """An answer with all that has happened until now, and its index.  Thousands may ask the
         same."""
-        query, zxid = asked.query, self._replica.state.zxid
+        query, zxid = asked.query, self._replica.zxid
         wanted = {key: each for key, each in query.parameters.items() if key not in SAY_WHEN}
         known = (
             *(query.path, tuple(wanted.items()), asked.identities, asked.machines),
@@ -305,7 +306,8 @@ class CatalogSite:
             del self._answers[next(iter(self._answers))]
         async with made.lock:
             if made.response is None or made.zxid < zxid:
-                begun = self._replica.state.zxid
+                await self._step_runner.until_free()
+                begun = self._replica.zxid
                 view = self._view(asked.identities, asked.machines)
                 work = queries.respond(query, view, asked.route, asked.rest)
                 answer = await self._step_runner.finish(work)
@@ -314,6 +316,7 @@ class CatalogSite:
 
     async def _write(self, request: Request, query: Query, act: Action, rest: str) -> Response:
         caller = self._find_caller(request, query)
+        await self._step_runner.until_free()
         await act(self._registrations, caller, query, rest, request.body)
         return Response(200, JSON, b"")
 
@@ -340,6 +343,7 @@ class CatalogSite:
     async def _resolve(self, request: Request) -> Response:
         """A DNS question from the member of another data centre."""
         try:
+            await load("zkpy.server.catalog.dns")
             resolver = self.resolver
         except ImportError:
             return say(501, "DNS questions need the package dnspython on this server")

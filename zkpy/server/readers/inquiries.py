@@ -12,6 +12,7 @@ import attrs
 
 from zkpy.admin.documents import BY_NAME
 from zkpy.admin.web import is_for_console
+from zkpy.server.http.step_runner import StepRunner
 from zkpy.server.readers.reports import CONNECTIONS, RESET, Figures, Listed, asks_for
 from zkpy.server.serving.fourletter import WordAnswers
 from zkpy.web import Request, Response, Site
@@ -46,13 +47,18 @@ class _Question:
 
 class Inquiries:
     def __init__(
-        self, lines: Mapping[int, Line], figures: Figures, answer: Callable[[str], Iterator[bytes]]
+        self,
+        lines: Mapping[int, Line],
+        figures: Figures,
+        answer: Callable[[str], Iterator[bytes]],
+        step_runner: StepRunner,
     ) -> None:
         """`answer` answers a four-letter word."""
         self._loop = asyncio.get_running_loop()
         self._lines = lines
         self._figures = figures
-        self._words = WordAnswers(self._loop, answer)
+        self._step_runner = step_runner
+        self._words = WordAnswers(step_runner, answer)
         self._questions: dict[int, _Question] = {}
         self._last_question = 0
         self._tasks: set[asyncio.Task[None]] = set()
@@ -60,9 +66,11 @@ class Inquiries:
     async def refresh(self, tables: Sequence[str]) -> None:
         """Get the figures of all readers, and these tables."""
         asked = [line for line in self._lines.values() if line.is_ready]
-        if not asked:
-            self._figures.show(Listed(), tables)
-            return
+        listed = await self._ask(asked, tables) if asked else Listed()
+        self._figures.show(listed, tables)
+        await self._step_runner.finish(listed.watches.free())
+
+    async def _ask(self, asked: list[Line], tables: Sequence[str]) -> Listed:
         self._last_question += 1
         number = self._last_question
         missing = dict.fromkeys(line.number for line in asked)
@@ -76,7 +84,7 @@ class Inquiries:
                 await asyncio.wait([question.answered], timeout=REPORT_S)
         finally:  # an HTTP client that leaves cancels this
             del self._questions[number]
-        self._figures.show(question.listed, tables)
+        return question.listed
 
     def receive(self, reader: int, body: bytes) -> None:
         """Take a piece of a reader's report."""
