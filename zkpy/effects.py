@@ -98,7 +98,7 @@ class Truncate:
 
 @dataclass(init=False, slots=True)
 class Append:
-    """Write entries as one batch: one write, one header, one fdatasync."""
+    """Write entries as one batch: one header, one durable write."""
 
     entries: list[Entry]
     committed: int

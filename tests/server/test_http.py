@@ -170,7 +170,8 @@ async def test_a_long_answer_waits_for_its_reader():
         room = port.hub.rooms["test"]
         await until(lambda: any(each._choked for each in room.busy | room.idle))
         (connection,) = room.busy | room.idle
-        assert connection._transport.get_write_buffer_size() <= http.PIECE_BYTES
+        _, high = connection._transport.get_write_buffer_limits()  # up to it, a piece may follow
+        assert connection._transport.get_write_buffer_size() <= high + http.PIECE_BYTES
         reader._transport.resume_reading()
         assert (await read_answer(reader))[0] == 200
 
