@@ -41,7 +41,7 @@ from zkpy.wire.buffers import FrameBuffer
 from zkpy.wire.codes import XID_AUTH, XID_NOTIFICATION, XID_PING, KeeperState, OpCode
 from zkpy.wire.errors import LocalProtocolError, RemoteProtocolError
 from zkpy.wire.jute import Record, refuse_end
-from zkpy.wire.operations import REPLIES, REQUESTS
+from zkpy.wire.operations import LONG, LONG_BYTES, REPLIES, REQUESTS, decode_long
 from zkpy.wire.records import ConnectRequest, ConnectResponse, WatcherEvent
 
 FOUR_LETTER_WORDS: Final = (
@@ -144,7 +144,8 @@ class AdminText:
 @mypyc_attr(acyclic=True, free_list_len=1)  # see setup.py
 @dataclass(init=False, slots=True)
 class Request:
-    """`body` is None for operations without one, and for opcodes that are not in REQUESTS."""
+    """`body` is None for operations without one, and for opcodes that are not in REQUESTS.  A
+    server may get a `LongRequest` in place of the operation's record."""
 
     xid: int
     opcode: int
@@ -391,7 +392,9 @@ def _receive_requests(conn: ClientConnection, data: bytes) -> list[Event]:
                 break
             body: Record | None = None  # an unknown operation may have any
             decode = _request_decoder_of(opcode)
-            if decode is not None:
+            if size > LONG_BYTES and opcode in LONG:
+                body = decode_long(opcode, data, pos + 12, end)
+            elif decode is not None:
                 body, behind = decode(data, pos + 12, end)
                 if behind != end:
                     raise refuse_end(behind, end)

@@ -49,7 +49,7 @@ from librt.strings import (
 from zkpy.wire.codes import OpCode
 from zkpy.wire.errors import RemoteProtocolError
 from zkpy.wire.jute import read_ustring, refuse_end, write_ustring
-from zkpy.wire.operations import REQUESTS
+from zkpy.wire.operations import LONG, LONG_BYTES, REQUESTS, decode_long
 from zkpy.wire.records import OpenSession
 
 _BODIES: Final = {
@@ -272,9 +272,13 @@ def _unpack_forward(data: bytes) -> Forward:
         if not body <= stop <= end or place < 0:
             raise ValueError("a forwarded write with a wrong length")
         decode_body = _BODIES.get(opcode)
-        request, behind = (None, stop) if decode_body is None else decode_body(data, body, stop)
-        if behind != stop:
-            raise refuse_end(behind, stop)
+        request: object = None
+        if size > LONG_BYTES and opcode in LONG:
+            request = decode_long(opcode, data, body, stop)
+        elif decode_body is not None:
+            request, behind = decode_body(data, body, stop)
+            if behind != stop:
+                raise refuse_end(behind, stop)
         writes.append(
             ForwardedWrite(
                 read_i64_be(data, pos),

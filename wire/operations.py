@@ -3,18 +3,21 @@
 A multi holds operations, as MultiOperationRecord and MultiResponse of ZooKeeper write them:
 
     multi = (MultiHeader(type, done=0, err) + record of that type)* MultiHeader(-1, 1, -1)
+
+A multi or setWatches may have 100,000 items.  A server decodes those in parts: see `LongRequest`.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
-from typing import Final
+from functools import partial
+from typing import Any, Final
 
 from librt.strings import BytesWriter, read_i32_be
 from mypy_extensions import i64
 
 from zkpy.wire.codes import OpCode
 from zkpy.wire.errors import RemoteProtocolError
-from zkpy.wire.jute import Record
+from zkpy.wire.jute import Record, read_int64, read_size, read_texts, refuse_end
 from zkpy.wire.records import (
     AddWatchRequest,
     AuthPacket,
@@ -58,7 +61,11 @@ from zkpy.wire.records import (
     WhoAmIResponse,
 )
 
-_MULTI_END: Final = MultiHeader(-1, True, -1).encode()
+MULTI_END: Final = MultiHeader(-1, True, -1).encode()
+LONG_BYTES: Final = 32 * 1024
+"""A shorter request is decoded within a millisecond."""
+DECODED_AT_ONCE: Final = 2000
+"""Items of a longer one that are decoded in one step."""
 
 
 @dataclass(init=False, slots=True)
@@ -78,8 +85,8 @@ class UnreadOperation(Record):
 
     @classmethod
     def decode(cls, raw: bytes, pos: i64, end: i64) -> tuple["UnreadOperation", i64]:
-        last = end - len(_MULTI_END)
-        if pos > last or raw[last:end] != _MULTI_END:
+        last = end - len(MULTI_END)
+        if pos > last or raw[last:end] != MULTI_END:
             raise RemoteProtocolError("a multi has no end")
         return UnreadOperation(raw[pos:last]), last
 
@@ -97,22 +104,97 @@ class MultiRequest(Record):
         for opcode, body in self.ops:
             MultiHeader(opcode, False, -1).write(out)
             body.write(out)
-        out.write(_MULTI_END)
+        out.write(MULTI_END)
 
     @classmethod
     def decode(cls, raw: bytes, pos: i64, end: i64) -> tuple["MultiRequest", i64]:
         ops: list[tuple[int, Record]] = []
-        while True:
-            if end - pos < len(_MULTI_END):
-                raise RemoteProtocolError("a multi has no end")
-            opcode: int = read_i32_be(raw, pos)  # not `MultiHeader.decode`: there may be 20,000
-            is_done = raw[pos + 4] != 0
-            pos += len(_MULTI_END)
-            if is_done:
-                return MultiRequest(ops), pos
-            decode = _PART_DECODERS.get(opcode, UnreadOperation.decode)
-            body, pos = decode(raw, pos, end)
-            ops.append((opcode, body))
+        _, pos = _read_operations(raw, pos, end, ops, end + 1)
+        return MultiRequest(ops), pos
+
+
+def _read_operations(
+    raw: bytes, pos: i64, end: i64, ops: list[tuple[int, Record]], count: i64
+) -> tuple[bool, i64]:
+    """Append `count` operations at most; returns whether the multi ends, and the position."""
+    for _ in range(count):
+        if end - pos < len(MULTI_END):
+            raise RemoteProtocolError("a multi has no end")
+        opcode: int = read_i32_be(raw, pos)  # not `MultiHeader.decode`: there may be 20,000
+        is_done = raw[pos + 4] != 0
+        pos += len(MULTI_END)
+        if is_done:
+            return True, pos
+        decode = _PART_DECODERS.get(opcode, UnreadOperation.decode)
+        body, pos = decode(raw, pos, end)
+        ops.append((opcode, body))
+    return False, pos
+
+
+class LongRequest(Record):
+    """Stands for the body of a request until all of its items are decoded."""
+
+    __slots__ = ("_end", "_parts", "_raw", "_record", "_start")
+
+    def __init__(self, opcode: int, raw: bytes, pos: int, end: int) -> None:
+        self._raw, self._start, self._end = raw, pos, end
+        self._parts = _IN_PARTS[opcode](raw, pos, end)
+        self._record: Record | None = None
+
+    def write(self, out: BytesWriter) -> None:
+        out.write(self._raw[self._start : self._end])
+
+    def decode_more(self) -> Record | None:
+        """Decode the next part; returns the body after the last one.  Raises RemoteProtocolError
+        if it is malformed."""
+        if self._record is None:
+            decoded = next(self._parts)
+            if decoded is not None:
+                self._record, behind = decoded
+                if behind != self._end:
+                    raise refuse_end(behind, self._end)
+        return self._record
+
+
+def decode_long(opcode: int, raw: bytes, pos: int, end: int) -> Record:
+    """The body of a request in `LONG`, or a `LongRequest` if it has more than one part."""
+    long = LongRequest(opcode, raw, pos, end)
+    return long.decode_more() or long
+
+
+_Parts = Iterator[tuple[Record, int] | None]
+"""None after each part; at last a record and the position behind it."""
+
+
+def _decode_multi(raw: bytes, pos: int, end: int) -> _Parts:
+    ops: list[tuple[int, Record]] = []
+    while True:
+        is_done, pos = _read_operations(raw, pos, end, ops, DECODED_AT_ONCE)
+        yield (MultiRequest(ops), pos) if is_done else None
+
+
+def _decode_watches(record: Any, count: int, raw: bytes, pos: int, end: int) -> _Parts:
+    """A zxid and `count` vectors of paths."""
+    zxid, pos = read_int64(raw, pos, end)
+    lists: list[list[str]] = [[] for _ in range(count)]
+    for paths in lists:
+        size, pos = read_size(raw, pos, end)
+        while size > DECODED_AT_ONCE:
+            pos = read_texts(raw, pos, end, paths, DECODED_AT_ONCE)
+            size -= DECODED_AT_ONCE
+            yield None
+        pos = read_texts(raw, pos, end, paths, size)
+    yield record(zxid, *lists), pos
+
+
+_IN_PARTS: Final[dict[int, Callable[[bytes, int, int], _Parts]]] = {
+    int(OpCode.MULTI): _decode_multi,
+    int(OpCode.MULTI_READ): _decode_multi,
+    int(OpCode.SET_WATCHES): partial(_decode_watches, SetWatches, 3),
+    int(OpCode.SET_WATCHES2): partial(_decode_watches, SetWatches2, 5),
+}
+LONG: Final = frozenset(_IN_PARTS)
+"""Operations whose requests may have many items."""
 
 
 @dataclass(init=False, slots=True)
@@ -143,7 +225,7 @@ class MultiResponse(Record):
             MultiHeader(result.opcode, False, result.error).write(out)
             if result.body is not None:
                 result.body.write(out)
-        out.write(_MULTI_END)
+        out.write(MULTI_END)
 
     @classmethod
     def decode(cls, raw: bytes, pos: i64, end: i64) -> tuple["MultiResponse", i64]:
@@ -169,7 +251,7 @@ def encode_multi(items: Iterable[tuple[int, int, bytes]]) -> bytes:
     for opcode, error, body in items:
         MultiHeader(opcode, False, error).write(out)
         out.write(body)
-    out.write(_MULTI_END)
+    out.write(MULTI_END)
     return out.getvalue()
 
 
@@ -179,7 +261,7 @@ def encode_multi_error(error: int) -> tuple[int, int, bytes]:
 
 
 def _decode_multi_header(raw: bytes, pos: int, end: int) -> tuple[MultiHeader, int]:
-    if end - pos < len(_MULTI_END):
+    if end - pos < len(MULTI_END):
         raise RemoteProtocolError("a multi has no end")
     return MultiHeader.decode(raw, pos, end)
 

@@ -265,25 +265,19 @@ class Reads:
             raise ZkError(ErrorCode.NO_AUTH)
 
 
-def split_watches(
+def take_watches(
     body: records.SetWatches | records.SetWatches2, count: int
-) -> tuple[
-    records.SetWatches | records.SetWatches2, records.SetWatches | records.SetWatches2 | None
-]:
-    """A setWatches with the first `count` paths, and another with the rest, if there are more."""
+) -> tuple[records.SetWatches | records.SetWatches2, bool]:
+    """Move the first `count` paths to another setWatches; returns it, and whether any are left."""
     lists = [body.data_watches, body.exist_watches, body.child_watches]
     if isinstance(body, records.SetWatches2):
         lists += [body.persistent_watches, body.persistent_recursive_watches]
-    if sum(map(len, lists)) <= count:
-        return body, None
     first: list[list[str]] = []
-    rest: list[list[str]] = []
     for paths_of_kind in lists:
         first.append(paths_of_kind[:count])
-        rest.append(paths_of_kind[count:])
+        del paths_of_kind[:count]
         count -= len(first[-1])
-    record = type(body)
-    return record(body.relative_zxid, *first), record(body.relative_zxid, *rest)
+    return type(body)(body.relative_zxid, *first), any(lists)
 
 
 _BLANKS: Final = "".join(map(chr, range(0x21)))

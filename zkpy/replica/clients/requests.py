@@ -23,13 +23,15 @@ from zkpy.replica.clients.events import WATCHES_AT_ONCE, Events
 from zkpy.replica.clients.links import LARGE_BYTES, ClientLink, LinkTable
 from zkpy.replica.clients.optable import OPS, Op, Work, write_reply
 from zkpy.replica.clients.outstanding import Outstanding, Waiting
-from zkpy.replica.clients.reads import Reads, split_watches
+from zkpy.replica.clients.reads import Reads, take_watches
 from zkpy.replica.keys.requests import KeyRequests
 from zkpy.replica.keys.roles import FIRST_KEYS_NUMBER
 from zkpy.state.apply import Applied, ReplicatedState
 from zkpy.wire import forwarding
 from zkpy.wire.client import Event, Request, encode_reply
 from zkpy.wire.codes import XID_PING, ErrorCode, OpCode
+from zkpy.wire.errors import RemoteProtocolError
+from zkpy.wire.operations import LongRequest
 from zkpy.wire.records import SetWatches, SetWatches2, SyncRequest
 from zkpy.wire.txn import NO_NUMBER, TxnHeader
 
@@ -254,8 +256,10 @@ class Requests:
         if link.must_authenticate and request.opcode not in _BARRIERS:
             self._authentication.refuse(link, request)
             return
-        op = OPS.get(request.opcode)
-        if op is not None and op.read is not None and not link.queue:
+        op, body = OPS.get(request.opcode), request.body
+        if type(body) is LongRequest:
+            self._decode_more(link, request, body)
+        elif op is not None and op.read is not None and not link.queue:
             self._answer_read(link, request, op)
         elif op is not None and op.work is _WRITE:
             self.write(link, request)
@@ -271,6 +275,19 @@ class Requests:
             )
         else:
             self._serve_local(link, request)
+
+    def _decode_more(self, link: ClientLink, request: Request, body: LongRequest) -> None:
+        try:
+            request.body = body.decode_more() or body
+        except RemoteProtocolError as error:
+            self._links.refuse(link, f"{error} ({OpCode(request.opcode).name} request)")
+            return
+        self._put_off(link, request)
+
+    def _put_off(self, link: ClientLink, request: Request) -> None:
+        """Go on with a request in the next pass."""
+        link.hold_first(request)
+        self.resting[link.id] = link
 
     def _answers_ping(self, link: ClientLink, request: Request) -> bool:
         """Answer a ping before the requests that wait; returns whether the request is one.
@@ -366,13 +383,12 @@ class Requests:
         Later passes handle the rest: each path is compared with the tree for itself."""
         body = request.body
         assert isinstance(body, SetWatches | SetWatches2)
-        present, rest = split_watches(body, WATCHES_AT_ONCE)
-        self._events.notify(self._reads.set_watches(link, present), -1, {})
-        if rest is None:
-            self._links.emit(link, encode_reply(request.xid, self._state.zxid, 0))
+        some, has_more = take_watches(body, WATCHES_AT_ONCE)
+        self._events.notify(self._reads.set_watches(link, some), -1, {})
+        if has_more:
+            self._put_off(link, request)
         else:
-            link.hold_first(Request(request.xid, request.opcode, rest))
-            self.resting[link.id] = link
+            self._links.emit(link, encode_reply(request.xid, self._state.zxid, 0))
 
     def _sync(self, link: ClientLink, request: Request) -> None:
         """Answer when all earlier proposals are applied here.

@@ -223,11 +223,11 @@ class LeaderBackend(Backend):
             self._ends.begin(header)
             self._end_more()
             return
-        if opcode == _MULTI:
-            assert isinstance(body, MultiRequest)
-            if len(body.ops) > self._limits.operations_at_once:
-                self._long_multi = self._check_in_parts(header, body, identities)
-                return
+        if opcode == _MULTI and (
+            not isinstance(body, MultiRequest) or len(body.ops) > self._limits.operations_at_once
+        ):
+            self._long_multi = self._check_in_parts(header, body, identities)
+            return
         self._append(header, opcode, self._preparer.prepare(header, opcode, body, identities))
 
     def _append(self, header: TxnHeader, opcode: int, txn: Txn) -> None:
@@ -246,7 +246,7 @@ class LeaderBackend(Backend):
             self._drop_waiting(header.session)
 
     def _check_in_parts(
-        self, header: TxnHeader, body: MultiRequest, identities: Identities
+        self, header: TxnHeader, body: object, identities: Identities
     ) -> Iterator[None]:
         """Check a long multi, with a pause after each part, in which reads are served.
 

@@ -30,6 +30,7 @@ from zkpy.state.sessions import PASSWORD_BYTES, password_of
 from zkpy.state.znode import COUNTER_MAX, next_version
 from zkpy.wire import operations, records
 from zkpy.wire.codes import CreateMode, ErrorCode, OpCode, Perm
+from zkpy.wire.errors import RemoteProtocolError
 from zkpy.wire.forwarding import Identities
 from zkpy.wire.jute import Record
 from zkpy.wire.records import ACL, OPEN_ACL, OpenSession
@@ -430,12 +431,16 @@ class Preparer:
         return 0
 
     def prepare_in_parts(
-        self, header: TxnHeader, body: operations.MultiRequest, identities: Identities, count: int
+        self, header: TxnHeader, body: object, identities: Identities, count: int
     ) -> Generator[None, None, Txn]:
         """As `prepare`, for a multi, with a pause after each `count` operations.  Meanwhile nothing
         else may be prepared."""
         txns: list[Txn] = []
         try:
+            while isinstance(body, operations.LongRequest):  # another process has forwarded it
+                body = _decode_more(body)
+                yield
+            assert isinstance(body, operations.MultiRequest)
             self._check_session(header)
             _check_operations(body)
             for start in range(0, len(body.ops), count):
@@ -524,6 +529,8 @@ def _bad_arguments(ensemble: EnsembleView) -> Iterator[None]:
 
 def makes_ephemeral(opcode: int, body: object) -> bool:
     """Whether a write creates an ephemeral znode, which needs a global session."""
+    while isinstance(body, operations.LongRequest):  # from a reader process, which has checked it
+        body = _decode_more(body)
     if isinstance(body, operations.MultiRequest):
         return any(makes_ephemeral(*each) for each in body.ops)
     if opcode not in (OpCode.CREATE, OpCode.CREATE2):  # others go by the opcode, not by flags
@@ -538,6 +545,13 @@ def _next(current: int, expected: int) -> int:
     if expected != current and expected != ANY_VERSION:
         raise ZkError(ErrorCode.BAD_VERSION)
     return next_version(current)
+
+
+def _decode_more(body: operations.LongRequest) -> Record:
+    try:
+        return body.decode_more() or body
+    except RemoteProtocolError:  # only a broken learner forwards such a request
+        raise ZkError(ErrorCode.MARSHALLING_ERROR) from None
 
 
 def _check_operations(body: operations.MultiRequest) -> None:
