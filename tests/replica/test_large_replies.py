@@ -7,9 +7,12 @@ from zkpy.replica.clients.links import (
     LARGE_BYTES_PER_PASS,
     LARGE_BYTES_UNREAD,
     LINKS_PER_PASS,
+    PIECE_BYTES,
     LinkTable,
+    body_of,
 )
-from zkpy.wire.codes import OpCode
+from zkpy.wire.client import encode_reply
+from zkpy.wire.codes import ErrorCode, OpCode
 from zkpy.wire.operations import MultiRequest
 from zkpy.wire.records import (
     OPEN_ACL,
@@ -25,10 +28,10 @@ CHILDREN = 5000
 NAME = "n" * 295 + "{:05}"
 
 
-def grow(client):
+def grow(client, count=CHILDREN):
     """Create a parent whose list of children is larger than a pass sends."""
     client.create("/wide")
-    for start in range(0, CHILDREN, 1000):
+    for start in range(0, count, 1000):
         paths = [f"/wide/{NAME.format(number)}" for number in range(start, start + 1000)]
         creates = [(OpCode.CREATE, CreateRequest(path, b"", list(OPEN_ACL), 0)) for path in paths]
         client.ask(OpCode.MULTI, MultiRequest(creates))
@@ -153,3 +156,41 @@ def test_no_pass_is_due_for_many_large_replies_that_have_to_wait():
         sent += table.take_output()[0]
         assert table.delayed == (not sent)
     assert sent == [(small.id, bytes(20))] and table.blocked
+
+
+def test_a_very_long_list_is_sent_in_pieces_as_it_was_when_asked_for(world, client):
+    grow(client, 3 * CHILDREN)
+    lister = world.connect()
+    listing = OpCode.GET_CHILDREN, GetChildrenRequest("/wide", True)
+    sent = [lister.send(*listing)]
+    sizes = []
+    while not lister.replies:
+        client.send(OpCode.CREATE, CreateRequest(f"/wide/{len(sizes)}", b"", list(OPEN_ACL), 0))
+        sent.append(lister.send(OpCode.EXISTS, ExistsRequest("/wide", False)))
+        sizes.append(sum(len(data) for _, data in one_pass(world).clients))
+    assert len(sizes) == 3 and max(sizes) < 1.1 * PIECE_BYTES
+    assert [reply.xid for reply in lister.replies] == sent
+    assert lister.replies[0].body.children == [NAME.format(n) for n in range(3 * CHILDREN)]
+    too_long = lister.ask(OpCode.MULTI_READ, MultiRequest([listing]))
+    assert too_long.error == ErrorCode.MARSHALLING_ERROR
+
+
+def test_pieces_keep_their_place_among_other_frames_and_the_close_comes_last():
+    table = LinkTable(LARGE_BYTES, lambda link: None)
+    link = table.open(1, "127.0.0.1:1", 0)
+    blocks = [bytes([number]) * PIECE_BYTES for number in range(3)]
+    expected = []
+    for xid in range(4):
+        if xid % 2:
+            table.emit_large(link, encode_reply(xid, 0, 0), body_of(blocks))
+        else:
+            table.emit(link, encode_reply(xid, 0, 0))
+        expected.append(encode_reply(xid, 0, 0, b"".join(blocks) if xid % 2 else b""))
+    table.close(link)
+    sent, closes = [], []
+    while not closes:
+        clients, _, closes = table.take_output()
+        sent += [data for _, data in clients]
+        assert table.delayed != bool(closes)
+    assert b"".join(sent) == b"".join(expected)
+    assert link.sent == table.sent_by_closed == 4 and not table.has_output

@@ -171,9 +171,9 @@ def blocks_of(names: Names) -> list[bytes]:
     return names.blocks() if isinstance(names, Listing) else [encode_names(names)]
 
 
-def encode_vector(names: Names, behind: bytes = b"") -> bytes:
-    """The names as a jute vector, oldest first, followed by `behind`."""
-    return b"".join([_COUNT.pack(len(names)), *blocks_of(names), behind])
+def vector_of(names: Names, behind: bytes = b"") -> list[bytes]:
+    """The blocks of the names as a jute vector, oldest first, followed by `behind`."""
+    return [_COUNT.pack(len(names)), *blocks_of(names), behind]
 
 
 def encode_some(names: Names, prefix: str) -> bytes:

@@ -19,7 +19,7 @@ from zkpy.state import digest, lifetimes, paths
 from zkpy.state import znode as zn
 from zkpy.state.acl import READ_ONLY_ACL, AclList, AclPool
 from zkpy.state.digest import Change
-from zkpy.state.listing import Names, add_name, encode_vector, remove_name
+from zkpy.state.listing import Names, add_name, remove_name, vector_of
 from zkpy.state.table import Table, ZnodeTable
 from zkpy.wire.records import ACL, OPEN_ACL
 from zkpy.wire.txn import CreateTxn, SetACLTxn, SetDataTxn
@@ -69,7 +69,7 @@ class DataTree:
 
     def encode_children_of(self, path: str, behind: bytes) -> bytes:
         """The names below `path` as a jute vector, oldest first, followed by `behind`."""
-        return encode_vector(self.children_of(path), behind)
+        return b"".join(vector_of(self.children_of(path), behind))
 
     def acl_of(self, path: str) -> AclList:
         acl = self.acls.get(path)

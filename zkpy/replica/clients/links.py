@@ -22,13 +22,16 @@ _NOTHING: Final[deque[Request]] = deque()
 """The `held` of links without held requests.  They share one, because a deque takes more memory
 than the rest of a link."""
 _SIZE: Final = Struct(">i")
-_NO_BODIES: Final[dict[int, bytes]] = {}
+_NO_BODIES: Final[dict[int, "LargeBody"]] = {}
 LARGE_BYTES: Final = 64 * 1024
 """From this size on, the body of a reply is sent without joining it to its head, which would copy
 it.  Many clients may share one body."""
 LARGE_BYTES_PER_PASS: Final = 1024 * 1024
 """A pass sends no further large reply after this many bytes of them.  The kernel takes about 0.5 ms
 for a megabyte, and other clients are served between two passes."""
+PIECE_BYTES: Final = 2 * LARGE_BYTES_PER_PASS
+"""A longer body is made and sent in pieces of about this size, one in each pass.  To join 12 MB
+takes 10 ms, most of them for new pages of memory."""
 
 LINKS_PER_PASS: Final = 400
 """A pass sends to so many links at most, at 8 to 15 us for each.  An event may have 10,000
@@ -37,6 +40,40 @@ LARGE_BYTES_UNREAD: Final = 64 * 1024 * 1024
 """While clients have so much of their large replies still to read, further ones wait here, where
 they take no memory of their own.  In the buffers of their connections they would count towards
 `output_total_bytes_max`, and clients that read would be dropped."""
+
+
+class LargeBody:
+    """The body of a reply, whose blocks are joined when they are sent first."""
+
+    __slots__ = ("pieces", "size")
+
+    def __init__(self, blocks: list[bytes]) -> None:
+        self.pieces: list[list[bytes]] = [[]]
+        """The blocks of each piece."""
+        self.size = 0
+        for block in blocks:
+            if self.size >= PIECE_BYTES * len(self.pieces):
+                self.pieces.append([])
+            self.pieces[-1].append(block)
+            self.size += len(block)
+
+    def join(self, number: int) -> bytes:
+        """That piece.  Clients that share the body share its pieces."""
+        joined = b"".join(self.pieces[number])
+        self.pieces[number] = [joined]
+        return joined
+
+
+Body = bytes | LargeBody
+
+
+def body_of(blocks: list[bytes]) -> Body:
+    body = LargeBody(blocks)
+    return body if len(body.pieces) > 1 else body.join(0)
+
+
+def size_of(body: Body) -> int:
+    return len(body) if isinstance(body, bytes) else body.size
 
 
 class ClientLink(Queued):
@@ -64,6 +101,7 @@ class ClientLink(Queued):
         "opened_ms",
         "out",
         "password",
+        "pieces",
         "received",
         "relayed_ms",
         "resuming",
@@ -106,7 +144,9 @@ class ClientLink(Queued):
         """The client leaves its replies unread."""
         self.out: list[bytes] = []
         self.bodies = _NO_BODIES
-        """Position in `out` -> the body of a large reply; `out` has only its head."""
+        """Number of a frame, as `sent` counts -> the body of a large reply; `out` has its head."""
+        self.pieces = 0
+        """So many pieces of the first frame's body are sent, behind its head."""
         self.large = 0
         """Bytes of the last large replies sent."""
         self.opened_ms = now
@@ -202,12 +242,13 @@ class LinkTable:
             self._dirty.append(link)
         link.out.append(data)
 
-    def emit_large(self, link: ClientLink, reply: bytes, body: bytes) -> None:
+    def emit_large(self, link: ClientLink, reply: bytes, body: Body) -> None:
         """Add a reply with a body of `LARGE_BYTES` or more; `reply` is the frame without it."""
         if link.bodies is _NO_BODIES:
             link.bodies = {}
-        link.bodies[len(link.out)] = body
-        self.emit(link, _SIZE.pack(len(reply) - FRAME_HEAD + len(body)) + reply[FRAME_HEAD:])
+        large = LargeBody([body]) if isinstance(body, bytes) else body
+        link.bodies[link.sent + len(link.out)] = large
+        self.emit(link, _SIZE.pack(len(reply) - FRAME_HEAD + large.size) + reply[FRAME_HEAD:])
 
     def choke(self, link_id: int, choked: bool) -> None:
         """Note whether a client leaves output unread.  Its large replies count until it reads
@@ -266,7 +307,7 @@ class LinkTable:
         """Drop the output of all links, but not the closes."""
         for link in self._dirty:
             link.out.clear()
-            link.bodies = _NO_BODIES
+            link.bodies, link.pieces = _NO_BODIES, 0
             link.wrote = False
         self._dirty = []
         self.delayed = self.blocked = False
@@ -295,10 +336,8 @@ class LinkTable:
             if link.wrote:
                 updated.append(link.id)
                 link.wrote = False
-            link.sent += len(out)
             link.last_head = out[-1][:16]
-            if link.closed:
-                self.sent_by_closed += len(out)
+            self._count_sent(link, len(out))
             out.clear()
         closes = self._closes
         self._dirty, self._closes = waiting + later, []
@@ -312,6 +351,11 @@ class LinkTable:
             closes = self._leave(closes) if closes else []
         return clients, updated, closes
 
+    def _count_sent(self, link: ClientLink, count: int) -> None:
+        link.sent += count
+        if link.closed:
+            self.sent_by_closed += count
+
     def _leave(self, closes: list[int]) -> list[int]:
         """Keep the closes of links that still have output; returns the others."""
         stay = {link.id for link in self._dirty}
@@ -319,23 +363,33 @@ class LinkTable:
         return [number for number in closes if number not in stay]
 
     def _take_large(self, link: ClientLink, clients: list[tuple[int, bytes]]) -> bool:
-        """Take the output of a link with large replies; False if it has to wait."""
+        """Take the output of a link with large replies; False if some of it has to wait."""
         if self._large_taken >= LARGE_BYTES_PER_PASS or self._unread_bytes >= LARGE_BYTES_UNREAD:
             return False
+        link.large = sum([each.size for each in link.bodies.values()])
         frames: list[bytes] = []
-        taken = 0
         for position, frame in enumerate(link.out):
-            frames.append(frame)
-            if position or link.sent:
-                self.sizes.add_one(int.from_bytes(frame[:FRAME_HEAD]))
-            body = link.bodies.get(position)
-            if body is not None:
-                clients += (link.id, b"".join(frames)), (link.id, body)
+            number = link.sent + position
+            if not link.pieces:
+                frames.append(frame)
+                if number:
+                    self.sizes.add_one(int.from_bytes(frame[:FRAME_HEAD]))
+            body = link.bodies.get(number)
+            if body is None:
+                continue
+            if frames:
+                clients.append((link.id, b"".join(frames)))
                 frames = []
-                taken += len(body)
+            piece = body.join(link.pieces)
+            clients.append((link.id, piece))
+            self._large_taken += len(piece)
+            link.pieces = (link.pieces + 1) % len(body.pieces)
+            if link.pieces:
+                self._count_sent(link, position)
+                del link.out[:position]
+                return False
+            del link.bodies[number]
         if frames:
             clients.append((link.id, b"".join(frames)))
         link.bodies = _NO_BODIES
-        link.large = taken
-        self._large_taken += taken
         return True

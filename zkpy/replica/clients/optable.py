@@ -12,13 +12,14 @@ from typing import Any, Final
 
 from librt.strings import BytesWriter
 
+from zkpy.replica.clients.links import Body
 from zkpy.replica.clients.reads import Reader, Reads
 from zkpy.state.apply import Applied
 from zkpy.wire import operations, records
 from zkpy.wire.codes import OpCode
 from zkpy.wire.jute import write_ustring
 
-ReadHandler = Callable[[Reads, Reader, Any], bytes]
+ReadHandler = Callable[[Reads, Reader, Any], Body]
 ReplyBody = Callable[[Applied], bytes]
 
 

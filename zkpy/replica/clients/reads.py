@@ -9,12 +9,13 @@ from struct import Struct
 from typing import Final, Protocol
 
 from zkpy.errors import ZkError
+from zkpy.replica.clients.links import Body, body_of, size_of
 from zkpy.replica.clients.watches import Firing, Kind, WatchTable
 from zkpy.state import paths
 from zkpy.state import znode as zn
 from zkpy.state.acl import allowed, visible
 from zkpy.state.apply import ReplicatedState
-from zkpy.state.listing import WIDE, encode_some, encode_vector
+from zkpy.state.listing import WIDE, encode_some, vector_of
 from zkpy.wire import operations, records
 from zkpy.wire.codes import ErrorCode, EventType, OpCode, Perm, WatcherType, WatchMode
 from zkpy.wire.forwarding import Identities
@@ -46,7 +47,7 @@ class Reads:
         self._nodes = state.tree.nodes
         self._acls = state.tree.acls
         self._watches = watches
-        self._lists: dict[tuple[str, bool], tuple[bytes, bytes]] = {}
+        self._lists: dict[tuple[str, bool], tuple[bytes, Body]] = {}
         """(path, with its Stat) -> the znode and the reply.  A create or delete below a znode
         replaces it, so the reply is valid as long as the znode is the same object."""
         self._lists_bytes = 0
@@ -76,13 +77,13 @@ class Reads:
             raise ZkError(ErrorCode.NO_NODE)
         return zn.stat_of(znode)
 
-    def get_children(self, reader: Reader, body: records.GetChildrenRequest) -> bytes:
+    def get_children(self, reader: Reader, body: records.GetChildrenRequest) -> Body:
         znode = self._readable(body.path, reader)
         if body.watch:
             self._watches.add(Kind.CHILD, body.path, reader.id)
         return self._list(body.path, znode, False)
 
-    def get_children2(self, reader: Reader, body: records.GetChildren2Request) -> bytes:
+    def get_children2(self, reader: Reader, body: records.GetChildren2Request) -> Body:
         znode = self._readable(body.path, reader)
         if body.watch:
             self._watches.add(Kind.CHILD, body.path, reader.id)
@@ -105,7 +106,7 @@ class Reads:
         self._readable(body.path, reader)
         return _LENGTH.pack(self._tree.count_descendants(body.path))
 
-    def get_ephemerals(self, reader: Reader, body: records.GetEphemeralsRequest) -> bytes:
+    def get_ephemerals(self, reader: Reader, body: records.GetEphemeralsRequest) -> Body:
         """The session's ephemerals whose path starts with the given text, as in ZooKeeper.
 
         A prefix of blanks alone selects all; otherwise blanks count.
@@ -113,7 +114,7 @@ class Reads:
         owned = self._state.lifetimes.ephemerals.get(reader.session) or {}
         prefix = body.prefix_path
         if prefix.strip(_BLANKS) in ("", paths.ROOT):
-            return encode_vector(owned)
+            return body_of(vector_of(owned))
         return encode_some(owned, prefix)
 
     def multi_read(self, reader: Reader, body: operations.MultiRequest) -> bytes:
@@ -139,7 +140,12 @@ class Reads:
         acl = self._acls.get(path)
         if acl is not None and not allowed(acl, Perm.READ, reader.identities):
             return _NO_AUTH
-        return opcode, 0, znode if opcode == _GET_DATA else self._list(path, znode, False)
+        found = znode if opcode == _GET_DATA else self._list(path, znode, False)
+        if isinstance(found, bytes):
+            return opcode, 0, found
+        if found.size > MULTI_READ_BYTES_MAX:
+            raise ZkError(ErrorCode.MARSHALLING_ERROR)
+        return opcode, 0, b"".join([found.join(each) for each in range(len(found.pieces))])
 
     def who_am_i(self, reader: Reader, body: None) -> bytes:
         """The identities of the connection, without secrets."""
@@ -224,7 +230,7 @@ class Reads:
 
     # --- lists of children ---
 
-    def _list(self, path: str, znode: bytes, with_stat: bool) -> bytes:
+    def _list(self, path: str, znode: bytes, with_stat: bool) -> Body:
         """The body of a reply.  Clients that ask for the same long list share one."""
         stat = zn.stat_of(znode) if with_stat else b""
         if zn.child_count(znode) < WIDE:
@@ -233,12 +239,12 @@ class Reads:
         if kept is not None and kept[0] is znode:
             return kept[1]
         if kept is not None:
-            self._lists_bytes -= len(kept[1])
-        encoded = self._tree.encode_children_of(path, stat)
-        if self._lists_bytes + len(encoded) > LISTS_BYTES_MAX:
+            self._lists_bytes -= size_of(kept[1])
+        encoded = body_of(vector_of(self._tree.children_of(path), stat))
+        if self._lists_bytes + size_of(encoded) > LISTS_BYTES_MAX:
             self.forget_lists()
         self._lists[path, with_stat] = znode, encoded
-        self._lists_bytes += len(encoded)
+        self._lists_bytes += size_of(encoded)
         return encoded
 
     def forget_lists(self) -> None:

@@ -307,7 +307,7 @@ class Requests:
         except ZkError as refusal:
             self._links.emit(link, encode_reply(request.xid, zxid, refusal.code))
             return
-        if len(body) < LARGE_BYTES:
+        if isinstance(body, bytes) and len(body) < LARGE_BYTES:
             self._links.emit(link, encode_reply(request.xid, zxid, 0, body))
         else:
             self._links.emit_large(link, encode_reply(request.xid, zxid, 0), body)
