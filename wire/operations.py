@@ -245,13 +245,14 @@ class MultiResponse(Record):
             results.append(MultiResult(header.type, header.error, body))
 
 
-def encode_multi(items: Iterable[tuple[int, int, bytes]]) -> bytes:
-    """A multi's reply from (opcode, error, encoded record) of each operation."""
+def encode_multi(items: Iterable[tuple[int, int, bytes]], end: bytes = MULTI_END) -> bytes:
+    """A multi's reply from (opcode, error, encoded record) of each operation; without the `end`, a
+    part of one."""
     out = BytesWriter()
     for opcode, error, body in items:
         MultiHeader(opcode, False, error).write(out)
         out.write(body)
-    out.write(MULTI_END)
+    out.write(end)
     return out.getvalue()
 
 

@@ -28,14 +28,15 @@ def test_every_request_of_the_protocol_has_a_row_but_two():
 def test_each_row_has_the_handler_for_its_kind():
     for opcode, op in OPS.items():
         assert (op.read is not None) == (op.work is Work.READ), opcode
+        assert (op.long_read is not None) == (op.work is Work.LONG_READ), opcode
         answers_by_itself = op.work is Work.WRITE and opcode != OpCode.MULTI
         assert (op.reply is not None) == answers_by_itself, opcode
 
 
 def test_reads_are_methods_of_reads():
     for opcode, op in OPS.items():
-        if op.read is not None:
-            assert getattr(Reads, OpCode(opcode).name.lower()) is op.read
+        if read := op.read or op.long_read:
+            assert getattr(Reads, OpCode(opcode).name.lower()) is read
 
 
 MADE = ask.create("/a", data=b"four")

@@ -56,9 +56,14 @@ def stat(created, **facts):
     return Stat(**{**known, **facts})
 
 
+def whole(reply):
+    """The body, also of a read that may be long."""
+    return reply if isinstance(reply, bytes) else list(reply)[-1]
+
+
 def refused(read, *arguments):
     with pytest.raises(ZkError) as refusal:
-        read(*arguments)
+        whole(read(*arguments))
     return refusal.value.code
 
 
@@ -148,7 +153,7 @@ def test_get_all_children_number_counts_descendants():
     reading = Reading(MADE, ask.create("/a/b"), ask.create("/a/b/c"), ask.create("/ab"))
     for path, number in (("/a", 2), ("/a/b/c", 0), ("/", 7), ("/zookeeper", 2)):
         request = records.GetAllChildrenNumberRequest(path)
-        reply = reading.reads.get_all_children_number(Seat(), request)
+        reply = whole(reading.reads.get_all_children_number(Seat(), request))
         assert reply == records.GetAllChildrenNumberResponse(number).encode(), path
 
 
@@ -169,7 +174,7 @@ def test_get_ephemerals_by_prefix_of_text(prefix, paths):
     """Only the session's own ephemerals count; a prefix need not end at a slash."""
     reading = Reading(*(ask.ephemeral(path) for path in ("/a", "/b", "/ab")))
     reading.run(ask.ephemeral("/abc"), BOB)
-    reply = reading.reads.get_ephemerals(Seat(), records.GetEphemeralsRequest(prefix))
+    reply = whole(reading.reads.get_ephemerals(Seat(), records.GetEphemeralsRequest(prefix)))
     assert reply == records.GetEphemeralsResponse(paths).encode()
 
 
@@ -184,7 +189,7 @@ def test_exists_alone_refuses_a_path_with_nul():
 
 def test_get_ephemerals_forgets_deleted_ones():
     reading = Reading(ask.ephemeral("/a"), ask.delete("/a"))
-    reply = reading.reads.get_ephemerals(Seat(), records.GetEphemeralsRequest("/"))
+    reply = whole(reading.reads.get_ephemerals(Seat(), records.GetEphemeralsRequest("/")))
     assert reply == records.GetEphemeralsResponse([]).encode()
 
 
@@ -224,12 +229,12 @@ each_read = pytest.mark.parametrize(("name", "request_of", "left"), READS)
 def test_reads_set_watches(name, request_of, left):
     reading = Reading(MADE)
     request = request_of("/a")
-    getattr(reading.reads, name)(Seat(), request)
+    whole(getattr(reading.reads, name)(Seat(), request))
     assert reading.left == left
     if left:
         request.watch = False
         reading.watches.forget(1)
-        getattr(reading.reads, name)(Seat(), request)
+        whole(getattr(reading.reads, name)(Seat(), request))
         assert reading.left == []
 
 
@@ -252,14 +257,14 @@ def test_reads_need_the_read_permission(name, request_of, left):
         reading.run(ask.set_acl("/a", [ACL(Perm.ALL & ~17, "world", "anyone")]))
     assert refused(getattr(reading.reads, name), Seat(), request_of("/a")) == ErrorCode.NO_AUTH
     assert reading.left == []
-    getattr(reading.reads, name)(Seat(1, ANN, SUPER), request_of("/a"))
+    whole(getattr(reading.reads, name)(Seat(1, ANN, SUPER), request_of("/a")))
 
 
 @each_read
 def test_read_permission_is_enough_for_reads(name, request_of, left):
     reading = Reading(ask.create("/a", acl=ask.acl_for(Perm.READ)))
     assert refused(getattr(reading.reads, name), Seat(), request_of("/a")) == ErrorCode.NO_AUTH
-    getattr(reading.reads, name)(Seat(1, ANN, JANE), request_of("/a"))
+    whole(getattr(reading.reads, name)(Seat(1, ANN, JANE), request_of("/a")))
 
 
 def test_reads_are_checked_against_the_present_acl():
@@ -292,7 +297,7 @@ def test_multi_read_answers_each_item_by_itself():
         (OpCode.GET_CHILDREN, records.GetChildrenRequest("/", True)),
         (OpCode.GET_CHILDREN, records.GetChildrenRequest("/secret", True)),
     ]
-    reply = reading.reads.multi_read(Seat(), operations.MultiRequest(reads))
+    reply = whole(reading.reads.multi_read(Seat(), operations.MultiRequest(reads)))
     no_node, no_auth = ErrorCode.NO_NODE, ErrorCode.NO_AUTH
     expected = [
         MultiResult(OpCode.GET_DATA, 0, records.GetDataResponse(b"four", stat(created))),
@@ -307,7 +312,7 @@ def test_multi_read_answers_each_item_by_itself():
 
 
 def test_empty_multi_read_has_no_results():
-    reply = Reading().reads.multi_read(Seat(), operations.MultiRequest([]))
+    reply = whole(Reading().reads.multi_read(Seat(), operations.MultiRequest([])))
     assert reply == MultiResponse([]).encode()
 
 

@@ -257,7 +257,7 @@ def test_walk_and_counts_of_descendants() -> None:
     tree = driver.state.tree
     assert sorted(tree.walk("/a")) == ["/a", "/a/b", "/a/b/c"]
     assert [tree.count_descendants(path) for path in ("/a", "/ab", "/none")] == [2, 0, 0]
-    assert tree.count_up_to("/a", 2) == 2 and tree.count_up_to("/a", 0) > 0
+    assert tree.has_more_below("/a", 1) and not tree.has_more_below("/a", 2)
     assert tree.count_descendants("/") == len(list(tree.walk("/"))) - 1 == 7
 
 
@@ -294,8 +294,6 @@ def test_branches_are_counted_alike_whichever_way_is_shorter() -> None:
     tree = driver.state.tree
     for path in ("/0", "/1/4", "/2", "/none"):
         below = list(tree.walk(path))
-        assert (
-            tree.count_descendants(path) == tree._count_by_parents(path) == max(0, len(below) - 1)
-        )
+        assert tree.count_descendants(path) == max(0, len(below) - 1)
         assert tree.measure(path) == (len(below), 2 * len(below))
         assert list(tree.nodes.measure(path))[-1] == tree.measure(path)

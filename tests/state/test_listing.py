@@ -49,7 +49,9 @@ def test_a_listing_holds_the_names_in_order_of_creation(seed, alphabet):
     assert sorted(listing.as_list(made)) == sorted(names)
     for prefix in ("a", alphabet[:2], "none"):
         some = [name for name in names if name.startswith(prefix)]
-        assert listing.encode_some(made, prefix) == GetChildrenResponse(some).encode()
+        found = [listing.select(block, prefix.encode()) for block in made.blocks()]
+        assert sum(count for count, _ in found) == len(some)
+        assert b"".join(part for _, kept in found for part in kept) == encode_ustrings(some)
     for name in names:
         made.remove(name)
     assert joined(made) == b"" and not made

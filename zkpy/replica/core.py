@@ -550,6 +550,9 @@ class Replica(ClientServer):
         own later proposals, and would miss the entries between."""
         if changes_max == _NEVER:
             self._finish_long()
+        elif self.clients.requests.is_reading:
+            self._behind = True
+            return
         elif self._long is not None:
             self._apply_more()
             return  # also behind the last part: snapshots go on between two of them

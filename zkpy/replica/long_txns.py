@@ -40,8 +40,7 @@ class LongTxns:
                 return self._apply_multi(zxid, header, txn)
         elif type(txn) is CreateTxn:
             root = self._state.quota.new_root(txn.path)
-            most = COUNTED * self._at_once
-            if root and self._state.tree.count_up_to(root, most) > most:
+            if root and self._state.tree.has_more_below(root, COUNTED * self._at_once):
                 return self._set_first_quota(zxid, header, txn, root)
         return None
 

@@ -119,7 +119,7 @@ def _has_at(block: bytes, at: "i64", text: bytes) -> bool:
     return not left
 
 
-def _select(block: bytes, prefix: bytes) -> tuple[int, list[bytes]]:
+def select(block: bytes, prefix: bytes) -> tuple[int, list[bytes]]:
     """How many names of a block begin so, and these names as they are there."""
     count = 0
     kept: list[bytes] = []
@@ -174,15 +174,3 @@ def blocks_of(names: Names) -> list[bytes]:
 def vector_of(names: Names, behind: bytes = b"") -> list[bytes]:
     """The blocks of the names as a jute vector, oldest first, followed by `behind`."""
     return [_COUNT.pack(len(names)), *blocks_of(names), behind]
-
-
-def encode_some(names: Names, prefix: str) -> bytes:
-    """Those that begin so as a jute vector, oldest first."""
-    start, count = prefix.encode(), 0
-    parts = [b""]
-    for block in blocks_of(names):
-        more, kept = _select(block, start)
-        count += more
-        parts += kept
-    parts[0] = _COUNT.pack(count)
-    return b"".join(parts)

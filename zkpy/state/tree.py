@@ -12,6 +12,7 @@ before its parent.
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import islice
 from typing import Final
 
 from zkpy.state import acl as acls_of
@@ -25,6 +26,15 @@ from zkpy.wire.records import ACL, OPEN_ACL
 from zkpy.wire.txn import CreateTxn, SetACLTxn, SetDataTxn
 
 _NO_CHILDREN: Final[dict[str, None]] = {}
+_VISITED: Final = 256
+"""Znodes that a count visits in one part."""
+_SCANNED: Final = 4
+"""Parents that are scanned in the time of one visit."""
+
+
+def _count_children(children: dict[str, Names], prefix: str) -> int:
+    """Those of all parents that begin so."""
+    return sum([len(names) for parent, names in children.items() if parent.startswith(prefix)])
 
 
 @dataclass(eq=False, repr=False, slots=True)
@@ -91,38 +101,39 @@ class DataTree:
                 pending.extend([prefix + name for name in names])
 
     def count_descendants(self, path: str) -> int:
-        """How many znodes lie below `path`.
+        """How many znodes lie below `path`."""
+        return list(self.count_in_parts(path))[-1][1]
 
-        Visits them, or each parent in the tree if there are many."""
+    def has_more_below(self, path: str, most: int) -> bool:
+        """Whether more than `most` znodes lie below `path`; it stops counting there."""
+        return any(count > most for _, count in self.count_in_parts(path))
+
+    def count_in_parts(self, path: str) -> Iterator[tuple[int, int]]:
+        """Count the znodes below `path`, while the tree must not change.  After each part: how many
+        visits of znodes take its time, and the sum so far.
+
+        Visits the znodes, or scans all parents in the tree if there are many."""
         if path == paths.ROOT:
-            return len(self.nodes) - 1
-        many = len(self.children) // 4
-        count = self.count_up_to(path, many)
-        return count if count <= many else self._count_by_parents(path)
-
-    def count_up_to(self, path: str, most: int) -> int:
-        """How many znodes lie below `path`, which is not the root; any number above `most` if there
-        are more than that."""
-        count, pending = 0, [path]
-        while pending:
-            above = pending.pop()
-            names = self.children.get(above)
-            if names:
-                count += len(names)
-                if count > most:
-                    break
-                prefix = above + "/"
-                pending += [prefix + name for name in names]
-        return count
-
-    def _count_by_parents(self, path: str) -> int:
-        prefix = path + "/"
-        count = len(self.children_of(path))
-        for part in self.children.parts():  # `items`, a generator, takes half as long again
-            for parent, names in part.rows.items():
-                if parent.startswith(prefix):
-                    count += len(names)
-        return count
+            yield 1, len(self.nodes) - 1
+            return
+        many = len(self.children) // _SCANNED
+        count, pending = 0, [("", iter([path]))]
+        while pending and count <= many:
+            prefix, names = pending[-1]
+            some = list(islice(names, _VISITED))
+            if len(some) < _VISITED:
+                pending.pop()
+            for name in some:
+                below = self.children.get(prefix + name)
+                if below:
+                    count += len(below)
+                    pending.append((f"{prefix}{name}/", iter(below)))
+            yield len(some), count
+        if pending:
+            count = len(self.children_of(path))
+            for part in self.children.parts():
+                count += _count_children(part.rows, path + "/")
+                yield len(part.rows) // _SCANNED, count
 
     def measure(self, path: str) -> tuple[int, int]:
         """How many znodes there are at `path` and below, and the bytes of their data.

@@ -165,7 +165,7 @@ class Clients:
     def deadline(self) -> int | None:
         """When `handle_timer` is due; 0: work waits for the next pass."""
         requests, handshakes = self.requests, self.handshakes
-        if self._events.leaving or (requests.resting and requests.has_work):
+        if self._events.leaving or requests.long_reads or (requests.resting and requests.has_work):
             return 0
         due = handshakes.deadline() if handshakes.silent else None
         if self.links.blocked and (due is None or self._tidy_at < due):
@@ -191,6 +191,8 @@ class Clients:
             self._events.forget_more()
         if self.requests.resting:
             self.requests.serve_resting()
+        if self.requests.long_reads:
+            self.requests.read_more()
 
     # --- applied transactions ---
 

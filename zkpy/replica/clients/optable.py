@@ -1,8 +1,9 @@
 """One row per opcode: what kind of work a request is, and the function that does it.
 
-`Reads` answers READ rows from the tree.  WRITE rows go through the log, and the reply is made
-from the result of applying them.  LOCAL rows concern the connection (`replica.requests`).  An
-opcode without a row is answered UNIMPLEMENTED, and the connection is closed, as in ZooKeeper.
+`Reads` answers READ rows from the tree, and LONG_READ rows in parts if they are long.  WRITE rows
+go through the log, and the reply is made from the result of applying them.  LOCAL rows concern the
+connection (`replica.requests`).  An opcode without a row is answered UNIMPLEMENTED, and the
+connection is closed, as in ZooKeeper.
 """
 
 from collections.abc import Callable
@@ -13,13 +14,14 @@ from typing import Any, Final
 from librt.strings import BytesWriter
 
 from zkpy.replica.clients.links import Body
-from zkpy.replica.clients.reads import Reader, Reads
+from zkpy.replica.clients.reads import Parts, Reader, Reads
 from zkpy.state.apply import Applied
 from zkpy.wire import operations, records
 from zkpy.wire.codes import OpCode
 from zkpy.wire.jute import write_ustring
 
 ReadHandler = Callable[[Reads, Reader, Any], Body]
+LongReadHandler = Callable[[Reads, Reader, Any], Parts]
 ReplyBody = Callable[[Applied], bytes]
 
 
@@ -27,6 +29,7 @@ class Work(IntEnum):
     READ = 0
     WRITE = 1
     LOCAL = 2
+    LONG_READ = 3
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,6 +41,8 @@ class Op:
     """Makes the reply's body from the reader and the request's record; READ rows only."""
     reply: ReplyBody | None = None
     """Makes the reply's body from the result of applying; WRITE rows only."""
+    long_read: LongReadHandler | None = None
+    """As `read`, with pauses; LONG_READ rows only."""
 
 
 def _nothing(applied: Applied) -> bytes:
@@ -114,9 +119,9 @@ _OPS: Final[dict[OpCode, Op]] = {
     OpCode.GET_CHILDREN: Op(Work.READ, read=Reads.get_children),
     OpCode.GET_CHILDREN2: Op(Work.READ, read=Reads.get_children2),
     OpCode.GET_ACL: Op(Work.READ, read=Reads.get_acl),
-    OpCode.GET_ALL_CHILDREN_NUMBER: Op(Work.READ, read=Reads.get_all_children_number),
-    OpCode.GET_EPHEMERALS: Op(Work.READ, read=Reads.get_ephemerals),
-    OpCode.MULTI_READ: Op(Work.READ, read=Reads.multi_read),
+    OpCode.GET_ALL_CHILDREN_NUMBER: Op(Work.LONG_READ, long_read=Reads.get_all_children_number),
+    OpCode.GET_EPHEMERALS: Op(Work.LONG_READ, long_read=Reads.get_ephemerals),
+    OpCode.MULTI_READ: Op(Work.LONG_READ, long_read=Reads.multi_read),
     OpCode.WHO_AM_I: Op(Work.READ, read=Reads.who_am_i),
     OpCode.ADD_WATCH: Op(Work.READ, read=Reads.add_watch),
     OpCode.REMOVE_WATCHES: Op(Work.READ, read=Reads.remove_watches),

@@ -3,19 +3,23 @@
 Each handler takes the reader (a connection) and the request's record, and returns the body of the
 reply.  Znodes are stored as such bodies, so most replies are slices of one.  READ is checked
 against the znode's present ACL.
+
+Reads that may be long are generators, which pause when they have used up `Reads.room`.  The tree
+must be the same when they go on: `Requests.read_more` sees to that.
 """
 
+from collections.abc import Iterator
 from struct import Struct
 from typing import Final, Protocol
 
 from zkpy.errors import ZkError
 from zkpy.replica.clients.links import Body, body_of, size_of
-from zkpy.replica.clients.watches import Firing, Kind, WatchTable
+from zkpy.replica.clients.watches import ALL, Firing, Kind, WatchTable
 from zkpy.state import paths
 from zkpy.state import znode as zn
 from zkpy.state.acl import allowed, visible
 from zkpy.state.apply import ReplicatedState
-from zkpy.state.listing import WIDE, encode_some, vector_of
+from zkpy.state.listing import WIDE, blocks_of, select, vector_of
 from zkpy.wire import operations, records
 from zkpy.wire.codes import ErrorCode, EventType, OpCode, Perm, WatcherType, WatchMode
 from zkpy.wire.forwarding import Identities
@@ -28,6 +32,11 @@ MULTI_READ_BYTES_MAX: Final = 4 * 1024 * 1024
 """The longest reply to multiRead.  A request of one megabyte could ask for tens of gigabytes."""
 LISTS_BYTES_MAX: Final = 32 * 1024 * 1024
 """Total bytes of the long replies to getChildren that are kept for other clients."""
+_BYTES_OF_ITEM: Final = 256
+"""So many bytes of names take about as long as an item of a multiRead."""
+
+Parts = Iterator[Body | None]
+"""None for each pause, then the body of the reply."""
 
 
 class Reader(Protocol):
@@ -51,6 +60,8 @@ class Reads:
         """(path, with its Stat) -> the znode and the reply.  A create or delete below a znode
         replaces it, so the reply is valid as long as the znode is the same object."""
         self._lists_bytes = 0
+        self.room = ALL
+        """The work that long reads may still do before they pause, in items of a multiRead."""
 
     def get_data(self, reader: Reader, body: records.GetDataRequest) -> bytes:
         path = body.path
@@ -100,34 +111,66 @@ class Reads:
         entries = [entry.encode() for entry in visible(acl, reader.identities)]
         return _LENGTH.pack(len(entries)) + b"".join(entries) + zn.stat_of(znode)
 
+    def who_am_i(self, reader: Reader, body: None) -> bytes:
+        """The identities of the connection, without secrets."""
+        entries = [
+            records.ClientInfo(scheme, name.partition(":")[0] if scheme == "digest" else name)
+            for scheme, name in reader.identities
+        ]
+        return _LENGTH.pack(len(entries)) + b"".join(entry.encode() for entry in entries)
+
+    # --- reads that may be long ---
+
+    def _pauses(self, work: int) -> bool:
+        """Count the work of a read; returns whether it has to pause."""
+        self.room -= work
+        return self.room <= 0
+
     def get_all_children_number(
         self, reader: Reader, body: records.GetAllChildrenNumberRequest
-    ) -> bytes:
+    ) -> Parts:
         self._readable(body.path, reader)
-        return _LENGTH.pack(self._tree.count_descendants(body.path))
+        count = 0
+        for work, so_far in self._tree.count_in_parts(body.path):
+            count = so_far
+            if self._pauses(work):
+                yield None
+        yield _LENGTH.pack(count)
 
-    def get_ephemerals(self, reader: Reader, body: records.GetEphemeralsRequest) -> Body:
+    def get_ephemerals(self, reader: Reader, body: records.GetEphemeralsRequest) -> Parts:
         """The session's ephemerals whose path starts with the given text, as in ZooKeeper.
 
         A prefix of blanks alone selects all; otherwise blanks count.
         """
         owned = self._state.lifetimes.ephemerals.get(reader.session) or {}
         prefix = body.prefix_path
-        if prefix.strip(_BLANKS) in ("", paths.ROOT):
-            return body_of(vector_of(owned))
-        return encode_some(owned, prefix)
+        start = b"" if prefix.strip(_BLANKS) in ("", paths.ROOT) else prefix.encode()
+        count = 0
+        blocks: list[bytes] = []
+        for block in blocks_of(owned):
+            more, kept = select(block, start)
+            count += more
+            blocks.append(b"".join(kept))
+            if self._pauses(len(block) // _BYTES_OF_ITEM):
+                yield None
+        yield body_of([_LENGTH.pack(count), *blocks])
 
-    def multi_read(self, reader: Reader, body: operations.MultiRequest) -> bytes:
+    def multi_read(self, reader: Reader, body: operations.MultiRequest) -> Parts:
         """A result or an error for each item; watch flags are ignored."""
+        blocks: list[bytes] = []
         items: list[tuple[int, int, bytes]] = []
-        room = MULTI_READ_BYTES_MAX
+        size = 0
         for opcode, operation in body.ops:
             item = self._read_item(reader, opcode, operation)
             items.append(item)
-            room -= len(item[2])
-            if room < 0:
+            size += len(item[2])
+            if size > MULTI_READ_BYTES_MAX:
                 raise ZkError(ErrorCode.MARSHALLING_ERROR)
-        return operations.encode_multi(items)
+            if self._pauses(1 + len(item[2]) // _BYTES_OF_ITEM):
+                blocks.append(operations.encode_multi(items, b""))
+                items = []
+                yield None
+        yield body_of([*blocks, operations.encode_multi(items)])
 
     def _read_item(self, reader: Reader, opcode: int, operation: Record) -> tuple[int, int, bytes]:
         if opcode != _GET_DATA and opcode != _GET_CHILDREN:
@@ -146,14 +189,6 @@ class Reads:
         if found.size > MULTI_READ_BYTES_MAX:
             raise ZkError(ErrorCode.MARSHALLING_ERROR)
         return opcode, 0, b"".join([found.join(each) for each in range(len(found.pieces))])
-
-    def who_am_i(self, reader: Reader, body: None) -> bytes:
-        """The identities of the connection, without secrets."""
-        entries = [
-            records.ClientInfo(scheme, name.partition(":")[0] if scheme == "digest" else name)
-            for scheme, name in reader.identities
-        ]
-        return _LENGTH.pack(len(entries)) + b"".join(entry.encode() for entry in entries)
 
     # --- watches as requests ---
 
