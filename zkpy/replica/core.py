@@ -54,13 +54,12 @@ from zkpy.replica.membership import MembershipRules, shown, version_of
 from zkpy.replica.read_only import ReadOnlyBackend
 from zkpy.replica.snapshots import OwnSnapshots, ReceivedSnapshot, SentSnapshots, load_state
 from zkpy.state.apply import ReplicatedState
-from zkpy.state.digest import Change
 from zkpy.state.keys.work import ALL, ROWS_A_PASS, Later
 from zkpy.wire import forwarding
 from zkpy.wire.errors import RemoteProtocolError
 from zkpy.wire.forwarding import Identities
 from zkpy.wire.peer import PROTOCOL_VERSION, Hello, Notification, Role
-from zkpy.wire.txn import LEADER, CloseSessionTxn, MultiTxn, Txn, TxnHeader
+from zkpy.wire.txn import Txn, TxnHeader
 from zkpy.zab.member import (
     SnapAborted,
     SnapAdopted,
@@ -83,8 +82,8 @@ elections are over by then."""
 APPLY_ENTRIES: Final = 4
 """Committed entries applied before their number of changes tells how many more may follow."""
 APPLY_CHANGES_MAX: Final = 2048
-"""A pass stops applying entries after this many changes, which take some 5 ms.  Without the bound,
-a thousand sessions that end together would delay all clients for seconds."""
+"""A pass stops applying entries after this many changes and events, which take some 5 ms.  Without
+the bound, a thousand sessions that end together would delay all clients for seconds."""
 CHECK_MS: Final = 1000
 DIGEST_INTERVAL: Final = 128
 DIGESTS_KEPT: Final = 1024
@@ -595,8 +594,8 @@ class Replica(ClientServer):
         self._behind = True
 
     def _apply(self, entry: Entry) -> int:
-        """Apply one committed entry and answer its client; returns the number of changes, at least
-        1."""
+        """Apply one committed entry and answer its client; returns the number of changes and events,
+        at least 1."""
         zxid = entry.zxid
         count = 1
         if entry.kind == _TXN:
@@ -606,14 +605,9 @@ class Replica(ClientServer):
                 if self.zab.serving:
                     self._elapsed.note(zxid, header.time_ms, self._now)
                 return count
-            changes = self._apply_txn(zxid, header, txn)
-            count += len(changes)
+            count += self._apply_txn(zxid, header, txn)
             if self._state.lifetimes.mortal_count and self.zab.serving:
                 self._elapsed.note(zxid, header.time_ms, self._now)
-            if type(txn) is CloseSessionTxn:
-                self.clients.session_closed(header.session, changes)
-            elif header.origin == LEADER and type(txn) is MultiTxn:
-                self.clients.session_shrunk(header.session, changes)
         elif entry.kind != _CONFIG or not self._apply_voters(entry):
             self._state.apply_other(zxid)
             self.clients.requests.finish_syncs()
@@ -642,11 +636,12 @@ class Replica(ClientServer):
         while self._long is not None:
             self._apply_more()
 
-    def _apply_txn(self, zxid: int, header: TxnHeader, txn: Txn) -> list[Change]:
+    def _apply_txn(self, zxid: int, header: TxnHeader, txn: Txn) -> int:
         applied = self._state.apply(zxid, header, txn)
         self.backend.applied(zxid, header, txn, applied.changes)
-        self.clients.applied(zxid, header, applied)
-        return applied.changes
+        events = self.clients.applied(zxid, header, applied)
+        self.clients.follow_session(header, txn, applied.changes)
+        return len(applied.changes) + events
 
     def _apply_voters(self, entry: Entry) -> bool:
         """Apply a committed voter set; returns whether it changed `/zookeeper/config`."""

@@ -2,7 +2,10 @@
 
 A multi with many operations: clients see it as a whole or not at all (C6).  Until its last part is
 applied, they may read what it does not touch, with the zxid of the state before.  All other
-requests wait.  Then the events are sent, also in parts, before anything is read.
+requests wait.  Then the events are sent, as follows.
+
+A transaction with many events: it is applied, and its events are sent in parts.  The requests of
+clients that may still get one wait (C9), and so does the transaction's reply.
 
 The first quota of a branch: its znodes are counted before anything is changed.
 """
@@ -12,13 +15,23 @@ from typing import Final
 
 from zkpy.replica.backend import Backend
 from zkpy.replica.clients.connections import Clients
-from zkpy.replica.clients.watches import Firing
 from zkpy.state import paths
 from zkpy.state.apply import Applied, ReplicatedState
-from zkpy.wire.txn import LEADER, CreateTxn, DeleteTxn, MultiTxn, SetDataTxn, Txn, TxnHeader
+from zkpy.wire.txn import (
+    LEADER,
+    CloseSessionTxn,
+    CreateTxn,
+    DeleteTxn,
+    MultiTxn,
+    SetDataTxn,
+    Txn,
+    TxnHeader,
+)
 
 COUNTED: Final = 3
 """Znodes that are found and counted in the time of one operation."""
+TOLD: Final = 2
+"""Events that are sent in that time, at least."""
 
 
 class LongTxns:
@@ -42,21 +55,54 @@ class LongTxns:
             root = self._state.quota.new_root(txn.path)
             if root and self._state.tree.has_more_below(root, COUNTED * self._at_once):
                 return self._set_first_quota(zxid, header, txn, root)
+        if self._clients.watches.count and self._has_many_events(header, txn):
+            return self._apply_watched(zxid, header, txn)
         return None
+
+    def _has_many_events(self, header: TxnHeader, txn: Txn) -> bool:
+        """An operation gives a connection two events at most, which mostly saves counting."""
+        watches, most = self._clients.watches, TOLD * self._at_once
+        each = 2 * watches.connection_count
+        if type(txn) is CloseSessionTxn:
+            owned = self._state.lifetimes.ephemerals.get(header.session) or {}
+            if each * len(owned) <= most:
+                return False
+            return sum([watches.count_events(path, False) for path in owned]) > most
+        if type(txn) is MultiTxn:
+            return each * len(txn.txns) > most and sum(map(self._count_events, txn.txns)) > most
+        return each > most and self._count_events(txn) > most
+
+    def _count_events(self, txn: Txn) -> int:
+        if type(txn) is SetDataTxn or type(txn) is CreateTxn or type(txn) is DeleteTxn:
+            return self._clients.watches.count_events(txn.path, type(txn) is SetDataTxn)
+        return 0
+
+    def _apply_watched(self, zxid: int, header: TxnHeader, txn: Txn) -> Iterator[None]:
+        clients = self._clients
+        applied = self._state.apply(zxid, header, txn)
+        self._backend.applied(zxid, header, txn, applied.changes)
+        clients.requests.begin_parts({each[0]: None for each in applied.changes}, header.session)
+        yield from self._tell(zxid, applied)
+        clients.applied_in_parts(zxid, header, applied)
+        clients.follow_session(header, txn, applied.changes)
+
+    def _tell(self, zxid: int, applied: Applied) -> Iterator[None]:
+        clients = self._clients
+        clients.requests.begin_events()
+        for firings in clients.watches.trigger_in_parts(applied.changes, TOLD * self._at_once):
+            clients.tell(zxid, applied, firings)
+            yield
 
     def _apply_multi(self, zxid: int, header: TxnHeader, txn: MultiTxn) -> Iterator[None]:
         state, clients, at_once = self._state, self._clients, self._at_once
-        clients.requests.begin_parts(_touched_by(txn.txns))
-        yield
+        touched: dict[str, None] = {}
+        for start in range(0, len(txn.txns), 8 * at_once):
+            _add_touched(touched, txn.txns[start : start + 8 * at_once])
+            yield
+        clients.requests.begin_parts(touched, header.session)
         applied = Applied([])
-        firings: list[Firing] = []
-        for changes in state.apply_in_parts(zxid, header, txn, applied, at_once):
-            firings += clients.watches.trigger(changes)
-            yield
-        clients.requests.hold_all()
-        for start in range(0, len(firings), 2 * at_once):
-            clients.tell(zxid, applied, firings[start : start + 2 * at_once])
-            yield
+        yield from state.apply_in_parts(zxid, header, txn, applied, at_once)
+        yield from self._tell(zxid, applied)
         request = [clients.applied_in_parts(zxid, header, applied)]
         yield
         request.clear()  # to free 20,000 operations takes as long as their reply
@@ -77,10 +123,9 @@ class LongTxns:
         self._clients.applied(zxid, header, applied)
 
 
-def _touched_by(txns: tuple[Txn, ...]) -> dict[str, None]:
-    """The paths whose znodes these may change: also those of the parents, for their Stats and
+def _add_touched(touched: dict[str, None], txns: tuple[Txn, ...]) -> None:
+    """Add the paths whose znodes these may change: also those of the parents, for their Stats and
     lists of children."""
-    touched: dict[str, None] = {}
     prefix = "-"  # that of the last parent; no path begins like this
     for txn in txns:
         if type(txn) is SetDataTxn:
@@ -91,4 +136,3 @@ def _touched_by(txns: tuple[Txn, ...]) -> dict[str, None]:
             if not path.startswith(prefix) or path.find("/", len(prefix)) >= 0:
                 parent = paths.parent(path)
                 touched[parent], prefix = None, paths.prefix_of(parent)
-    return touched

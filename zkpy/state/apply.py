@@ -142,8 +142,8 @@ class ReplicatedState:
 
     def apply_in_parts(
         self, zxid: int, header: TxnHeader, txn: MultiTxn, applied: Applied, count: int
-    ) -> Iterator[list[Change]]:
-        """As `apply`, with a pause after each `count` operations, which yields their changes.
+    ) -> Iterator[None]:
+        """As `apply`, with a pause after each `count` operations.
 
         In the pauses, only what the multi does not touch may be read, and `zxid` and `digest` are
         those of the state before."""
@@ -157,7 +157,7 @@ class ReplicatedState:
             changes = applied.changes[known:]
             self.quota.count(changes, touched)
             self._sum += digest.delta_of(changes)
-            yield changes
+            yield
         known = len(applied.changes)
         self.data_bytes += self.quota.settle(applied.changes, self.tree, touched)
         self._sum += digest.delta_of(applied.changes[known:])

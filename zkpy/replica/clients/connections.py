@@ -28,7 +28,7 @@ from zkpy.state.apply import Applied, ReplicatedState
 from zkpy.state.digest import Change
 from zkpy.wire.codes import OpCode
 from zkpy.wire.forwarding import Identities
-from zkpy.wire.txn import TxnHeader
+from zkpy.wire.txn import LEADER, CloseSessionTxn, MultiTxn, Txn, TxnHeader
 
 _CREATE_SESSION: Final = int(OpCode.CREATE_SESSION)
 TIDY_MS: Final = 1000
@@ -196,20 +196,24 @@ class Clients:
 
     # --- applied transactions ---
 
-    def applied(self, zxid: int, header: TxnHeader, applied: Applied) -> None:
-        """Send the events, then the reply, then the reads that waited for exactly this state."""
+    def applied(self, zxid: int, header: TxnHeader, applied: Applied) -> int:
+        """Send the events, then the reply, then the reads that waited for exactly this state.
+        Returns the number of events."""
+        count = 0
         if self.watches.count:
             firings = self.watches.trigger(applied.changes)
             if firings:
+                count = len(firings)
                 self._events.notify(firings, zxid, applied.lost_acls or {})
         self._answer(zxid, header, applied)
+        return count
 
     def tell(self, zxid: int, applied: Applied, firings: list[Firing]) -> None:
-        """Send some events of a multi that was applied in parts."""
+        """Send some events of a long transaction."""
         self._events.notify(firings, zxid, applied.lost_acls or {})
 
     def applied_in_parts(self, zxid: int, header: TxnHeader, applied: Applied) -> Waiting | None:
-        """Answer such a multi when all its events are sent.  Returns the request, if it came from
+        """Answer such a transaction when all its events are sent.  Returns the request, if it came from
         here, so that the caller can free it in another step."""
         self.requests.end_parts()
         return self._answer(zxid, header, applied)
@@ -229,10 +233,12 @@ class Clients:
             requests.finish_syncs()
         return waiting
 
-    def session_shrunk(self, session: int, changes: list[Change]) -> None:
-        """A session that ends has lost some of its ephemerals."""
-        if self.audit is not None:
-            self.audit.session_closed(session, changes)
+    def follow_session(self, header: TxnHeader, txn: Txn, changes: list[Change]) -> None:
+        """Note it if a transaction has ended its session, or deleted some ephemerals for that."""
+        if type(txn) is CloseSessionTxn:
+            self.session_closed(header.session, changes)
+        elif self.audit is not None and header.origin == LEADER and type(txn) is MultiTxn:
+            self.audit.session_closed(header.session, changes)
 
     def session_closed(self, session: int, changes: list[Change]) -> None:
         """Close the connection of a closed session.  A reply to closeSession is sent already."""

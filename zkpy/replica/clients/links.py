@@ -322,10 +322,13 @@ class LinkTable:
         clients: list[tuple[int, bytes]] = []
         updated: list[int] = []
         waiting: list[ClientLink] = []
-        later = self._dirty[LINKS_PER_PASS // 2 : -LINKS_PER_PASS // 2]
-        if later:
-            del self._dirty[LINKS_PER_PASS // 2 : -LINKS_PER_PASS // 2]
-        for link in self._dirty:
+        later: list[ClientLink] = []
+        taken = self._dirty
+        if len(taken) > LINKS_PER_PASS:  # a copy of 50,000 would take milliseconds
+            half = LINKS_PER_PASS // 2
+            taken, later = taken[:half] + taken[-half:], taken
+            del later[-half:], later[:half]
+        for link in taken:
             out = link.out
             if not link.bodies:
                 clients.append((link.id, out[0] if len(out) == 1 else b"".join(out)))
@@ -340,7 +343,9 @@ class LinkTable:
             self._count_sent(link, len(out))
             out.clear()
         closes = self._closes
-        self._dirty, self._closes = waiting + later, []
+        if waiting:
+            later[:0] = waiting
+        self._dirty, self._closes = later, []
         if self._dirty or self._large_taken or self.delayed:
             self.blocked = bool(waiting) and self._unread_bytes >= LARGE_BYTES_UNREAD
             if self.blocked:

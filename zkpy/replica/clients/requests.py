@@ -13,6 +13,7 @@ no entry is applied.  Long reads take turns, with entries applied between two of
 
 from collections import deque
 from collections.abc import Callable
+from itertools import islice
 from typing import Final
 
 from librt.strings import read_i32_be
@@ -23,7 +24,7 @@ from zkpy.replica.backend import Upstream
 from zkpy.replica.clients.audit import Audit
 from zkpy.replica.clients.authentication import Authentication
 from zkpy.replica.clients.events import WATCHES_AT_ONCE, Events
-from zkpy.replica.clients.links import LARGE_BYTES, Body, ClientLink, LinkTable
+from zkpy.replica.clients.links import LARGE_BYTES, LINKS_PER_PASS, Body, ClientLink, LinkTable
 from zkpy.replica.clients.optable import OPS, Op, Work, write_reply
 from zkpy.replica.clients.outstanding import Outstanding, Waiting
 from zkpy.replica.clients.reads import Parts, Reads, take_watches
@@ -89,11 +90,13 @@ class Requests:
         self._bytes_max = limits.outstanding_bytes_max
         """While outstanding writes have more bytes than this, new requests wait."""
         self._gate_bytes = self._bytes_max
-        """The same; -1 while a multi is applied in parts, so that each request is looked at."""
+        """The same; -1 while a transaction is applied in parts, so that each request is looked at."""
         self._touched: dict[str, None] = {}
-        """The paths that this multi touches."""
-        self._holds_all = False
-        """No request may pass, because some clients have still to be told of its changes."""
+        """The paths that this transaction touches."""
+        self._session = 0
+        """Its session."""
+        self._is_telling = False
+        """It is applied, and some clients have still to be told of its changes."""
         self._settled: list[ClientLink] = []
         """Connections whose first request was answered meanwhile."""
         self._read_room = 2 * limits.operations_at_once
@@ -217,31 +220,39 @@ class Requests:
         the server, which then stops reading from other clients, too."""
         return bool(link.queue) and len(self.outstanding) >= self._outstanding_max
 
-    # --- while a multi is applied in parts (see `zkpy.replica.long_txns`)
+    # --- while a transaction is applied in parts (see `zkpy.replica.long_txns`)
 
-    def begin_parts(self, touched: dict[str, None]) -> None:
-        """From now on, serve only reads of other paths than these."""
-        self._touched, self._gate_bytes = touched, -1
+    def begin_parts(self, touched: dict[str, None], session: int) -> None:
+        """From now on, serve only reads of other paths than those that it touches."""
+        self._touched, self._session, self._gate_bytes = touched, session, -1
         self._finishing = True
 
-    def hold_all(self) -> None:
-        """From now on, serve no read either: each client has to see its events first."""
-        self._holds_all = True
+    def begin_events(self) -> None:
+        """The state is whole again.  From now on, serve the clients that have all their events."""
+        self._is_telling = True
+
+    def _is_untold(self, link: ClientLink) -> bool:
+        """Whether the client may have still to learn of the last transaction: by an event, or
+        because that has ended its session."""
+        return self._is_telling and (
+            link.session == self._session or not self._events.watches.spare(link.id, self._touched)
+        )
 
     def _may_pass(self, link: ClientLink, request: Request) -> bool:
+        if self._gate_bytes >= 0 or self.outstanding.bytes > self._bytes_max:
+            return False
+        if self._is_telling:
+            return not self._is_untold(link)
         return (
-            self._gate_bytes < 0
-            and not self._holds_all
-            and self.outstanding.bytes <= self._bytes_max
-            and not link.queue
+            not link.queue
             and request.opcode in _OF_ONE_PATH
             and getattr(request.body, "path", "") not in self._touched
         )
 
     def end_parts(self) -> None:
-        """The multi is applied: go on with all requests."""
+        """All events are sent: go on with all requests."""
         self._touched, self._gate_bytes = {}, self._bytes_max
-        self._finishing = self._holds_all = False
+        self._finishing = self._is_telling = False
         settled, self._settled = self._settled, []
         for link in settled:
             self._go_on(link)
@@ -254,12 +265,14 @@ class Requests:
         return any(not link.choked and not self._has_enough(link) for link in self.resting.values())
 
     def serve_resting(self) -> None:
-        """Serve held requests, in a new pass, of clients that read their replies."""
+        """Serve held requests, in a new pass, of clients that read their replies.  Thousands may
+        have waited for a long transaction: they take turns."""
         if self.outstanding.bytes > self._bytes_max:
             return
-        resting, self.resting = self.resting, {}
+        resting = list(islice(self.resting.values(), LINKS_PER_PASS))
         had_room: list[int] = []
-        for link in resting.values():
+        for link in resting:
+            self.resting.pop(link.id, None)
             if len(self.outstanding) < self._outstanding_max:
                 had_room.append(link.id)
             if link.choked:
@@ -445,7 +458,7 @@ class Requests:
     def _ping(self, link: ClientLink, request: Request) -> None:
         """While events of the last zxid have still to be sent, answer with one before it: after a
         lost connection, some clients ask only for changes since the answer to their last ping."""
-        zxid = self._state.zxid - self._holds_all
+        zxid = self._state.zxid - self._is_untold(link)
         self._links.emit(link, encode_reply(XID_PING, zxid, 0))
 
     def _authenticate(self, link: ClientLink, request: Request) -> None:

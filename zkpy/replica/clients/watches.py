@@ -30,6 +30,8 @@ Firing = tuple[int, EventType, str]
 
 
 ALL: Final = 1 << 62
+_FEW_PATHS: Final = 32
+"""`spare` looks at the watches of a connection if it has them on so many paths at most."""
 
 
 class Kind(IntEnum):
@@ -56,6 +58,7 @@ _KINDS_OF = tuple(
 """By the bits of several kinds."""
 _DATA_TABLE = (Kind.DATA, Kind.PERSISTENT_DATA)
 _CHILD_TABLE = (Kind.CHILD, Kind.PERSISTENT_CHILD)
+_BOTH_TABLES = (*_DATA_TABLE, *_CHILD_TABLE)
 _EVENTS = (
     EventType.NODE_CREATED,
     EventType.NODE_DELETED,
@@ -64,7 +67,7 @@ _EVENTS = (
 )
 _Fires = tuple[tuple[tuple[Kind, ...], EventType], ...]
 _CREATED: _Fires = ((_DATA_TABLE, EventType.NODE_CREATED),)
-_DELETED: _Fires = (((*_DATA_TABLE, *_CHILD_TABLE), EventType.NODE_DELETED),)
+_DELETED: _Fires = ((_BOTH_TABLES, EventType.NODE_DELETED),)
 _CHANGED: _Fires = ((_DATA_TABLE, EventType.NODE_DATA_CHANGED),)
 _CHILDREN: _Fires = ((_CHILD_TABLE, EventType.NODE_CHILDREN_CHANGED),)
 
@@ -97,6 +100,8 @@ class WatchTable:
         """How many pairs there are of a connection and a path that it watches."""
         self.told: dict[EventType, Summary] = {event: Summary() for event in _EVENTS}
         """How many connections got each event; events without a watch are left out."""
+        self._spared: dict[int, None] = {}
+        """See `spare`."""
 
     def add(self, kind: Kind, path: str, connection: int) -> None:
         watchers = self._tables[kind].get(path)
@@ -214,35 +219,89 @@ class WatchTable:
     def _fire(
         self, firings: list[Firing], kinds: tuple[Kind, ...], path: str, event: EventType
     ) -> None:
-        told = self._take(kinds, path)
-        if self._tables[Kind.RECURSIVE] and event is not EventType.NODE_CHILDREN_CHANGED:
-            self._add_recursive(told, path)
-        for connection in told:
-            firings.append((connection, event, path))
+        told = self._find(kinds, path, event)
         if told:
+            for kind in kinds:
+                if kind <= Kind.CHILD and path in self._tables[kind]:
+                    self._clear(kind, path)
+            for connection in told:
+                firings.append((connection, event, path))
             self.told[event].add(len(told))
 
-    def _take(self, kinds: tuple[Kind, ...], path: str) -> dict[int, None]:
-        """The connections with a watch of these kinds on `path`, each once; removes one-shot
-        watches."""
+    def _find(self, kinds: tuple[Kind, ...], path: str, event: EventType) -> dict[int, None]:
+        """The connections that get this event, each once."""
         told: dict[int, None] = {}
+        for watchers in self._watchers_of(kinds, path, event):
+            told.update(watchers)
+        return told
+
+    def _watchers_of(
+        self, kinds: tuple[Kind, ...], path: str, event: EventType
+    ) -> list[dict[int, None]]:
+        """Those with a watch of these kinds on `path`, and with a recursive one on it or above."""
+        found: list[dict[int, None]] = []
         for kind in kinds:
             watchers = self._tables[kind].get(path)
             if watchers:
-                told.update(watchers)
-                if kind <= Kind.CHILD:
-                    self._clear(kind, path)
-        return told
-
-    def _add_recursive(self, told: dict[int, None], path: str) -> None:
-        table = self._tables[Kind.RECURSIVE]
-        while True:
-            watchers = table.get(path)
+                found.append(watchers)
+        recursive = self._tables[Kind.RECURSIVE]
+        while recursive and event is not EventType.NODE_CHILDREN_CHANGED:
+            watchers = recursive.get(path)
             if watchers:
-                told.update(watchers)
+                found.append(watchers)
             if path == "/":
-                return
+                break
             path = paths.parent(path)
+        return found
+
+    # --- changes with many events: see `zkpy.replica.long_txns`
+
+    def count_events(self, path: str, is_set_data: bool) -> int:
+        """No fewer than a setData of the path will cause, or else a create or delete."""
+        if is_set_data:
+            found = self._watchers_of(_DATA_TABLE, path, EventType.NODE_DATA_CHANGED)
+        else:
+            parent = paths.parent(path)
+            found = self._watchers_of(_BOTH_TABLES, path, EventType.NODE_DELETED)
+            found += self._watchers_of(_CHILD_TABLE, parent, EventType.NODE_CHILDREN_CHANGED)
+        return sum([len(watchers) for watchers in found])
+
+    def trigger_in_parts(self, changes: list[Change], count: int) -> Iterator[list[Firing]]:
+        """As `trigger`, with a pause after each `count` changes and events.
+
+        In the pauses, only connections that `spare` has accepted may add watches."""
+        firings: list[Firing] = []
+        room = count
+        for path, before, after in changes if self.count else []:
+            room -= 1
+            for kinds, event in _what_fires(before, after):
+                told = [each for each in self._find(kinds, path, event) if each not in self._spared]
+                if told:
+                    self.told[event].add(len(told))
+                for connection in told:
+                    if room <= 0:
+                        yield firings
+                        firings, room = [], count
+                    for kind in kinds:
+                        if kind <= Kind.CHILD and self._has(kind, path, connection):
+                            self._drop(kind, path, connection)
+                    firings.append((connection, event, path))
+                    room -= 1
+            if room <= 0:
+                yield firings
+                firings, room = [], count
+        yield firings
+        self._spared = {}
+
+    def spare(self, connection: int, changed: dict[str, None]) -> bool:
+        """Whether the connection is sure to get no further event of `trigger_in_parts`, whose
+        changes have these paths.  If so, they do not fire its new watches either."""
+        held = self._paths.get(connection) or {}
+        if len(held) <= _FEW_PATHS and not any(
+            kinds >> Kind.RECURSIVE or path in changed for path, kinds in held.items()
+        ):
+            self._spared[connection] = None
+        return connection in self._spared
 
     def _clear(self, kind: Kind, path: str) -> None:
         for connection in self._tables[kind].pop(path):
