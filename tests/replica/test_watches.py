@@ -9,6 +9,7 @@ from tests.replica import leader as ask
 from tests.replica.leader import ANN, BOB, CLOSE, Preparing
 from zkpy.replica.clients.watches import Kind, WatchTable
 from zkpy.state import paths
+from zkpy.state.table import PART
 from zkpy.wire.codes import EventType, WatcherType
 from zkpy.wire.txn import CloseSessionTxn, CreateTxn, DeleteTxn, MultiTxn, SetDataTxn
 
@@ -202,6 +203,22 @@ def test_paths_of_a_connection_come_one_by_one():
     table.remove(WatcherType.DATA, "/1", 1)
     table.add(Kind.DATA, "/late", 1)
     assert list(found) == ["/2"]
+
+
+def test_a_connection_with_more_watches_than_one_part_of_a_table_has():
+    watched = Watched()
+    table, many = watched.table, [f"/{number}" for number in range(2 * PART)]
+    for path in many:
+        table.add(Kind.DATA, path, 1)
+    table.add(Kind.CHILD, "/7", 1)
+    assert sorted(table.paths_of(1)) == sorted(table.watched_paths()) == sorted(many)
+    assert watched.run(ask.create("/7")) == [(1, CREATED, "/7")]
+    assert table.count == table.count_paths(1) == table.path_count == len(many)
+    moved = WatchTable()
+    moved.restore(1, table.held_by(1))
+    assert moved.count == len(many) and moved.contains(WatcherType.CHILDREN, "/7", 1)
+    assert [table.forget(1, PART) for _ in range(2)] == [False, True]
+    assert table.count == table.connection_count == table.path_count == 0
 
 
 def test_forget_leaves_nothing_of_a_connection():

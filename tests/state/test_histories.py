@@ -45,7 +45,7 @@ def tables(state):
         list(state.sessions.sessions.items()),
         {session: list(owned) for session, owned in lives.ephemerals.items()},
         list(lives.containers),
-        list(lives.ttls.items()),
+        list(lives.ttls),
         lives.ephemeral_count,
         state.quota.quotas,
     ]

@@ -8,11 +8,13 @@ from zkpy.state.lifetimes import (
     TTL_MS_MAX,
     Lifetimes,
     is_container,
+    is_due,
     is_session,
     is_ttl,
     owner_of_ttl,
 )
-from zkpy.state.table import ZnodeTable
+from zkpy.state.listing import WIDE
+from zkpy.state.table import Table, ZnodeTable
 
 
 def signed(value):
@@ -70,11 +72,12 @@ def node(creates=0, children=0, mtime=0):
     return znode
 
 
-def due(lives, nodes, wall_ms, never_used_ms=0):
+def due(lives, nodes, owner, wall_ms, never_used_ms=0):
     def age_of(znode):
         return wall_ms - zn.mtime(znode)
 
-    return [path for path in lives.mortal() if lives.is_due(path, nodes, age_of, never_used_ms)]
+    owners = Table((path, owner) for path in nodes)
+    return [path for path in lives.mortal() if is_due(path, nodes, owners, age_of, never_used_ms)]
 
 
 def test_containers_are_due_when_emptied_or_too_old():
@@ -82,11 +85,14 @@ def test_containers_are_due_when_emptied_or_too_old():
     nodes = ZnodeTable({"/unused": node(), "/spent": node(2), "/busy": node(2, 1)}.items())
     for path in nodes:
         lives.add(path, CONTAINER_OWNER)
-    assert due(lives, nodes, wall_ms=10**9) == ["/spent"]
-    assert due(lives, nodes, wall_ms=1000, never_used_ms=1000) == ["/spent"]
-    assert due(lives, nodes, wall_ms=1001, never_used_ms=1000) == ["/unused", "/spent"]
+    assert due(lives, nodes, CONTAINER_OWNER, wall_ms=10**9) == ["/spent"]
+    assert due(lives, nodes, CONTAINER_OWNER, wall_ms=1000, never_used_ms=1000) == ["/spent"]
+    assert due(lives, nodes, CONTAINER_OWNER, wall_ms=1001, never_used_ms=1000) == [
+        "/unused",
+        "/spent",
+    ]
     lives.remove("/spent", CONTAINER_OWNER)
-    assert due(lives, nodes, wall_ms=10**9) == []
+    assert due(lives, nodes, CONTAINER_OWNER, wall_ms=10**9) == []
 
 
 def test_ttl_counts_from_the_last_set_data_and_spares_parents():
@@ -95,6 +101,19 @@ def test_ttl_counts_from_the_last_set_data_and_spares_parents():
     nodes = ZnodeTable({"/young": young, "/old": old, "/parent": parent}.items())
     for path in nodes:
         lives.add(path, owner_of_ttl(100))
-    assert due(lives, nodes, wall_ms=600) == ["/old"]
+    assert due(lives, nodes, owner_of_ttl(100), wall_ms=600) == ["/old"]
     lives.remove("/old", owner_of_ttl(100))
-    assert due(lives, nodes, wall_ms=600) == []
+    assert due(lives, nodes, owner_of_ttl(100), wall_ms=600) == []
+
+
+@pytest.mark.parametrize("count", [3, 2 * WIDE])
+def test_containers_may_change_while_they_are_visited(count):
+    lives, paths = Lifetimes(), [f"/{number}" for number in range(count)]
+    for path in paths:
+        lives.add(path, CONTAINER_OWNER)
+    lives.add("/ttl", owner_of_ttl(1))
+    visited = []
+    for path in lives.mortal():
+        visited.append(path)
+        lives.remove(path, owner_of_ttl(1) if path == "/ttl" else CONTAINER_OWNER)
+    assert visited == [*paths, "/ttl"] and not lives.mortal_count

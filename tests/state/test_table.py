@@ -98,6 +98,15 @@ def test_a_part_is_split_before_it_is_large() -> None:
     assert sorted(path for path, _ in late.rows()) == MANY[: 2 * PART]
 
 
+def test_a_visit_has_each_key_that_stays_once_while_parts_are_split() -> None:
+    table = ZnodeTable((path, b"") for path in MANY[: PART + 1])
+    visit = table.visit()
+    seen = [next(visit)]
+    table.update((path, b"") for path in MANY[PART + 1 :])
+    seen += visit
+    assert len(seen) == len(set(seen)) and set(seen) >= set(MANY[: PART + 1])
+
+
 def test_names_that_differ_in_their_last_characters_alone_stay_together() -> None:
     """To part them from all others would take a place for each name, or more."""
     letters = [chr(number) for number in range(0x21, 0x7F)]

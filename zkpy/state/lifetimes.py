@@ -14,13 +14,14 @@ A session id's top byte is its server's id, at most 254, so the kinds stay apart
 long as no session is named 128 << 56.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
+from itertools import chain
 from typing import Final
 
 from zkpy.state import znode as zn
 from zkpy.state.listing import Names, add_name, remove_name
-from zkpy.state.table import ZnodeTable
+from zkpy.state.table import Table, ZnodeTable
 
 CONTAINER_OWNER: Final = -0x8000000000000000
 TTL_MS_MAX: Final = 0xFFFFFFFFFF
@@ -49,23 +50,27 @@ def is_session(owner: int) -> bool:
 
 @dataclass(eq=False, repr=False, slots=True)
 class Lifetimes:
-    """Ephemerals by session; containers; TTL znodes with their ms.
+    """Ephemerals by session; containers; TTL znodes.
 
     Each in order of creation, which is the order in which closeSession removes
     ephemerals.  Dicts stand for ordered sets.
     """
 
     ephemerals: dict[int, Names] = field(default_factory=dict)
-    containers: dict[str, None] = field(default_factory=dict)
-    ttls: dict[str, int] = field(default_factory=dict)
+    containers: Names = field(default_factory=dict)
+    ttls: Names = field(default_factory=dict)
     ephemeral_count: int = 0
+    mortal_count: int = 0
+    """Containers and TTL znodes."""
 
     def add(self, path: str, owner: int) -> None:
         """Index a new znode with an owner."""
         if is_container(owner):
-            self.containers[path] = None
+            self.containers = add_name(self.containers, path)
+            self.mortal_count += 1
         elif is_ttl(owner):
-            self.ttls[path] = owner - _TTL_LOWEST
+            self.ttls = add_name(self.ttls, path)
+            self.mortal_count += 1
         else:
             self.ephemerals[owner] = add_name(self.ephemerals.get(owner) or {}, path)
             self.ephemeral_count += 1
@@ -73,9 +78,11 @@ class Lifetimes:
     def remove(self, path: str, owner: int) -> None:
         """Forget a deleted znode with an owner."""
         if is_container(owner):
-            del self.containers[path]
+            self.containers = remove_name(self.containers, path)
+            self.mortal_count -= 1
         elif is_ttl(owner):
-            del self.ttls[path]
+            self.ttls = remove_name(self.ttls, path)
+            self.mortal_count -= 1
         else:
             self._remove_ephemeral(path, owner)
 
@@ -91,34 +98,28 @@ class Lifetimes:
         """The paths that end with a session, oldest first."""
         return list(self.ephemerals.get(session, ()))
 
-    @property
-    def mortal_count(self) -> int:
-        return len(self.containers) + len(self.ttls)
+    def mortal(self) -> Iterator[str]:
+        """All containers and TTL znodes.  They may change during the iteration."""
+        both = self.containers, self.ttls
+        return chain(*[list(names) if isinstance(names, dict) else names for names in both])
 
-    def mortal(self) -> list[str]:
-        """All containers and TTL znodes."""
-        return [*self.containers, *self.ttls]
 
-    def is_due(
-        self,
-        path: str,
-        nodes: ZnodeTable,
-        age_of: Callable[[bytes], int],
-        never_used_ms: int = 0,
-    ) -> bool:
-        """Whether the leader should remove that container or TTL znode now.
+def is_due(
+    path: str,
+    nodes: ZnodeTable,
+    owners: Table[int],
+    age_of: Callable[[bytes], int],
+    never_used_ms: int = 0,
+) -> bool:
+    """Whether the path is a container or TTL znode that the leader should remove now.
 
-        A container without children that once had some, or that is older than
-        `never_used_ms` (0: never for that reason); a TTL znode without children
-        whose last setData lies more than its TTL back.  `age_of(znode)` is the time since then.
-        """
-        znode = nodes.get(path)
-        if znode is None or zn.child_count(znode):
-            return False
-        if path in self.containers:
-            age_max = never_used_ms
-            if zn.child_counter(znode):
-                return True
-        else:
-            age_max = self.ttls.get(path, 0)
-        return bool(age_max) and age_of(znode) > age_max
+    A container without children that once had some, or that is older than
+    `never_used_ms` (0: never for that reason); a TTL znode without children
+    whose last setData lies more than its TTL back.  `age_of(znode)` is the time since then.
+    """
+    znode, owner = nodes.get(path), owners.get(path)
+    if znode is None or owner is None or zn.child_count(znode):
+        return False
+    if not is_container(owner):
+        return age_of(znode) > owner - _TTL_LOWEST
+    return zn.child_counter(znode) != 0 or 0 < never_used_ms < age_of(znode)

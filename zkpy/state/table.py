@@ -35,6 +35,12 @@ _MISSES: Final = 8
 popular ones, and costs the others almost nothing."""
 
 
+def _room_of(bits: i64) -> int:
+    """The parts of a large table have half as many rows.  These are not in the processor's caches,
+    and one create may split parts of four tables."""
+    return PART * (8 - min(int(bits), 4)) // 8
+
+
 class _Part:
     __slots__ = ("bits", "room", "rows")
 
@@ -42,7 +48,7 @@ class _Part:
         self.rows = rows
         self.bits = bits
         """So many last bits are the same in the numbers of all its keys."""
-        self.room = PART
+        self.room = _room_of(bits)
         """It is split when it has more rows."""
 
 
@@ -107,7 +113,8 @@ class Table(Generic[V]):
         return sum([len(part.rows) for part in self.parts()])
 
     def __bool__(self) -> bool:
-        return any(bool(part.rows) for part in self.parts())
+        rows = self._only
+        return any(self._rows) if rows is None else len(rows) > 0
 
     def __setitem__(self, key: str, value: V) -> None:
         part = self._part_of(key)
@@ -159,7 +166,7 @@ class Table(Generic[V]):
             self._rows += self._rows
             self._mask = 2 * self._mask + 1
         part.rows, self._only = stays, None
-        part.bits, part.room = part.bits + 1, PART
+        part.bits, part.room = part.bits + 1, _room_of(part.bits + 1)
         other = _Part(goes, part.bits)
         place = number & (bit - 1)
         while place <= self._mask:
@@ -186,6 +193,11 @@ class Table(Generic[V]):
     def items(self) -> Iterator[tuple[str, V]]:
         for part in self.parts():
             yield from part.rows.items()
+
+    def visit(self) -> Iterator[str]:
+        """The keys, while the table may change.  Each key that stays in it comes once."""
+        for rows in [part.rows for part in self.parts()]:  # a split leaves these as they are
+            yield from list(rows)
 
     def copy(self) -> "Copy[V]":
         """A copy of all rows as they are now."""

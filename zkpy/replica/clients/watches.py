@@ -22,6 +22,7 @@ from typing import Final
 from zkpy.state import paths
 from zkpy.state import znode as zn
 from zkpy.state.digest import Change
+from zkpy.state.table import PART, Table
 from zkpy.summary import Summary
 from zkpy.wire.codes import EventType, WatcherType
 
@@ -89,9 +90,10 @@ class WatchTable:
     """path -> connections, for each kind of watch."""
 
     def __init__(self) -> None:
-        self._tables: tuple[dict[str, dict[int, None]], ...] = tuple({} for _ in Kind)
-        self._paths: dict[int, dict[str, int]] = {}
-        """connection -> path -> the kinds of its watches there, a bit for each."""
+        self._tables: tuple[Table[dict[int, None]], ...] = tuple(Table() for _ in Kind)
+        self._paths: dict[int, dict[str, int] | Table[int]] = {}
+        """connection -> path -> the kinds of its watches there, a bit for each.  A connection gets
+        a table when it has many: that takes the memory of three small dictionaries."""
         self.count = 0
         """How many watches there are in all tables."""
         self.path_count = 0
@@ -116,7 +118,9 @@ class WatchTable:
         held = self._paths.get(connection)
         if held is None:
             held = self._paths[connection] = {}
-        kinds = held.get(path, 0)
+        elif isinstance(held, dict) and len(held) >= PART:
+            held = self._paths[connection] = Table(held.items())
+        kinds = held.get(path) or 0
         if not kinds:
             self.pair_count += 1
         held[path] = kinds | 1 << kind
@@ -166,7 +170,7 @@ class WatchTable:
         """Each watched path once.  The table may change during the iteration."""
         for kind in Kind:
             before = self._tables[:kind]
-            for path in list(self._tables[kind]):
+            for path in self._tables[kind].visit():
                 if not before or not any(path in table for table in before):
                     yield path
 
@@ -186,13 +190,13 @@ class WatchTable:
 
         The table may change during the iteration; paths not watched any more are left out."""
         held = self._paths.get(connection, {})
-        for path in list(held):
+        for path in list(held) if isinstance(held, dict) else held.visit():
             if path in held:
                 yield path
 
     def held_by(self, connection: int) -> dict[str, int]:
         """path -> the kinds of a connection's watches there, for `restore`."""
-        return self._paths.get(connection, {})
+        return dict(self._paths.get(connection, {}).items())
 
     def restore(self, connection: int, held: dict[str, int]) -> None:
         for path, kinds in held.items():
@@ -304,14 +308,14 @@ class WatchTable:
         return connection in self._spared
 
     def _clear(self, kind: Kind, path: str) -> None:
-        for connection in self._tables[kind].pop(path):
+        for connection in self._tables[kind].pop(path) or {}:
             self.count -= 1
             self._unlist(connection, kind, path)
         if not self._is_watched(path):
             self.path_count -= 1
 
     def _has(self, kind: Kind, path: str, connection: int) -> bool:
-        return connection in self._tables[kind].get(path, ())
+        return connection in (self._tables[kind].get(path) or {})
 
     def _drop(self, kind: Kind, path: str, connection: int) -> None:
         watchers = self._tables[kind][path]

@@ -38,6 +38,7 @@ from zkpy.replica.membership import (
 from zkpy.state import znode as zn
 from zkpy.state.apply import ReplicatedState
 from zkpy.state.digest import Change
+from zkpy.state.lifetimes import is_due
 from zkpy.wire import forwarding
 from zkpy.wire import txn as txns
 from zkpy.wire.codes import ErrorCode, OpCode
@@ -523,14 +524,13 @@ class LeaderBackend(Backend):
         if self.now < self._scan_at:
             return
         limits, state = self._limits, self._state
+        nodes, owners = state.tree.nodes, state.tree.owners
         if not self._removals:
-            self._mortal = iter(state.lifetimes.mortal())
+            self._mortal = state.lifetimes.mortal()
             self._removals = limits.container_removals_max
         looked_at = list(islice(self._mortal, SCAN_NODES))
         for path in looked_at:
-            due = state.lifetimes.is_due(
-                path, state.tree.nodes, self._age_of, limits.container_never_used_ms
-            )
+            due = is_due(path, nodes, owners, self._age_of, limits.container_never_used_ms)
             if due and self._removals and self._pending.untouched(path):
                 self._submit_own(0, OpCode.DELETE_CONTAINER, DeleteContainerRequest(path))
                 self._removals -= 1
