@@ -329,6 +329,24 @@ def test_the_transactions_of_a_pass_share_its_room():
     spaces.apply(header, compare)
 
 
+@pytest.mark.parametrize("revision", [2 * FEW, 4 * FEW])
+def test_a_compaction_in_several_passes_keeps_the_later_changes(revision):
+    """Fewer than half of the changes go, or more."""
+    spaces, header = Keyspaces(), TxnHeader(0, 0, LEADER, 0, 0, 0)
+    for number in range(5 * FEW):
+        spaces.apply(header, write(ETCD, pb.PutRequest(key=b"%04d" % number)))
+    keys, compact = spaces.get(ETCD), write(ETCD, pb.CompactionRequest(revision=revision))
+    each_bytes = keys.history_bytes // len(keys.history)
+    spaces.room = FEW
+    with pytest.raises(Later):
+        spaces.apply(header, compact)
+    spaces.room = 5 * FEW
+    spaces.apply(header, compact)
+    assert list(iter(spaces.free, False))
+    assert [each.revision for each in keys.history] == list(range(revision, 5 * FEW + 2))
+    assert keys.history_bytes == each_bytes * len(keys.history)
+
+
 def test_the_lists_of_a_long_write_are_freed_one_in_each_later_pass():
     spaces, header = Keyspaces(), TxnHeader(0, 0, LEADER, 0, 0, 0)
     spaces.apply(header, write(ETCD, pb.LeaseGrantRequest(ID=1, TTL=10)))

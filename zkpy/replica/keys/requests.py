@@ -208,6 +208,8 @@ class KeyRequests(KeysListener):
         self._long: list[_LongRead] = []
         self._room = ROWS_A_PASS
         """So many rows may reads still look at in this pass."""
+        self._spent: list[object] = []
+        """What the last long read has used.  Each may take milliseconds to free."""
         self._frees = False
         """Whether there is more memory to free."""
         self._answers: list[tuple[int, Answer]] = []
@@ -433,10 +435,13 @@ class KeyRequests(KeysListener):
         """Go on with the oldest long read, and free memory."""
         self._room = ROWS_A_PASS
         self._frees = self._state.keys.free()
-        if self._long:
+        if self._spent:
+            self._spent.pop()
+        elif self._long:
             oldest = self._long[0]
             is_wanted = oldest.number in self._open
             if not is_wanted or self._read(oldest.number, oldest.keys, oldest.request, oldest.work):
+                self._spent = [oldest.keys, *oldest.work.all_made()]
                 del self._long[0]
 
     def _time_of(self, question: _Question) -> LeaseTime:
@@ -505,7 +510,7 @@ class KeyRequests(KeysListener):
 
     def deadline(self) -> int | None:
         """When the oldest waiting request is refused; 0 while there is more to do."""
-        if self._long or self._frees:
+        if self._long or self._spent or self._frees:
             return 0
         if not self._held and not self._asked:
             return None

@@ -330,16 +330,19 @@ class KeyWatches:
         self._look(self._keys.room)
         if self._has_unseen:
             raise Later
-        begin, changes = keyspace.compacted, keyspace.history[: keyspace.since(revision)]
+        begin, count = keyspace.compacted, keyspace.since(revision)
+        older: list[Change] = []
         past = self._pasts.pop(space, None)
-        if past is not None and len(past.changes) + len(changes) <= KEPT_MAX:
-            begin, changes = past.begin, past.changes + changes
+        if past is not None and len(past.changes) + count <= KEPT_MAX:
+            begin, older = past.begin, past.changes
         readers = {
             number: None
             for number, watch in self._watches.items()
             if watch.space == space and begin <= watch.unread < revision
         }
         if readers:
+            changes = keyspace.history[:count]
+            changes[:0] = older
             self._pasts[space] = _Past(begin, revision, changes, readers)
 
     def _leave_past(self, number: int, space: int) -> None:

@@ -153,8 +153,8 @@ class Keyspace:
         """Leases that it has ended, with their seconds."""
         self.work: Work | None = None
         """That of the present request; without one, everything is done at once."""
-        self._forgotten: list[object] = []
-        """What is not used any more, and so much that freeing its memory takes long."""
+        self._forgotten: list[list[Change]] = []
+        """Changes that are not used any more, and so many that freeing their memory takes long."""
         self._spent: list[object] = []
         """The same, where each one is so large that it is freed in a pass of its own."""
         self._last_changes: dict[tuple[bytes, bytes], tuple[int, int]] = {}
@@ -257,7 +257,9 @@ class Keyspace:
         if not rows:
             return
         self.changed = True
-        self.table.remove_rows(rows)
+        blocks = self.table.remove_rows(rows)
+        if len(rows) > FEW and self.work is not None:
+            self.work.task(blocks)  # for `retire`
         self.history += gone.changes
         self.history_bytes += gone.size + CHANGE_BYTES * len(rows)
         self.row_bytes -= gone.size
@@ -354,11 +356,16 @@ class Keyspace:
 
     def compact(self, revision: int) -> None:
         """Forget the changes before `revision`.  Call `free` until all of their memory is free."""
-        old = self.history[: self.since(revision)]
-        size: _Size = self.gather(old, _add_sizes, _Size())
+        old, count = self.history, self.since(revision)
+        size: _Size = self.gather(old, _add_sizes, _Size(), end=count)
         self.history_bytes -= size.bytes
-        del self.history[: len(old)]
-        self._forgotten += old
+        if count > len(old) // 2:  # copy the shorter part
+            self.history = old[count:]
+        else:
+            old = old[:count]
+            del self.history[:count]
+        if old:
+            self._forgotten.append(old)
         self.compacted = revision
 
     def retire(self, work: Work) -> None:
@@ -370,8 +377,10 @@ class Keyspace:
         """Free the memory of some forgotten objects; returns whether there are more."""
         if self._spent:
             self._spent.pop()
-        else:
-            del self._forgotten[-ROWS_A_PASS:]
+        elif self._forgotten:
+            del self._forgotten[-1][-ROWS_A_PASS:]
+            if not self._forgotten[-1]:
+                self._forgotten.pop()
         return bool(self._spent or self._forgotten)
 
     def last_change(self, start: bytes, end: bytes) -> int:
@@ -432,17 +441,26 @@ class Keyspace:
         return None if count <= FEW or self.changed else self.work
 
     def gather(
-        self, rows: list[Any], act: Callable[[list[Any], Any], None], made: Any, weight: int = 1
+        self,
+        rows: list[Any],
+        act: Callable[[list[Any], Any], None],
+        made: Any,
+        weight: int = 1,
+        first: int = 0,
+        end: int = ALL,
     ) -> Any:
-        """Have `act(rows, made)` add to `made` what it finds in these rows, or other things;
-        returns `made`.  Each row counts for `weight` of those that a pass may look at."""
-        work = self._work_on(len(rows))
+        """Have `act(rows, made)` add to `made` what it finds in `rows[first:end]`, which may be
+        other things than rows; returns `made`.  Each counts for `weight` of those that a pass may
+        look at.  A caller's own slice would be made again in each pass."""
+        end = min(end, len(rows))
+        work = self._work_on(end - first)
         if work is None:
-            act(rows, made)
+            act(rows if end - first == len(rows) else rows[first:end], made)
             return made
         task = work.task(made)
-        while task.at < len(rows):
-            behind = task.at + (work.take(weight * (len(rows) - task.at)) + weight - 1) // weight
+        task.at = max(task.at, first)
+        while task.at < end:
+            behind = task.at + (work.take(weight * (end - task.at)) + weight - 1) // weight
             act(rows[task.at : behind], task.made)
             task.at = behind
         return task.made
@@ -483,8 +501,8 @@ class Keyspace:
 
         These are the present rows that have not changed since, and what was at the keys of the
         later changes.  So a recent revision costs little."""
-        later = self.history[self.since(revision + 1) :]
-        changed: _Changed = self.gather(later, _note_changed, _Changed(start, end, revision))
+        changed = _Changed(start, end, revision)
+        changed = self.gather(self.history, _note_changed, changed, first=self.since(revision + 1))
         number = self.table.number(start, end) - changed.more
         if limit == 0:
             return number, []

@@ -114,8 +114,10 @@ class Table:
             self._lasts[at] = key_of(rows[place - 1])
         return row
 
-    def remove_rows(self, rows: list[bytes]) -> None:
-        """Remove these rows, which are in the table, in order.  Whole blocks go at once."""
+    def remove_rows(self, rows: list[bytes]) -> list[_Block]:
+        """Remove these rows, which are in the table, in order.  Whole blocks go at once; they are
+        returned, so that the caller can free them in another step."""
+        gone: list[_Block] = []
         done: i64 = 0
         end: i64 = len(rows)
         while done < end:
@@ -125,6 +127,7 @@ class Table:
                 done += size
                 behind += 1
             if behind > at:
+                gone += self._blocks[at:behind]
                 del self._blocks[at:behind]
                 del self._lasts[at:behind]
                 continue
@@ -137,6 +140,7 @@ class Table:
             self._blocks[at] = _Block(kept, self._age)
             self._lasts[at] = key_of(kept[len(kept) - 1])
         self.count -= len(rows)
+        return gone
 
     def _all_of(self, at: int, rows: list[bytes], start: i64) -> i64:
         """The size of the block if all of its rows are among these, from `start` on; else 0."""

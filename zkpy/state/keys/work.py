@@ -15,8 +15,8 @@ from mypy_extensions import i64
 
 FEW: Final = 1000
 """So many rows are looked at at once."""
-ROWS_A_PASS: Final = 5000
-"""These take 1 to 4 ms."""
+ROWS_A_PASS: Final = 3000
+"""These take 1 to 3 ms."""
 ALL: Final = 1 << 62
 """As a limit: no limit."""
 
