@@ -166,11 +166,25 @@ _Parts = Iterator[tuple[Record, int] | None]
 """None after each part; at last a record and the position behind it."""
 
 
+class _ReceivedMulti(MultiRequest):
+    """Keeps its bytes, for a learner that forwards it."""
+
+    __slots__ = ("_data",)
+
+    def __init__(self, ops: list[tuple[int, Record]], data: bytes) -> None:
+        self.ops = ops
+        self._data = data
+
+    def write(self, out: BytesWriter) -> None:
+        out.write(self._data)
+
+
 def _decode_multi(raw: bytes, pos: int, end: int) -> _Parts:
     ops: list[tuple[int, Record]] = []
+    start = pos
     while True:
         is_done, pos = _read_operations(raw, pos, end, ops, DECODED_AT_ONCE)
-        yield (MultiRequest(ops), pos) if is_done else None
+        yield (_ReceivedMulti(ops, raw[start:pos]), pos) if is_done else None
 
 
 def _decode_watches(record: Any, count: int, raw: bytes, pos: int, end: int) -> _Parts:

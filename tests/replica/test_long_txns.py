@@ -95,7 +95,7 @@ def test_no_client_lists_any_of_its_parents_in_between(world, client, parent):
     assert len({len(each.replies[0].body.children) for each in curious}) == 2
 
 
-def test_its_events_are_sent_in_parts_and_before_any_read(world, client):
+def test_its_events_are_sent_in_parts_and_before_the_replies_to_their_client(world, client):
     client.create("/parent")
     watcher, reader = world.connect(), world.connect()
     watcher.ask(OpCode.ADD_WATCH, AddWatchRequest("/", WatchMode.PERSISTENT_RECURSIVE))
@@ -108,7 +108,8 @@ def test_its_events_are_sent_in_parts_and_before_any_read(world, client):
             last = watcher.send(OpCode.EXISTS, ExistsRequest("/parent", False))
             other = reader.send(OpCode.EXISTS, ExistsRequest("/", False))
     assert max(after - before for before, after in pairwise(told)) <= 2 * AT_ONCE
-    wait(world, reader, other)
+    assert not reader.reply(other).error, "it has no watch"
+    wait(world, watcher, last)
     assert watcher.events.index(watcher.reply(last)) == len(watcher.events) - 1
 
 
@@ -168,6 +169,22 @@ def test_a_refused_one_leaves_nothing_behind(world, client):
     codes = [each.error for each in client.replies[-1].body.results]
     assert codes == [0] * len(NAMES) + [ErrorCode.NO_NODE]
     assert not client.create(f"/parent/{NAMES[0]}").error
+
+
+def test_its_client_may_leave_in_any_pass():
+    for passes in range(25):
+        world = Solo(operations_at_once=AT_ONCE)
+        client = world.connect()
+        client.create("/parent")
+        client.send(OpCode.MULTI, create_all())
+        for _ in range(passes):
+            world.step()
+        world.replica.client_down(client.link, world.now)
+        world.advance(100)
+        assert list(world.replica.state.tree.children_of("/parent")) == NAMES
+        assert not world.connect().create("/next").error
+    paths = [each.body.path for each in client.replies[-1].body.results]
+    assert paths == [f"/parent/{name}" for name in NAMES], "the last one had its reply"
 
 
 def test_whatever_needs_the_state_gets_a_whole_one(world, client):

@@ -53,7 +53,7 @@ def test_a_long_set_watches_leaves_room_for_other_clients(world, client):
     small = other.send(OpCode.EXISTS, ExistsRequest("/there", False))
     assert passes_until(world, other, small) == 1
     assert returning.replies == []
-    assert passes_until(world, returning, behind) == 2
+    assert passes_until(world, returning, behind) == 3, "one more to decode it"
     assert [reply.xid for reply in returning.replies] == [asked, behind]
     events = returning.watch_events
     assert events[0] == (EventType.NODE_DATA_CHANGED, "/new")

@@ -58,8 +58,9 @@ from zkpy.state.keys.work import ALL, ROWS_A_PASS, Later
 from zkpy.wire import forwarding
 from zkpy.wire.errors import RemoteProtocolError
 from zkpy.wire.forwarding import Identities
+from zkpy.wire.operations import DECODED_AT_ONCE, LONG_BYTES
 from zkpy.wire.peer import PROTOCOL_VERSION, Hello, Notification, Role
-from zkpy.wire.txn import Txn, TxnHeader
+from zkpy.wire.txn import Txn, TxnHeader, decode_in_parts
 from zkpy.zab.member import (
     SnapAborted,
     SnapAdopted,
@@ -154,6 +155,8 @@ class Replica(ClientServer):
         """A transaction that is applied in parts."""
         self._unshared: list[Entry] = []
         """Its entry, which readers get when it is applied here."""
+        self._decoding: tuple[int, Iterator[tuple[TxnHeader, Txn] | None]] = 0, iter(())
+        """The zxid of an entry that is decoded in parts, and the rest of them."""
         self.zab = Zab(
             options.server_id,
             recovered.identity,
@@ -558,7 +561,8 @@ class Replica(ClientServer):
         self._behind = False
         applied = changes = 0
         count = APPLY_ENTRIES
-        self._state.keys.room = ALL if changes_max == _NEVER else ROWS_A_PASS
+        may_pause = changes_max != _NEVER
+        self._state.keys.room = ROWS_A_PASS if may_pause else ALL
         while changes < changes_max:
             entries = self.zab.take_committed(count)
             done = 0
@@ -566,10 +570,10 @@ class Replica(ClientServer):
                 for entry in entries:
                     if self._diverged:
                         return
-                    changes += self._apply(entry)
+                    changes += self._apply(entry, may_pause)
                     done += 1
                     if self._long is not None:
-                        if changes_max < _NEVER:
+                        if may_pause:
                             self._behind = True
                             break
                         self._finish_long()
@@ -593,13 +597,16 @@ class Replica(ClientServer):
             count = max(1, (changes_max - changes) * applied // changes)
         self._behind = True
 
-    def _apply(self, entry: Entry) -> int:
-        """Apply one committed entry and answer its client; returns the number of changes and events,
-        at least 1."""
+    def _apply(self, entry: Entry, may_pause: bool) -> int:
+        """Apply one committed entry and answer its client; returns the number of changes and
+        events, at least 1."""
         zxid = entry.zxid
         count = 1
         if entry.kind == _TXN:
-            header, txn = self.backend.decoded(entry)
+            if len(entry.data) > LONG_BYTES and entry.meaning is None:
+                header, txn = self._decode_long(entry, may_pause)
+            else:
+                header, txn = self.backend.decoded(entry)
             self._long = self._long_txns.begin(zxid, header, txn)
             if self._long is not None:
                 if self.zab.serving:
@@ -613,6 +620,19 @@ class Replica(ClientServer):
             self.clients.requests.finish_syncs()
         self._note_digest(zxid)
         return count
+
+    def _decode_long(self, entry: Entry, may_pause: bool) -> tuple[TxnHeader, Txn]:
+        """The transaction of a long entry that another member has made.  Raises `Later` after each
+        part of a multi but the last, if it may pause."""
+        zxid, parts = self._decoding
+        if zxid != entry.zxid:
+            parts = decode_in_parts(entry.data, DECODED_AT_ONCE)
+            self._decoding = entry.zxid, parts
+        while (decoded := next(parts)) is None:
+            if may_pause:
+                raise Later
+        self._decoding = 0, iter(())
+        return decoded
 
     def _note_digest(self, zxid: int) -> None:
         if not zxid % DIGEST_INTERVAL:

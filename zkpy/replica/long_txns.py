@@ -2,7 +2,7 @@
 
 A multi with many operations: clients see it as a whole or not at all (C6).  Until its last part is
 applied, they may read what it does not touch, with the zxid of the state before.  All other
-requests wait.  Then the events are sent, as follows.
+requests wait.  Then its events are sent in parts, too.
 
 A transaction with many events: it is applied, and its events are sent in parts.  The requests of
 clients that may still get one wait (C9), and so does the transaction's reply.
@@ -15,8 +15,11 @@ from typing import Final
 
 from zkpy.replica.backend import Backend
 from zkpy.replica.clients.connections import Clients
+from zkpy.replica.clients.links import body_of
+from zkpy.replica.clients.optable import multi_results
 from zkpy.state import paths
 from zkpy.state.apply import Applied, ReplicatedState
+from zkpy.wire.operations import MULTI_END
 from zkpy.wire.txn import (
     LEADER,
     CloseSessionTxn,
@@ -103,7 +106,12 @@ class LongTxns:
         applied = Applied([])
         yield from state.apply_in_parts(zxid, header, txn, applied, at_once)
         yield from self._tell(zxid, applied)
-        request = [clients.applied_in_parts(zxid, header, applied)]
+        blocks: list[bytes] = []
+        for start in range(0, len(txn.txns), 4 * at_once):
+            if not self._add_results(blocks, header, applied, start, start + 4 * at_once):
+                break
+            yield
+        request = [clients.applied_in_parts(zxid, header, applied, body_of([*blocks, MULTI_END]))]
         yield
         request.clear()  # to free 20,000 operations takes as long as their reply
         changes, results = applied.changes, applied.results
@@ -112,6 +120,15 @@ class LongTxns:
             yield
             self._backend.applied(zxid, header, txn, changes[-2 * at_once :])
             del changes[-2 * at_once :], results[-at_once:]
+
+    def _add_results(
+        self, blocks: list[bytes], header: TxnHeader, applied: Applied, start: int, stop: int
+    ) -> bool:
+        """Add these items of the reply to a multi; False if its client is not here."""
+        waiting = self._clients.requests.outstanding.find(header)
+        if waiting is not None:
+            blocks.append(multi_results(waiting.request.body, applied, start, stop))
+        return waiting is not None
 
     def _set_first_quota(
         self, zxid: int, header: TxnHeader, txn: CreateTxn, root: str

@@ -90,8 +90,8 @@ class Solo:
         self.run()
 
     def run(self) -> None:
-        """Run passes until one has no outputs."""
-        while self.step():
+        """Run passes until one has no outputs, and leaves no request half done."""
+        while self.step() or (self.halted is None and self.replica.clients.has_work):
             pass
 
     def step(self) -> bool:

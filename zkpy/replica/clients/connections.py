@@ -19,7 +19,7 @@ from zkpy.replica.clients.authentication import Authentication
 from zkpy.replica.clients.events import Events
 from zkpy.replica.clients.handshake import Handshakes
 from zkpy.replica.clients.identities import Authenticator
-from zkpy.replica.clients.links import ClientLink, LinkTable
+from zkpy.replica.clients.links import Body, ClientLink, LinkTable
 from zkpy.replica.clients.local import LocalSessionRules, LocalSessions
 from zkpy.replica.clients.outstanding import Outstanding, Waiting
 from zkpy.replica.clients.requests import Requests
@@ -162,11 +162,16 @@ class Clients:
 
     # --- time ---
 
+    @property
+    def has_work(self) -> bool:
+        """Whether `begin_pass` has something to do."""
+        return len(self._events.leaving) > 0 or self.requests.has_work
+
     def deadline(self) -> int | None:
         """When `handle_timer` is due; 0: work waits for the next pass."""
-        requests, handshakes = self.requests, self.handshakes
-        if self._events.leaving or requests.long_reads or (requests.resting and requests.has_work):
+        if self.has_work:
             return 0
+        handshakes = self.handshakes
         due = handshakes.deadline() if handshakes.silent else None
         if self.links.blocked and (due is None or self._tidy_at < due):
             due = self._tidy_at
@@ -205,20 +210,25 @@ class Clients:
             if firings:
                 count = len(firings)
                 self._events.notify(firings, zxid, applied.lost_acls or {})
-        self._answer(zxid, header, applied)
+        self._answer(zxid, header, applied, None)
         return count
 
     def tell(self, zxid: int, applied: Applied, firings: list[Firing]) -> None:
         """Send some events of a long transaction."""
         self._events.notify(firings, zxid, applied.lost_acls or {})
 
-    def applied_in_parts(self, zxid: int, header: TxnHeader, applied: Applied) -> Waiting | None:
-        """Answer such a transaction when all its events are sent.  Returns the request, if it came from
-        here, so that the caller can free it in another step."""
+    def applied_in_parts(
+        self, zxid: int, header: TxnHeader, applied: Applied, made: Body | None = None
+    ) -> Waiting | None:
+        """Answer such a transaction when all its events are sent; `made` is the body of the reply,
+        if the caller has it.  Returns the request, if it came from here, so that the caller can
+        free it in another step."""
         self.requests.end_parts()
-        return self._answer(zxid, header, applied)
+        return self._answer(zxid, header, applied, made)
 
-    def _answer(self, zxid: int, header: TxnHeader, applied: Applied) -> Waiting | None:
+    def _answer(
+        self, zxid: int, header: TxnHeader, applied: Applied, made: Body | None
+    ) -> Waiting | None:
         requests = self.requests
         if self.audit is not None:
             self.audit.applied(requests.outstanding, header, applied)
@@ -228,7 +238,7 @@ class Clients:
         elif waiting.request.opcode == _CREATE_SESSION:
             self.handshakes.opened(waiting, applied)
         else:
-            requests.applied(waiting, applied, zxid)
+            requests.applied(waiting, applied, zxid, made)
         if requests.confirmed:
             requests.finish_syncs()
         return waiting

@@ -10,8 +10,8 @@ from zkpy.state.apply import ReplicatedState
 from zkpy.wire.client import encode_event
 from zkpy.wire.codes import EventType, Perm
 
-WATCHES_AT_ONCE: Final = 2000
-"""Watched paths of one client that are added or removed in one pass, which takes some 3 ms."""
+WATCHES_AT_ONCE: Final = 1000
+"""Watched paths of one client that are added or removed in one pass, which takes some 2 ms."""
 
 
 class Events:

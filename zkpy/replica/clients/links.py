@@ -68,8 +68,8 @@ Body = bytes | LargeBody
 
 
 def body_of(blocks: list[bytes]) -> Body:
-    body = LargeBody(blocks)
-    return body if len(body.pieces) > 1 else body.join(0)
+    is_long = sum([len(block) for block in blocks]) > PIECE_BYTES
+    return LargeBody(blocks) if is_long else b"".join(blocks)
 
 
 def size_of(body: Body) -> int:

@@ -75,20 +75,19 @@ def write_reply(opcode: int, body: object, applied: Applied) -> bytes:
     reply = OPS[opcode].reply
     if reply is not None:
         return reply(applied)
-    assert isinstance(body, operations.MultiRequest)
-    return _multi_reply(body, applied)
+    return multi_results(body, applied, 0, len(applied.results or ())) + operations.MULTI_END
 
 
-def _multi_reply(body: operations.MultiRequest, applied: Applied) -> bytes:
-    """The header's error is always 0; each item has the result of its operation."""
-    results = applied.results
-    assert results is not None
-    if results and results[-1].error:  # all from the refused operation on have an error
-        return operations.encode_multi(
-            [operations.encode_multi_error(result.error) for result in results]
-        )
+def multi_results(body: object, applied: Applied, start: int, stop: int) -> bytes:
+    """These items of the reply to a multi, each with the result of its operation.  The header's
+    error is always 0."""
+    assert isinstance(body, operations.MultiRequest) and applied.results is not None
+    results = applied.results[start:stop]
+    if results and applied.results[-1].error:  # all from the refused operation on have an error
+        errors = [operations.encode_multi_error(result.error) for result in results]
+        return operations.encode_multi(errors, b"")
     out = BytesWriter()
-    for (opcode, _), result in zip(body.ops, results, strict=True):
+    for (opcode, _), result in zip(body.ops[start:stop], results, strict=True):
         shown_as, has_path, has_stat = _RESULTS[opcode]
         records.MultiHeader(shown_as, False, 0).write(out)
         if has_path:
@@ -97,7 +96,6 @@ def _multi_reply(body: operations.MultiRequest, applied: Applied) -> bytes:
         if has_stat:
             assert result.stat is not None
             out.write(result.stat)
-    records.MultiHeader(-1, True, -1).write(out)
     return out.getvalue()
 
 

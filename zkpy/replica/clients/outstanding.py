@@ -95,6 +95,11 @@ class Outstanding:
             return None
         return self.take(header.number)
 
+    def find(self, header: TxnHeader) -> Waiting | None:
+        """As `match`, but the request stays outstanding."""
+        is_own = header.origin == self.server and header.incarnation == self.incarnation
+        return self._writes.get(abs(header.number)) if is_own else None
+
     def take(self, number: int) -> Waiting | None:
         """The request with this forward number; None if its connection is closed.
 

@@ -90,7 +90,7 @@ class Requests:
         self._bytes_max = limits.outstanding_bytes_max
         """While outstanding writes have more bytes than this, new requests wait."""
         self._gate_bytes = self._bytes_max
-        """The same; -1 while a transaction is applied in parts, so that each request is looked at."""
+        """The same; -1 while a transaction is applied in parts: each request is looked at."""
         self._touched: dict[str, None] = {}
         """The paths that this transaction touches."""
         self._session = 0
@@ -181,11 +181,13 @@ class Requests:
                 return
 
     def is_overloaded(self, link: ClientLink) -> bool:
-        """Whether too many writes are outstanding, or too many requests of this link wait."""
+        """Whether too many writes are outstanding, or too many requests of this link wait.  A
+        client could send long requests faster than they are decoded, so one of those is enough."""
         return (
             len(link.queue) + len(link.held) > self._waiting_max
             or len(self.outstanding) > self._outstanding_max
             or self.outstanding.bytes > self._bytes_max
+            or (len(link.held) > 1 and any(type(each.body) is LongRequest for each in link.held))
         )
 
     def _resume(self, link: ClientLink) -> None:
@@ -259,7 +261,9 @@ class Requests:
 
     @property
     def has_work(self) -> bool:
-        """Whether the next pass can serve held requests."""
+        """Whether the next pass can serve held requests or long reads."""
+        if self.long_reads:
+            return True
         if not self.resting or self.outstanding.bytes > self._bytes_max:
             return False
         return any(not link.choked and not self._has_enough(link) for link in self.resting.values())
@@ -310,7 +314,7 @@ class Requests:
             self._links.emit(link, encode_reply(request.xid, self._state.zxid, refusal.code))
             return True
         if body is not None:
-            self._reply(link, request, body)
+            self._reply(link, request, self._state.zxid, body)
         return body is not None
 
     def read_more(self) -> None:
@@ -395,10 +399,9 @@ class Requests:
         except ZkError as refusal:
             self._links.emit(link, encode_reply(request.xid, self._state.zxid, refusal.code))
             return
-        self._reply(link, request, body)
+        self._reply(link, request, self._state.zxid, body)
 
-    def _reply(self, link: ClientLink, request: Request, body: Body) -> None:
-        zxid = self._state.zxid
+    def _reply(self, link: ClientLink, request: Request, zxid: int, body: Body) -> None:
         if isinstance(body, bytes) and len(body) < LARGE_BYTES:
             self._links.emit(link, encode_reply(request.xid, zxid, 0, body))
         else:
@@ -556,15 +559,16 @@ class Requests:
         elif self._links.reader_links is not None:
             self._links.reader_links.answer(number, message)
 
-    def applied(self, waiting: Waiting, applied: Applied, zxid: int) -> None:
-        """Answer a write, then the reads that waited for exactly this state."""
+    def applied(self, waiting: Waiting, applied: Applied, zxid: int, made: Body | None) -> None:
+        """Answer a write, then the reads that waited for exactly this state.  `made`: the body of
+        the reply, if it was made in parts."""
         link, request, queue = waiting.link, waiting.request, waiting.link.queue
         assert isinstance(link, ClientLink) and queue[0] is waiting
         queue.pop(0)
         link.wrote = True
         if not applied.error:
-            body = write_reply(request.opcode, request.body, applied)
-            self._links.emit(link, encode_reply(request.xid, zxid, 0, body))
+            body = made or write_reply(request.opcode, request.body, applied)
+            self._reply(link, request, zxid, body)
         elif applied.error != _SESSION_MOVED:
             self._links.emit(link, encode_reply(request.xid, zxid, applied.error))
         else:

@@ -279,7 +279,9 @@ class WatchTable:
         for path, before, after in changes if self.count else []:
             room -= 1
             for kinds, event in _what_fires(before, after):
-                told = [each for each in self._find(kinds, path, event) if each not in self._spared]
+                told = self._find(kinds, path, event)
+                if self._spared:
+                    told = {each: None for each in told if each not in self._spared}
                 if told:
                     self.told[event].add(len(told))
                 for connection in told:

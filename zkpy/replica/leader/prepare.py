@@ -47,6 +47,7 @@ from zkpy.wire.txn import (
     SetDataTxn,
     Txn,
     TxnHeader,
+    encode_operations,
 )
 
 PASSWORDS: Final = 64
@@ -443,16 +444,20 @@ class Preparer:
             assert isinstance(body, operations.MultiRequest)
             self._check_session(header)
             _check_operations(body)
+            if len(body.ops) > 8 * count:  # that has taken as long as half a part
+                yield
+            encoded: list[bytes] = []
             for start in range(0, len(body.ops), count):
                 some = body.ops[start : start + count]
                 refused = self._prepare_some(header, some, identities, txns)
                 if refused:
                     return _failed_multi(len(txns), refused, len(body.ops))
+                encoded.append(encode_operations(txns[start:]))
                 self._pending.hold()
                 yield
-            multi = MultiTxn(tuple(txns))
+            multi = MultiTxn(tuple(txns), tuple(encoded))
             txns.clear()
-            yield  # the caller encodes all of it in the next step
+            yield  # the caller proposes it in the next step
             self._check_session(header)  # it may be on another server by now (C12)
         except ZkError as refusal:
             return self.refuse(refusal.code)
