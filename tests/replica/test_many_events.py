@@ -1,0 +1,176 @@
+"""The events of a change with many watchers are sent in parts, each before a reply shows it."""
+
+from itertools import pairwise
+
+import pytest
+
+from tests.replica.test_long_txns import create, wait
+from tests.replica.test_readers import Crew
+from zkpy.replica.clients.links import LINKS_PER_PASS
+from zkpy.replica.core import APPLY_CHANGES_MAX
+from zkpy.replica.long_txns import TOLD
+from zkpy.simulator.single_server import Solo
+from zkpy.wire.client import Reply, WatchEvent
+from zkpy.wire.codes import XID_PING, CreateMode, EventType, OpCode, WatchMode
+from zkpy.wire.operations import MultiRequest
+from zkpy.wire.records import (
+    AddWatchRequest,
+    ExistsRequest,
+    GetChildrenRequest,
+    GetDataRequest,
+    SetDataRequest,
+)
+from zkpy.zxid import COUNTER_MAX
+
+AT_ONCE = 2
+COUNT = 20
+WRITE = OpCode.SET_DATA, SetDataRequest("/", b"new", -1)
+WATCH = OpCode.GET_DATA, GetDataRequest("/", True)
+LIST = OpCode.GET_CHILDREN, GetChildrenRequest("/", True)
+OTHER = OpCode.EXISTS, ExistsRequest("/zookeeper", False)
+CHANGED = EventType.NODE_DATA_CHANGED, "/"
+CHILDREN = EventType.NODE_CHILDREN_CHANGED, "/"
+
+
+@pytest.fixture
+def world():
+    return Solo(operations_at_once=AT_ONCE)
+
+
+def watching(world, request, count=COUNT):
+    watchers = [world.connect() for _ in range(count)]
+    for each in watchers:
+        each.ask(*request)
+        each.events.clear()
+    return watchers
+
+
+def until_first_event(world, watchers):
+    while not watchers[0].events:
+        world.step()
+    assert not watchers[-1].events
+
+
+@pytest.mark.parametrize(
+    "watch",
+    [
+        WATCH,
+        (OpCode.ADD_WATCH, AddWatchRequest("/", WatchMode.PERSISTENT)),
+        (OpCode.ADD_WATCH, AddWatchRequest("/", WatchMode.PERSISTENT_RECURSIVE)),
+    ],
+    ids=["once", "persistent", "recursive"],
+)
+def test_each_watcher_has_its_event_before_a_reply_with_that_zxid(world, client, watch):
+    watchers, bystander = watching(world, watch), world.connect()
+    zxid = world.replica.zxid + 1
+    client.send(*WRITE)
+    told = [0]
+    while not client.replies:
+        for each in watchers:
+            each.send(*OTHER)
+            each.send(OpCode.PING, xid=XID_PING)
+        assert wait(world, bystander, bystander.send(*OTHER)) == 1
+        told.append(sum(len(each.watch_events) for each in watchers))
+    world.run()
+    assert max(after - before for before, after in pairwise(told)) <= TOLD * AT_ONCE
+    assert world.replica.clients.watches.told[CHANGED[0]].count == 1
+    for each in watchers:
+        assert each.watch_events == [CHANGED]
+        assert type(next(one for one in each.events if one.zxid >= zxid)) is WatchEvent
+        assert len(each.replies) == 2 * (len(told) - 1)
+
+
+def test_a_watcher_that_is_told_reads_at_once_and_its_new_watch_stays(world, client):
+    """The second create is no news to it."""
+    watchers = watching(world, LIST)
+    multi = client.send(OpCode.MULTI, MultiRequest([create("/a"), create("/b")]))
+    until_first_event(world, watchers)
+    first = watchers[0]
+    assert wait(world, first, first.send(*LIST)) == 1
+    assert first.replies[0].body.children == ["zookeeper", "a", "b"] and not client.replies
+    wait(world, client, multi)
+    assert all(each.watch_events == [CHILDREN] for each in watchers)
+    client.create("/c")
+    assert first.watch_events == [CHILDREN] * 2
+
+
+def test_watchers_that_leave_half_way_disturb_no_other(world, client):
+    watchers = watching(world, WATCH)
+    written = client.send(*WRITE)
+    until_first_event(world, watchers)
+    for each in watchers[::2]:
+        world.replica.client_down(each.link, world.now)
+    wait(world, client, written)
+    assert all(each.watch_events == [CHANGED] for each in watchers[1::2])
+    watches = world.replica.clients.watches
+    assert watches.count == watches.pair_count == watches.path_count == 0
+
+
+def test_a_role_that_ends_half_way_sends_the_rest_first(world, client):
+    watchers, other = watching(world, WATCH), world.connect()
+    client.send(*WRITE)
+    until_first_event(world, watchers)
+    world.replica.zab._entries_max = (world.replica.zxid & COUNTER_MAX) + 1
+    other.send(*create("/last"))
+    world.advance(100)
+    assert all(each.closed and each.watch_events == [CHANGED] for each in watchers)
+    assert not world.connect().ask(*OTHER).error
+
+
+def test_a_session_that_has_expired_is_not_answered_meanwhile(world):
+    owner = world.connect(timeout_ms=4000)
+    owner.create("/e", flags=CreateMode.EPHEMERAL)
+    watchers = watching(world, LIST)
+    while not watchers[0].events:
+        world.now += 100
+        world.replica.handle_timer(world.now)
+        world.step()
+    assert not watchers[-1].events and not owner.closed
+    owner.send(*OTHER)
+    world.advance(100)
+    assert owner.closed and len(owner.replies) == 1
+    assert all(each.watch_events == [CHILDREN] for each in watchers)
+
+
+def test_a_reader_process_sends_them_in_parts_too():
+    crew = Crew(operations_at_once=AT_ONCE)
+    writer, watchers = crew.readers[0].connect(), watching(crew.readers[1], WATCH)
+    writer.send(*WRITE)
+    crew.readers[0].step()
+    crew.run_main()
+    crew.readers[1].step()
+    assert watchers[0].events and not watchers[-1].events
+    watchers[-1].send(*WATCH)
+    for _ in range(COUNT):
+        crew.advance(1)
+    assert [type(each) for each in watchers[-1].events] == [WatchEvent, Reply]
+    assert all(each.watch_events == [CHANGED] for each in watchers)
+
+
+def test_the_events_of_many_writes_take_several_passes():
+    world = Solo()
+    watch = OpCode.ADD_WATCH, AddWatchRequest("/", WatchMode.PERSISTENT)
+    watchers, writer = watching(world, watch, 100), world.connect()
+    for _ in range(100):
+        writer.send(*WRITE)
+    told = [0]
+    while told[-1] < 100 * len(watchers):
+        world.step()
+        told.append(len(watchers[0].events) * len(watchers))
+    most = max(after - before for before, after in pairwise(told))
+    assert most <= 2 * (APPLY_CHANGES_MAX + len(watchers))
+
+
+def test_clients_that_have_waited_for_all_events_take_turns():
+    world = Solo(operations_at_once=100)
+    watch = OpCode.ADD_WATCH, AddWatchRequest("/", WatchMode.PERSISTENT)
+    watchers = watching(world, watch, 2 * LINKS_PER_PASS)
+    writer = world.connect()
+    written = writer.send(*WRITE)
+    until_first_event(world, watchers)
+    for each in watchers:
+        each.send(*OTHER)
+    wait(world, writer, written)
+    assert len(world.replica.clients.requests.resting) == LINKS_PER_PASS
+    world.run()
+    assert all([type(one) for one in each.events] == [WatchEvent, Reply] for each in watchers)
