@@ -105,11 +105,15 @@ def ask(client: Client, opcode: OpCode, body: Record) -> None:
 
 
 def create_all(
-    client: Client, paths: list[str], flags: int = 0, acl: tuple[ACL, ...] = OPEN_ACL
+    client: Client,
+    paths: list[str],
+    flags: int = 0,
+    acl: tuple[ACL, ...] = OPEN_ACL,
+    op: OpCode = OpCode.CREATE,
 ) -> None:
     for start in range(0, len(paths), 200):
         some = paths[start : start + 200]
-        ops = [(OpCode.CREATE, CreateRequest(path, b"", list(acl), flags)) for path in some]
+        ops = [(op, CreateRequest(path, b"", list(acl), flags)) for path in some]
         assert not client.ask(OpCode.MULTI, MultiRequest(ops)).error
         client.events.clear()
 
@@ -244,7 +248,7 @@ def watchers(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
         each.send(OpCode.GET_DATA, GetDataRequest("/w", True))
     world.run()
     write = SetDataRequest("/w", b"", -1)
-    yield f"{count:,} clients watch a write", world, lambda: client.ask(OpCode.SET_DATA, write)
+    yield f"{count:,} clients watch a write", world, lambda: ask(client, OpCode.SET_DATA, write)
     missing = [f"/w/{number}" for number in range(5 * count)]
     again = SetWatches(0, [], missing, [])
     what = f"a client sets {len(missing):,} watches again"
@@ -256,6 +260,26 @@ def watchers(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
 
     yield "it leaves", world, leave
     assert not world.replica.clients.watches.count
+
+
+def containers(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
+    world, client = world_of()
+    paths = [f"/{number}" for number in range(count)]
+    yield (
+        f"{count:,} containers are created",
+        world,
+        lambda: create_all(client, paths, op=OpCode.CREATE_CONTAINER),
+    )
+    yield "the leader looks for empty ones", world, lambda: world.advance(61_000)
+
+    def watch() -> None:
+        for start in range(0, count, 200):
+            for path in paths[start : start + 200]:
+                client.send(OpCode.GET_DATA, GetDataRequest(path, True))
+            world.run()
+            client.events.clear()
+
+    yield "a client watches each", world, watch
 
 
 class Keys:
@@ -428,7 +452,8 @@ SCENES = {
     trees: 1,
     pipelines: 20,
     sessions: 20,
-    watchers: 20,
+    watchers: 4,
+    containers: 1,
     keys: 1,
     leases: 2,
     old_watches: 20,
