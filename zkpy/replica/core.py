@@ -54,13 +54,13 @@ from zkpy.replica.membership import MembershipRules, shown, version_of
 from zkpy.replica.read_only import ReadOnlyBackend
 from zkpy.replica.snapshots import OwnSnapshots, ReceivedSnapshot, SentSnapshots, load_state
 from zkpy.state.apply import ReplicatedState
-from zkpy.state.digest import Change
 from zkpy.state.keys.work import ALL, ROWS_A_PASS, Later
 from zkpy.wire import forwarding
 from zkpy.wire.errors import RemoteProtocolError
 from zkpy.wire.forwarding import Identities
+from zkpy.wire.operations import DECODED_AT_ONCE, LONG_BYTES
 from zkpy.wire.peer import PROTOCOL_VERSION, Hello, Notification, Role
-from zkpy.wire.txn import LEADER, CloseSessionTxn, MultiTxn, Txn, TxnHeader
+from zkpy.wire.txn import Txn, TxnHeader, decode_in_parts
 from zkpy.zab.member import (
     SnapAborted,
     SnapAdopted,
@@ -83,8 +83,8 @@ elections are over by then."""
 APPLY_ENTRIES: Final = 4
 """Committed entries applied before their number of changes tells how many more may follow."""
 APPLY_CHANGES_MAX: Final = 2048
-"""A pass stops applying entries after this many changes, which take some 5 ms.  Without the bound,
-a thousand sessions that end together would delay all clients for seconds."""
+"""A pass stops applying entries after this many changes and events, which take some 5 ms.  Without
+the bound, a thousand sessions that end together would delay all clients for seconds."""
 CHECK_MS: Final = 1000
 DIGEST_INTERVAL: Final = 128
 DIGESTS_KEPT: Final = 1024
@@ -155,6 +155,8 @@ class Replica(ClientServer):
         """A transaction that is applied in parts."""
         self._unshared: list[Entry] = []
         """Its entry, which readers get when it is applied here."""
+        self._decoding: tuple[int, Iterator[tuple[TxnHeader, Txn] | None]] = 0, iter(())
+        """The zxid of an entry that is decoded in parts, and the rest of them."""
         self.zab = Zab(
             options.server_id,
             recovered.identity,
@@ -557,13 +559,17 @@ class Replica(ClientServer):
         own later proposals, and would miss the entries between."""
         if changes_max == _NEVER:
             self._finish_long()
+        elif self.clients.requests.is_reading:
+            self._behind = True
+            return
         elif self._long is not None:
             self._apply_more()
             return  # also behind the last part: snapshots go on between two of them
         self._behind = False
         applied = changes = 0
         count = APPLY_ENTRIES
-        self._state.keys.room = ALL if changes_max == _NEVER else ROWS_A_PASS
+        may_pause = changes_max != _NEVER
+        self._state.keys.room = ROWS_A_PASS if may_pause else ALL
         while changes < changes_max:
             entries = self.zab.take_committed(count)
             done = 0
@@ -571,10 +577,10 @@ class Replica(ClientServer):
                 for entry in entries:
                     if self._diverged:
                         return
-                    changes += self._apply(entry)
+                    changes += self._apply(entry, may_pause)
                     done += 1
                     if self._long is not None:
-                        if changes_max < _NEVER:
+                        if may_pause:
                             self._behind = True
                             break
                         self._finish_long()
@@ -598,31 +604,42 @@ class Replica(ClientServer):
             count = max(1, (changes_max - changes) * applied // changes)
         self._behind = True
 
-    def _apply(self, entry: Entry) -> int:
-        """Apply one committed entry and answer its client; returns the number of changes, at least
-        1."""
+    def _apply(self, entry: Entry, may_pause: bool) -> int:
+        """Apply one committed entry and answer its client; returns the number of changes and
+        events, at least 1."""
         zxid = entry.zxid
         count = 1
         if entry.kind == _TXN:
-            header, txn = self.backend.decoded(entry)
+            if len(entry.data) > LONG_BYTES and entry.meaning is None:
+                header, txn = self._decode_long(entry, may_pause)
+            else:
+                header, txn = self.backend.decoded(entry)
             self._long = self._long_txns.begin(zxid, header, txn)
             if self._long is not None:
                 if self.zab.serving:
                     self._elapsed.note(zxid, header.time_ms, self._now)
                 return count
-            changes = self._apply_txn(zxid, header, txn)
-            count += len(changes)
+            count += self._apply_txn(zxid, header, txn)
             if self._state.lifetimes.mortal_count and self.zab.serving:
                 self._elapsed.note(zxid, header.time_ms, self._now)
-            if type(txn) is CloseSessionTxn:
-                self.clients.session_closed(header.session, changes)
-            elif header.origin == LEADER and type(txn) is MultiTxn:
-                self.clients.session_shrunk(header.session, changes)
         elif entry.kind != _CONFIG or not self._apply_voters(entry):
             self._state.apply_other(zxid)
             self.clients.requests.finish_syncs()
         self._note_digest(zxid)
         return count
+
+    def _decode_long(self, entry: Entry, may_pause: bool) -> tuple[TxnHeader, Txn]:
+        """The transaction of a long entry that another member has made.  Raises `Later` after each
+        part of a multi but the last, if it may pause."""
+        zxid, parts = self._decoding
+        if zxid != entry.zxid:
+            parts = decode_in_parts(entry.data, DECODED_AT_ONCE)
+            self._decoding = entry.zxid, parts
+        while (decoded := next(parts)) is None:
+            if may_pause:
+                raise Later
+        self._decoding = 0, iter(())
+        return decoded
 
     def _note_digest(self, zxid: int) -> None:
         if not zxid % DIGEST_INTERVAL:
@@ -646,11 +663,12 @@ class Replica(ClientServer):
         while self._long is not None:
             self._apply_more()
 
-    def _apply_txn(self, zxid: int, header: TxnHeader, txn: Txn) -> list[Change]:
+    def _apply_txn(self, zxid: int, header: TxnHeader, txn: Txn) -> int:
         applied = self._state.apply(zxid, header, txn)
         self.backend.applied(zxid, header, txn, applied.changes)
-        self.clients.applied(zxid, header, applied)
-        return applied.changes
+        events = self.clients.applied(zxid, header, applied)
+        self.clients.follow_session(header, txn, applied.changes)
+        return len(applied.changes) + events
 
     def _apply_voters(self, entry: Entry) -> bool:
         """Apply a committed voter set; returns whether it changed `/zookeeper/config`."""

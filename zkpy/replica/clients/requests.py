@@ -6,10 +6,14 @@ write of its connection waits in the connection's queue until that write is answ
 
 Some requests are barriers: later ones of the connection are not even examined before they are
 answered.  Those wait in `held`, like requests beyond the connection's share of a pass.
+
+A long read takes several passes, and shows one state (C4): meanwhile other reads are answered, and
+no entry is applied.  Long reads take turns, with entries applied between two of them.
 """
 
 from collections import deque
 from collections.abc import Callable
+from itertools import islice
 from typing import Final
 
 from librt.strings import read_i32_be
@@ -20,16 +24,19 @@ from zkpy.replica.backend import Upstream
 from zkpy.replica.clients.audit import Audit
 from zkpy.replica.clients.authentication import Authentication
 from zkpy.replica.clients.events import WATCHES_AT_ONCE, Events
-from zkpy.replica.clients.links import LARGE_BYTES, ClientLink, LinkTable
+from zkpy.replica.clients.links import LARGE_BYTES, LINKS_PER_PASS, Body, ClientLink, LinkTable
 from zkpy.replica.clients.optable import OPS, Op, Work, write_reply
 from zkpy.replica.clients.outstanding import Outstanding, Waiting
-from zkpy.replica.clients.reads import Reads, split_watches
+from zkpy.replica.clients.reads import Parts, Reads, take_watches
+from zkpy.replica.clients.watches import ALL
 from zkpy.replica.keys.requests import KeyRequests
 from zkpy.replica.keys.roles import FIRST_KEYS_NUMBER
 from zkpy.state.apply import Applied, ReplicatedState
 from zkpy.wire import forwarding
 from zkpy.wire.client import Event, Request, encode_reply
 from zkpy.wire.codes import XID_PING, ErrorCode, OpCode
+from zkpy.wire.errors import RemoteProtocolError
+from zkpy.wire.operations import LongRequest
 from zkpy.wire.records import SetWatches, SetWatches2, SyncRequest
 from zkpy.wire.txn import NO_NUMBER, TxnHeader
 
@@ -57,8 +64,11 @@ _OF_ONE_PATH: Final = tuple(
     )
 )
 """Reads whose answers depend on one znode."""
-_LONG: Final = (int(OpCode.SET_WATCHES), int(OpCode.SET_WATCHES2))
+_LONG_READS: Final = tuple(opcode for opcode, op in OPS.items() if op.work is Work.LONG_READ)
+_LONG: Final = (int(OpCode.SET_WATCHES), int(OpCode.SET_WATCHES2), *_LONG_READS)
 """Requests that may take several passes; later requests of the connection wait for them."""
+_READING: Final = -1
+"""The number of a long read in its connection's queue; no write has it."""
 
 
 class Requests:
@@ -80,13 +90,23 @@ class Requests:
         self._bytes_max = limits.outstanding_bytes_max
         """While outstanding writes have more bytes than this, new requests wait."""
         self._gate_bytes = self._bytes_max
-        """The same; -1 while a multi is applied in parts, so that each request is looked at."""
+        """The same; -1 while a transaction is applied in parts: each request is looked at."""
         self._touched: dict[str, None] = {}
-        """The paths that this multi touches."""
-        self._holds_all = False
-        """No request may pass, because some clients have still to be told of its changes."""
+        """The paths that this transaction touches."""
+        self._session = 0
+        """Its session."""
+        self._is_telling = False
+        """It is applied, and some clients have still to be told of its changes."""
         self._settled: list[ClientLink] = []
         """Connections whose first request was answered meanwhile."""
+        self._read_room = 2 * limits.operations_at_once
+        """The work of long reads in one step: see `Reads.room`."""
+        self.long_reads: dict[int, ClientLink] = {}
+        """Connections whose long read needs further passes, in the order of their turns."""
+        self._reading: Parts | None = None
+        """The read of the first one, if it has begun."""
+        self._reading_zxid = 0
+        """The state that it reads."""
         self._links = links
         self._authentication = authentication
         self._events = events
@@ -101,6 +121,7 @@ class Requests:
         """Begin a role, when all connections of the one before are closed."""
         self._state = state
         self._reads = Reads(state, self._events.watches)
+        self._reads.room = self._read_room
         self._upstream = upstream
         self.outstanding = Outstanding(
             self.outstanding.server, self.outstanding.incarnation, self.outstanding.last_number
@@ -111,6 +132,10 @@ class Requests:
 
     def forget(self, link: ClientLink) -> None:
         self.resting.pop(link.id, None)
+        if link.id in self.long_reads:
+            if link.id == next(iter(self.long_reads)):
+                self._reading = None
+            del self.long_reads[link.id]
         self.outstanding.forget(link)
         link.held.clear()
 
@@ -156,11 +181,13 @@ class Requests:
                 return
 
     def is_overloaded(self, link: ClientLink) -> bool:
-        """Whether too many writes are outstanding, or too many requests of this link wait."""
+        """Whether too many writes are outstanding, or too many requests of this link wait.  A
+        client could send long requests faster than they are decoded, so one of those is enough."""
         return (
             len(link.queue) + len(link.held) > self._waiting_max
             or len(self.outstanding) > self._outstanding_max
             or self.outstanding.bytes > self._bytes_max
+            or (len(link.held) > 1 and any(type(each.body) is LongRequest for each in link.held))
         )
 
     def _resume(self, link: ClientLink) -> None:
@@ -195,49 +222,61 @@ class Requests:
         the server, which then stops reading from other clients, too."""
         return bool(link.queue) and len(self.outstanding) >= self._outstanding_max
 
-    # --- while a multi is applied in parts (see `zkpy.replica.long_txns`)
+    # --- while a transaction is applied in parts (see `zkpy.replica.long_txns`)
 
-    def begin_parts(self, touched: dict[str, None]) -> None:
-        """From now on, serve only reads of other paths than these."""
-        self._touched, self._gate_bytes = touched, -1
+    def begin_parts(self, touched: dict[str, None], session: int) -> None:
+        """From now on, serve only reads of other paths than those that it touches."""
+        self._touched, self._session, self._gate_bytes = touched, session, -1
         self._finishing = True
 
-    def hold_all(self) -> None:
-        """From now on, serve no read either: each client has to see its events first."""
-        self._holds_all = True
+    def begin_events(self) -> None:
+        """The state is whole again.  From now on, serve the clients that have all their events."""
+        self._is_telling = True
+
+    def _is_untold(self, link: ClientLink) -> bool:
+        """Whether the client may have still to learn of the last transaction: by an event, or
+        because that has ended its session."""
+        return self._is_telling and (
+            link.session == self._session or not self._events.watches.spare(link.id, self._touched)
+        )
 
     def _may_pass(self, link: ClientLink, request: Request) -> bool:
+        if self._gate_bytes >= 0 or self.outstanding.bytes > self._bytes_max:
+            return False
+        if self._is_telling:
+            return not self._is_untold(link)
         return (
-            self._gate_bytes < 0
-            and not self._holds_all
-            and self.outstanding.bytes <= self._bytes_max
-            and not link.queue
+            not link.queue
             and request.opcode in _OF_ONE_PATH
             and getattr(request.body, "path", "") not in self._touched
         )
 
     def end_parts(self) -> None:
-        """The multi is applied: go on with all requests."""
+        """All events are sent: go on with all requests."""
         self._touched, self._gate_bytes = {}, self._bytes_max
-        self._finishing = self._holds_all = False
+        self._finishing = self._is_telling = False
         settled, self._settled = self._settled, []
         for link in settled:
             self._go_on(link)
 
     @property
     def has_work(self) -> bool:
-        """Whether the next pass can serve held requests."""
+        """Whether the next pass can serve held requests or long reads."""
+        if self.long_reads:
+            return True
         if not self.resting or self.outstanding.bytes > self._bytes_max:
             return False
         return any(not link.choked and not self._has_enough(link) for link in self.resting.values())
 
     def serve_resting(self) -> None:
-        """Serve held requests, in a new pass, of clients that read their replies."""
+        """Serve held requests, in a new pass, of clients that read their replies.  Thousands may
+        have waited for a long transaction: they take turns."""
         if self.outstanding.bytes > self._bytes_max:
             return
-        resting, self.resting = self.resting, {}
+        resting = list(islice(self.resting.values(), LINKS_PER_PASS))
         had_room: list[int] = []
-        for link in resting.values():
+        for link in resting:
+            self.resting.pop(link.id, None)
             if len(self.outstanding) < self._outstanding_max:
                 had_room.append(link.id)
             if link.choked:
@@ -248,14 +287,72 @@ class Requests:
             if link_id in self.resting:
                 self.resting[link_id] = self.resting.pop(link_id)
 
+    # --- long reads
+
+    @property
+    def is_reading(self) -> bool:
+        """Whether a long read has begun, so that entries should wait."""
+        return self._reading is not None and self._gate_bytes >= 0
+
+    def _read_long(self, link: ClientLink, request: Request) -> None:
+        """Answer at once if there is room for all of it.  Otherwise it begins anew in its turn."""
+        if not self._read_part(link, request, self._begin_read(link, request)):
+            link.queue.append(Waiting(link, request, _READING, 0))
+            link.barred = True
+            self.long_reads[link.id] = link
+
+    def _begin_read(self, link: ClientLink, request: Request) -> Parts:
+        read = OPS[request.opcode].long_read
+        assert read is not None
+        return read(self._reads, link, request.body)
+
+    def _read_part(self, link: ClientLink, request: Request, parts: Parts) -> bool:
+        """Returns whether the request is answered."""
+        try:
+            body = next(parts) if self._reads.room > 0 else None
+        except ZkError as refusal:
+            self._links.emit(link, encode_reply(request.xid, self._state.zxid, refusal.code))
+            return True
+        if body is not None:
+            self._reply(link, request, self._state.zxid, body)
+        return body is not None
+
+    def read_more(self) -> None:
+        """Go on with long reads, in a new pass.
+
+        Some entries cannot wait: a reader process applies them before it looks at any request.  The
+        read that they interrupt begins anew, and has no pauses then, or it might never end."""
+        if self._gate_bytes < 0:
+            return
+        parts, self._reading = self._reading, None
+        self._reads.room = self._read_room
+        if parts is not None and self._reading_zxid != self._state.zxid:
+            parts, self._reads.room = None, ALL
+        is_first = True
+        while self.long_reads:
+            link = next(iter(self.long_reads.values()))
+            request = link.queue[0].request
+            parts = parts or self._begin_read(link, request)
+            if not self._read_part(link, request, parts):
+                if is_first:  # behind another one, entries have their turn
+                    self._reading, self._reading_zxid = parts, self._state.zxid
+                break
+            parts, is_first = None, False
+            self._reads.room = min(self._reads.room, self._read_room)
+            del self.long_reads[link.id], link.queue[0]
+            self._go_on(link)
+        self._reads.room = self._read_room  # for those that arrive
+
     # --- one request
 
     def _on_request(self, link: ClientLink, request: Request) -> None:
         if link.must_authenticate and request.opcode not in _BARRIERS:
             self._authentication.refuse(link, request)
             return
-        op = OPS.get(request.opcode)
-        if op is not None and op.read is not None and not link.queue:
+        op, body = OPS.get(request.opcode), request.body
+        if type(body) is LongRequest:
+            self._decode_more(link, request, body)
+        elif op is not None and op.read is not None and not link.queue:
             self._answer_read(link, request, op)
         elif op is not None and op.work is _WRITE:
             self.write(link, request)
@@ -272,6 +369,19 @@ class Requests:
         else:
             self._serve_local(link, request)
 
+    def _decode_more(self, link: ClientLink, request: Request, body: LongRequest) -> None:
+        try:
+            request.body = body.decode_more() or body
+        except RemoteProtocolError as error:
+            self._links.refuse(link, f"{error} ({OpCode(request.opcode).name} request)")
+            return
+        self._put_off(link, request)
+
+    def _put_off(self, link: ClientLink, request: Request) -> None:
+        """Go on with a request in the next pass."""
+        link.hold_first(request)
+        self.resting[link.id] = link
+
     def _answers_ping(self, link: ClientLink, request: Request) -> bool:
         """Answer a ping before the requests that wait; returns whether the request is one.
 
@@ -284,13 +394,15 @@ class Requests:
 
     def _answer_read(self, link: ClientLink, request: Request, op: Op) -> None:
         assert op.read is not None
-        zxid = self._state.zxid
         try:
             body = op.read(self._reads, link, request.body)
         except ZkError as refusal:
-            self._links.emit(link, encode_reply(request.xid, zxid, refusal.code))
+            self._links.emit(link, encode_reply(request.xid, self._state.zxid, refusal.code))
             return
-        if len(body) < LARGE_BYTES:
+        self._reply(link, request, self._state.zxid, body)
+
+    def _reply(self, link: ClientLink, request: Request, zxid: int, body: Body) -> None:
+        if isinstance(body, bytes) and len(body) < LARGE_BYTES:
             self._links.emit(link, encode_reply(request.xid, zxid, 0, body))
         else:
             self._links.emit_large(link, encode_reply(request.xid, zxid, 0), body)
@@ -336,7 +448,7 @@ class Requests:
             else:
                 self._serve_local(link, request)
 
-    # --- requests that need no log, and are no reads
+    # --- requests that need no log, and are no plain reads
 
     def _serve_local(self, link: ClientLink, request: Request) -> None:
         _LOCAL.get(request.opcode, Requests._unknown)(self, link, request)
@@ -349,7 +461,7 @@ class Requests:
     def _ping(self, link: ClientLink, request: Request) -> None:
         """While events of the last zxid have still to be sent, answer with one before it: after a
         lost connection, some clients ask only for changes since the answer to their last ping."""
-        zxid = self._state.zxid - self._holds_all
+        zxid = self._state.zxid - self._is_untold(link)
         self._links.emit(link, encode_reply(XID_PING, zxid, 0))
 
     def _authenticate(self, link: ClientLink, request: Request) -> None:
@@ -366,13 +478,12 @@ class Requests:
         Later passes handle the rest: each path is compared with the tree for itself."""
         body = request.body
         assert isinstance(body, SetWatches | SetWatches2)
-        present, rest = split_watches(body, WATCHES_AT_ONCE)
-        self._events.notify(self._reads.set_watches(link, present), -1, {})
-        if rest is None:
-            self._links.emit(link, encode_reply(request.xid, self._state.zxid, 0))
+        some, has_more = take_watches(body, WATCHES_AT_ONCE)
+        self._events.notify(self._reads.set_watches(link, some), -1, {})
+        if has_more:
+            self._put_off(link, request)
         else:
-            link.hold_first(Request(request.xid, request.opcode, rest))
-            self.resting[link.id] = link
+            self._links.emit(link, encode_reply(request.xid, self._state.zxid, 0))
 
     def _sync(self, link: ClientLink, request: Request) -> None:
         """Answer when all earlier proposals are applied here.
@@ -448,15 +559,16 @@ class Requests:
         elif self._links.reader_links is not None:
             self._links.reader_links.answer(number, message)
 
-    def applied(self, waiting: Waiting, applied: Applied, zxid: int) -> None:
-        """Answer a write, then the reads that waited for exactly this state."""
+    def applied(self, waiting: Waiting, applied: Applied, zxid: int, made: Body | None) -> None:
+        """Answer a write, then the reads that waited for exactly this state.  `made`: the body of
+        the reply, if it was made in parts."""
         link, request, queue = waiting.link, waiting.request, waiting.link.queue
         assert isinstance(link, ClientLink) and queue[0] is waiting
         queue.pop(0)
         link.wrote = True
         if not applied.error:
-            body = write_reply(request.opcode, request.body, applied)
-            self._links.emit(link, encode_reply(request.xid, zxid, 0, body))
+            body = made or write_reply(request.opcode, request.body, applied)
+            self._reply(link, request, zxid, body)
         elif applied.error != _SESSION_MOVED:
             self._links.emit(link, encode_reply(request.xid, zxid, applied.error))
         else:
@@ -473,4 +585,5 @@ _LOCAL: Final[dict[int, Callable[[Requests, ClientLink, Request], None]]] = {
     OpCode.SET_WATCHES: Requests._set_watches,
     OpCode.SET_WATCHES2: Requests._set_watches,
     OpCode.SYNC: Requests._sync,
+    **dict.fromkeys(_LONG_READS, Requests._read_long),
 }

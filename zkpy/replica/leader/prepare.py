@@ -30,6 +30,7 @@ from zkpy.state.sessions import PASSWORD_BYTES, password_of
 from zkpy.state.znode import COUNTER_MAX, next_version
 from zkpy.wire import operations, records
 from zkpy.wire.codes import CreateMode, ErrorCode, OpCode, Perm
+from zkpy.wire.errors import RemoteProtocolError
 from zkpy.wire.forwarding import Identities
 from zkpy.wire.jute import Record
 from zkpy.wire.records import ACL, OPEN_ACL, OpenSession
@@ -46,6 +47,7 @@ from zkpy.wire.txn import (
     SetDataTxn,
     Txn,
     TxnHeader,
+    encode_operations,
 )
 
 PASSWORDS: Final = 64
@@ -430,24 +432,32 @@ class Preparer:
         return 0
 
     def prepare_in_parts(
-        self, header: TxnHeader, body: operations.MultiRequest, identities: Identities, count: int
+        self, header: TxnHeader, body: object, identities: Identities, count: int
     ) -> Generator[None, None, Txn]:
         """As `prepare`, for a multi, with a pause after each `count` operations.  Meanwhile nothing
         else may be prepared."""
         txns: list[Txn] = []
         try:
+            while isinstance(body, operations.LongRequest):  # another process has forwarded it
+                body = _decode_more(body)
+                yield
+            assert isinstance(body, operations.MultiRequest)
             self._check_session(header)
             _check_operations(body)
+            if len(body.ops) > 8 * count:  # that has taken as long as half a part
+                yield
+            encoded: list[bytes] = []
             for start in range(0, len(body.ops), count):
                 some = body.ops[start : start + count]
                 refused = self._prepare_some(header, some, identities, txns)
                 if refused:
                     return _failed_multi(len(txns), refused, len(body.ops))
+                encoded.append(encode_operations(txns[start:]))
                 self._pending.hold()
                 yield
-            multi = MultiTxn(tuple(txns))
+            multi = MultiTxn(tuple(txns), tuple(encoded))
             txns.clear()
-            yield  # the caller encodes all of it in the next step
+            yield  # the caller proposes it in the next step
             self._check_session(header)  # it may be on another server by now (C12)
         except ZkError as refusal:
             return self.refuse(refusal.code)
@@ -524,6 +534,8 @@ def _bad_arguments(ensemble: EnsembleView) -> Iterator[None]:
 
 def makes_ephemeral(opcode: int, body: object) -> bool:
     """Whether a write creates an ephemeral znode, which needs a global session."""
+    while isinstance(body, operations.LongRequest):  # from a reader process, which has checked it
+        body = _decode_more(body)
     if isinstance(body, operations.MultiRequest):
         return any(makes_ephemeral(*each) for each in body.ops)
     if opcode not in (OpCode.CREATE, OpCode.CREATE2):  # others go by the opcode, not by flags
@@ -538,6 +550,13 @@ def _next(current: int, expected: int) -> int:
     if expected != current and expected != ANY_VERSION:
         raise ZkError(ErrorCode.BAD_VERSION)
     return next_version(current)
+
+
+def _decode_more(body: operations.LongRequest) -> Record:
+    try:
+        return body.decode_more() or body
+    except RemoteProtocolError:  # only a broken learner forwards such a request
+        raise ZkError(ErrorCode.MARSHALLING_ERROR) from None
 
 
 def _check_operations(body: operations.MultiRequest) -> None:
