@@ -224,14 +224,14 @@ class Replica(ClientServer):
     def state(self) -> ReplicatedState:
         """The state, whole: a multi that is half applied is applied to its end, which holds up all
         clients.  A caller that can wait does so while `amid_multi`."""
-        if self._state._digest_before >= 0:
+        if not self._state.is_whole:
             self._finish_long()
         return self._state
 
     @property
     def amid_multi(self) -> bool:
-        """Whether a long multi is applied in parts, or its events are still being sent."""
-        return self.clients.requests._gate_bytes < 0
+        """Whether a long multi is applied in parts, or many events are still being sent."""
+        return self.clients.requests.amid_parts
 
     @property
     def zxid(self) -> int:

@@ -125,6 +125,11 @@ class ReplicatedState:
         return (self._sum + self.tree.facts) & digest.MASK
 
     @property
+    def is_whole(self) -> bool:
+        """False in the pauses of `apply_in_parts`."""
+        return self._digest_before < 0
+
+    @property
     def node_count(self) -> int:
         """How many znodes there are, system znodes included."""
         return len(self.tree.nodes)

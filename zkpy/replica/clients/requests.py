@@ -224,6 +224,10 @@ class Requests:
 
     # --- while a transaction is applied in parts (see `zkpy.replica.long_txns`)
 
+    @property
+    def amid_parts(self) -> bool:
+        return self._gate_bytes < 0
+
     def begin_parts(self, touched: dict[str, None], session: int) -> None:
         """From now on, serve only reads of other paths than those that it touches."""
         self._touched, self._session, self._gate_bytes = touched, session, -1

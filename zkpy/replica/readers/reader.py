@@ -272,7 +272,7 @@ class Reader(ClientServer):
 
     @property
     def amid_multi(self) -> bool:
-        """Never, for those who ask: a reader answers no command from its tree."""
+        """Always False: a reader answers no command from its tree."""
         return False
 
     # --- from the main process ---
