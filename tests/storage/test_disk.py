@@ -1,6 +1,7 @@
 """The public methods of Storage: steps, generations, purge, locks, errors."""
 
 import errno
+import fcntl
 import os
 from dataclasses import replace
 from itertools import pairwise
@@ -33,6 +34,7 @@ from zkpy.effects import (
 from zkpy.errors import StorageError
 from zkpy.simulator.memfs import MemFile, PowerCut
 from zkpy.storage import OsFileSystem, Storage, StorageOptions
+from zkpy.storage.datadir import DataDir
 from zkpy.storage.fs import BLOCK_BYTES
 
 SECOND = replace(IDENTITY, generation=2)
@@ -200,6 +202,22 @@ def test_a_failed_start_releases_the_locks(memory):
     with pytest.raises(StorageError, match="version-2"):
         open_storage(memory, "/log")
     open_storage(memory)
+
+
+def test_a_start_that_fails_late_leaves_the_log_unlocked(tmp_path, monkeypatch):
+    """The next start in this process would wait for that lock for ever."""
+
+    def fail(*arguments):
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    storage, _ = Storage.open(OsFileSystem(), str(tmp_path))
+    do(storage, WriteIdentity(IDENTITY))
+    storage.close()
+    monkeypatch.setattr(DataDir, "drop_other_generations", fail)
+    with pytest.raises(StorageError, match="No space"):
+        Storage.open(OsFileSystem(), str(tmp_path))
+    with open(tmp_path / "gen-0001" / "log.0000000000000000", "rb") as log:
+        fcntl.flock(log, fcntl.LOCK_EX | fcntl.LOCK_NB)
 
 
 # Steps

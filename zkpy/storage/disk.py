@@ -28,7 +28,7 @@ Steps at boot; nothing on the disk changes before the data is found sound:
 import errno
 import logging
 from collections.abc import Callable
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import AbstractContextManager, nullcontext, suppress
 from typing import Any, Final, Self, TypeVar
 
 import attrs
@@ -145,13 +145,14 @@ class Storage:
         """
         try:
             dirs = DataDir.claim(fs, data_dir, log_dir)
+            storage = cls(dirs, options or StorageOptions())
             try:
-                storage = cls(dirs, options or StorageOptions())
                 recovered = storage._recover()
                 recovered.notes += fs.lacks
                 return storage, recovered
             except BaseException:
-                dirs.release()
+                with suppress(StorageError):  # the first error is the reason
+                    storage.close()
                 raise
         except OSError as error:
             if is_full(error):
