@@ -83,6 +83,18 @@ async def test_a_port_that_stops_while_code_is_loaded_leaves_no_task(slow_import
     assert asyncio.all_tasks() == before
 
 
+async def test_code_is_loaded_on_the_loop_if_the_system_refuses_a_thread(monkeypatch, caplog):
+    def refuse(thread):
+        raise RuntimeError("can't start new thread")
+
+    async with serving() as site:
+        with monkeypatch.context() as limited:
+            limited.setattr(threading.Thread, "start", refuse)
+            await loading.load("zkpy.server.http.console")
+            assert (await site.get("/commands/ruok"))[0] == 200
+    assert "cannot answer" not in caplog.text
+
+
 async def test_a_module_is_loaded_once(slow_import):
     slow_import.may_end.set()
     for _ in range(2):

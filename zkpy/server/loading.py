@@ -21,7 +21,10 @@ _one_at_a_time: Final = threading.Lock()
 async def load(*names: str) -> None:
     """After this, `import` has nothing left to do for these modules.  Raises what it would."""
     if not _loaded.issuperset(names):
-        await aside(partial(_import, names), "import")
+        try:
+            await aside(partial(_import, names), "import")
+        except RuntimeError:  # the system refuses a thread; an error of the import comes again
+            _import(names)
         _loaded.update(names)
 
 
