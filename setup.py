@@ -86,7 +86,7 @@ FAST = (
 )
 """-O1 and some of -O2, for two thirds of the time that -O2 takes."""
 NEEDLESS = (
-    *("-fno-tree-pta", "-fno-tree-fre", "-fno-tree-dse", "-fno-dse", "-fno-ipa-modref"),
+    *("-fno-tree-pta", "-fno-tree-fre", "-fno-tree-dse", "-fno-dse"),
     *("-fno-tree-loop-optimize", "-fno-tree-ch", "-fno-move-loop-invariants", "-fira-region=one"),
     *("-fno-tree-bit-ccp", "-fno-tree-slsr", "-fno-tree-reassoc", "-fno-tree-sink"),
     *("-fno-tree-copy-prop", "-fno-forward-propagate", "-fno-cprop-registers"),
