@@ -1,5 +1,7 @@
 """Benchmarks: of single functions, and of servers beside ZooKeeper and etcd (`run.py`).
 
+`steps.py` and `pauses.py` measure how long large requests delay other clients.
+
 Tried without success.  The reasons for the constants in use stand beside them in the code; these
 changes gained nothing, or cost more than they gained:
 
@@ -12,8 +14,10 @@ changes gained nothing, or cost more than they gained:
 - an extra pass for messages of members: setData 12 % slower
 - looking for the end of a sync more often, or less often: 5 to 8 % slower
 - polling for the end of a sync: writes 5 to 8 % faster, but a processor never rests
-- `O_DIRECT`, `TCP_CORK`, `TCP_DEFER_ACCEPT`, other congestion control, an epoll set of its own:
-  no gain
+- `TCP_CORK`, `TCP_DEFER_ACCEPT`, other congestion control, an epoll set of its own: no gain
+- `O_DIRECT` with a separate sync, `O_DSYNC` through the cache: 2 % each (together they are in use)
+- a batch that leaves amid a round of reads, so that the disk works meanwhile: 3 % at most, for
+  8 % more processor time
 - huge pages for heap or code, `sched_setattr`: no gain
 - `-flto`, `-march=native`, profile-guided compilation, compiled storage: 1 to 4 %; building takes
   three times as long
