@@ -174,3 +174,17 @@ def test_clients_that_have_waited_for_all_events_take_turns():
     assert len(world.replica.clients.requests.resting) == LINKS_PER_PASS
     world.run()
     assert all([type(one) for one in each.events] == [WatchEvent, Reply] for each in watchers)
+
+
+def test_a_client_that_reads_amid_one_multi_has_the_events_of_the_next(world, client):
+    """It also reads between the last event and the reply."""
+    watcher = world.connect()
+    multi = OpCode.MULTI, MultiRequest([WRITE] * COUNT)
+    client.send(*multi)
+    while not client.replies:
+        watcher.send(*OTHER)
+        world.step()
+    watcher.ask(*WATCH)
+    wait(world, client, client.send(*multi))
+    world.run()
+    assert watcher.watch_events == [CHANGED]

@@ -259,6 +259,7 @@ class Requests:
         """All events are sent: go on with all requests."""
         self._touched, self._gate_bytes = {}, self._bytes_max
         self._finishing = self._is_telling = False
+        self._events.watches.end_parts()
         settled, self._settled = self._settled, []
         for link in settled:
             self._go_on(link)

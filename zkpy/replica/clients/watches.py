@@ -297,7 +297,6 @@ class WatchTable:
                 yield firings
                 firings, room = [], count
         yield firings
-        self._spared = {}
 
     def spare(self, connection: int, changed: dict[str, None]) -> bool:
         """Whether the connection is sure to get no further event of `trigger_in_parts`, whose
@@ -308,6 +307,10 @@ class WatchTable:
         ):
             self._spared[connection] = None
         return connection in self._spared
+
+    def end_parts(self) -> None:
+        """The transaction is over, and `spare` is not asked about it any more."""
+        self._spared = {}
 
     def _clear(self, kind: Kind, path: str) -> None:
         for connection in self._tables[kind].pop(path) or {}:
