@@ -188,3 +188,19 @@ def test_a_client_that_reads_amid_one_multi_has_the_events_of_the_next(world, cl
     wait(world, client, client.send(*multi))
     world.run()
     assert watcher.watch_events == [CHANGED]
+
+
+def test_a_reader_process_shows_the_writes_behind_a_change_with_many_events():
+    crew = Crew(operations_at_once=AT_ONCE)
+    writer, client = (seat.connect() for seat in crew.readers)
+    watching(crew.readers[1], WATCH)
+    writer.send(*WRITE)
+    writer.send(*create("/a"))
+    crew.readers[0].step()
+    crew.run_main()
+    crew.readers[0].step()
+    assert len(writer.replies) == 2
+    client.send(OpCode.EXISTS, ExistsRequest("/a", False))
+    for _ in range(COUNT):
+        crew.advance(1)
+    assert not client.replies[0].error

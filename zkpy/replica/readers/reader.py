@@ -132,9 +132,12 @@ class Copy:
         self.serving, self.read_only, self.leader, self.epoch, self.cluster_id = role
 
     def _apply(self, body: bytes) -> Iterator[None]:
-        """Apply entries, with pauses in a long transaction if there are clients."""
+        """Apply entries, with pauses in a long transaction if there are clients.
+
+        It has none if another change is behind it: reads in the pauses would lack that one, which
+        another reader may have answered."""
         digest, entries = unpack_entries(body)
-        for zxid, kind, data in entries:
+        for position, (zxid, kind, data) in enumerate(entries):
             change = decode_entry(zxid, kind, data)
             if change is None:
                 self.state.apply_other(zxid)
@@ -142,7 +145,10 @@ class Copy:
             header, txn = change
             parts = None if self._follower is None else self._follower.begin(zxid, header, txn)
             if parts is not None:
-                yield from parts
+                is_last = not any(each[1] in (_TXN, _CONFIG) for each in entries[position + 1 :])
+                for _ in parts:
+                    if is_last:
+                        yield
                 continue
             applied = self.state.apply(zxid, header, txn)
             if self._follower is not None:
