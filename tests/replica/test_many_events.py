@@ -204,3 +204,16 @@ def test_a_reader_process_shows_the_writes_behind_a_change_with_many_events():
     for _ in range(COUNT):
         crew.advance(1)
     assert not client.replies[0].error
+
+
+def test_a_reader_process_shows_a_long_multi_that_another_has_answered():
+    crew = Crew(operations_at_once=AT_ONCE)
+    writer, client = (seat.connect() for seat in crew.readers)
+    writer.send(OpCode.MULTI, MultiRequest([WRITE] * COUNT))
+    while not writer.replies:
+        crew.readers[0].step()
+        crew.run_main()
+    client.send(*WATCH)
+    for _ in range(4 * COUNT):
+        crew.advance(1)
+    assert client.replies[0].body.stat.version == COUNT

@@ -41,7 +41,7 @@ from zkpy.state.apply import Applied, ReplicatedState
 from zkpy.wire import forwarding
 from zkpy.wire import txn as txns
 from zkpy.wire.reader import DIGEST, NUMBER, ROLE, Frame, Kind, SnapStep, pack, unpack_entries
-from zkpy.wire.txn import CloseSessionTxn, Txn, TxnHeader
+from zkpy.wire.txn import CloseSessionTxn, MultiTxn, Txn, TxnHeader
 from zkpy.zab.quorum import VoterSet
 
 SENT: Final = 0
@@ -352,7 +352,17 @@ class Reader(ClientServer):
         )
 
     def begin(self, zxid: int, header: TxnHeader, txn: Txn) -> Iterator[None] | None:
-        return self._long_txns.begin(zxid, header, txn)
+        parts = self._long_txns.begin(zxid, header, txn)
+        return self._guard(parts) if parts is not None and type(txn) is MultiTxn else parts
+
+    def _guard(self, parts: Iterator[None]) -> Iterator[None]:
+        """Leave out the pauses of a multi that come before the reads of its paths wait: another
+        reader may have answered it."""
+        has_begun = False
+        for _ in parts:
+            has_begun = has_begun or self.clients.requests.amid_parts
+            if has_begun:
+                yield
 
     def applied(self, zxid: int, header: TxnHeader, txn: Txn, applied: Applied) -> None:
         """As `Replica` does: events, the reply, and then the reads that waited for this state."""
