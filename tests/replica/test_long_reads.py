@@ -6,6 +6,7 @@ from tests.replica.test_long_txns import create, wait
 from tests.replica.test_readers import Crew
 from zkpy.simulator.single_server import Solo
 from zkpy.state.listing import WIDE
+from zkpy.wire.client import Request
 from zkpy.wire.codes import XID_PING, CreateMode, ErrorCode, OpCode
 from zkpy.wire.operations import MultiRequest
 from zkpy.wire.records import (
@@ -146,3 +147,18 @@ def test_ephemerals_are_selected_in_parts(world, client):
     asked = client.send(OpCode.GET_EPHEMERALS, GetEphemeralsRequest("/e1"))
     assert wait(world, client, asked) > 2
     assert client.reply(asked).body.ephemerals == [each for each in paths if each[2] == "1"]
+
+
+def test_the_reads_of_a_client_that_leaves_its_replies_unread_wait():
+    world = Solo()
+    client = world.connect()
+    client.create("/a", bytes(50_000))
+    read = OpCode.MULTI_READ, MultiRequest([(OpCode.GET_DATA, GetDataRequest("/a", False))])
+    frames = [client.connection.send(Request(10 + each, *read)) for each in range(200)]
+    world.replica.receive_client(client.link, b"".join(frames), world.now)
+    world.replica.choke_client(client.link, True, world.now)
+    world.run()
+    assert len(client.replies) < 30
+    world.replica.choke_client(client.link, False, world.now)
+    world.run()
+    assert len(client.replies) == 1 + len(frames)

@@ -345,6 +345,8 @@ class Requests:
             parts, is_first = None, False
             self._reads.room = min(self._reads.room, self._read_room)
             del self.long_reads[link.id], link.queue[0]
+            if link.choked and link.held:  # each of them may be another long read
+                self.resting[link.id] = link
             self._go_on(link)
         self._reads.room = self._read_room  # for those that arrive
 
