@@ -174,3 +174,46 @@ def test_clients_that_have_waited_for_all_events_take_turns():
     assert len(world.replica.clients.requests.resting) == LINKS_PER_PASS
     world.run()
     assert all([type(one) for one in each.events] == [WatchEvent, Reply] for each in watchers)
+
+
+def test_a_client_that_reads_amid_one_multi_has_the_events_of_the_next(world, client):
+    """It also reads between the last event and the reply."""
+    watcher = world.connect()
+    multi = OpCode.MULTI, MultiRequest([WRITE] * COUNT)
+    client.send(*multi)
+    while not client.replies:
+        watcher.send(*OTHER)
+        world.step()
+    watcher.ask(*WATCH)
+    wait(world, client, client.send(*multi))
+    world.run()
+    assert watcher.watch_events == [CHANGED]
+
+
+def test_a_reader_process_shows_the_writes_behind_a_change_with_many_events():
+    crew = Crew(operations_at_once=AT_ONCE)
+    writer, client = (seat.connect() for seat in crew.readers)
+    watching(crew.readers[1], WATCH)
+    writer.send(*WRITE)
+    writer.send(*create("/a"))
+    crew.readers[0].step()
+    crew.run_main()
+    crew.readers[0].step()
+    assert len(writer.replies) == 2
+    client.send(OpCode.EXISTS, ExistsRequest("/a", False))
+    for _ in range(COUNT):
+        crew.advance(1)
+    assert not client.replies[0].error
+
+
+def test_a_reader_process_shows_a_long_multi_that_another_has_answered():
+    crew = Crew(operations_at_once=AT_ONCE)
+    writer, client = (seat.connect() for seat in crew.readers)
+    writer.send(OpCode.MULTI, MultiRequest([WRITE] * COUNT))
+    while not writer.replies:
+        crew.readers[0].step()
+        crew.run_main()
+    client.send(*WATCH)
+    for _ in range(4 * COUNT):
+        crew.advance(1)
+    assert client.replies[0].body.stat.version == COUNT

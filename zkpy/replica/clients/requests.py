@@ -259,6 +259,7 @@ class Requests:
         """All events are sent: go on with all requests."""
         self._touched, self._gate_bytes = {}, self._bytes_max
         self._finishing = self._is_telling = False
+        self._events.watches.end_parts()
         settled, self._settled = self._settled, []
         for link in settled:
             self._go_on(link)
@@ -344,6 +345,8 @@ class Requests:
             parts, is_first = None, False
             self._reads.room = min(self._reads.room, self._read_room)
             del self.long_reads[link.id], link.queue[0]
+            if link.choked and link.held:  # each of them may be another long read
+                self.resting[link.id] = link
             self._go_on(link)
         self._reads.room = self._read_room  # for those that arrive
 

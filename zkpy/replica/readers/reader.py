@@ -41,7 +41,7 @@ from zkpy.state.apply import Applied, ReplicatedState
 from zkpy.wire import forwarding
 from zkpy.wire import txn as txns
 from zkpy.wire.reader import DIGEST, NUMBER, ROLE, Frame, Kind, SnapStep, pack, unpack_entries
-from zkpy.wire.txn import CloseSessionTxn, Txn, TxnHeader
+from zkpy.wire.txn import CloseSessionTxn, MultiTxn, Txn, TxnHeader
 from zkpy.zab.quorum import VoterSet
 
 SENT: Final = 0
@@ -132,9 +132,12 @@ class Copy:
         self.serving, self.read_only, self.leader, self.epoch, self.cluster_id = role
 
     def _apply(self, body: bytes) -> Iterator[None]:
-        """Apply entries, with pauses in a long transaction if there are clients."""
+        """Apply entries, with pauses in a long transaction if there are clients.
+
+        It has none if another change is behind it: reads in the pauses would lack that one, which
+        another reader may have answered."""
         digest, entries = unpack_entries(body)
-        for zxid, kind, data in entries:
+        for position, (zxid, kind, data) in enumerate(entries):
             change = decode_entry(zxid, kind, data)
             if change is None:
                 self.state.apply_other(zxid)
@@ -142,7 +145,10 @@ class Copy:
             header, txn = change
             parts = None if self._follower is None else self._follower.begin(zxid, header, txn)
             if parts is not None:
-                yield from parts
+                is_last = not any(each[1] in (_TXN, _CONFIG) for each in entries[position + 1 :])
+                for _ in parts:
+                    if is_last:
+                        yield
                 continue
             applied = self.state.apply(zxid, header, txn)
             if self._follower is not None:
@@ -346,7 +352,17 @@ class Reader(ClientServer):
         )
 
     def begin(self, zxid: int, header: TxnHeader, txn: Txn) -> Iterator[None] | None:
-        return self._long_txns.begin(zxid, header, txn)
+        parts = self._long_txns.begin(zxid, header, txn)
+        return self._guard(parts) if parts is not None and type(txn) is MultiTxn else parts
+
+    def _guard(self, parts: Iterator[None]) -> Iterator[None]:
+        """Leave out the pauses of a multi that come before the reads of its paths wait: another
+        reader may have answered it."""
+        has_begun = False
+        for _ in parts:
+            has_begun = has_begun or self.clients.requests.amid_parts
+            if has_begun:
+                yield
 
     def applied(self, zxid: int, header: TxnHeader, txn: Txn, applied: Applied) -> None:
         """As `Replica` does: events, the reply, and then the reads that waited for this state."""
