@@ -1,0 +1,107 @@
+"""Random requests of several clients, with limits so small that most work is done in parts."""
+
+import random
+
+import pytest
+
+from zkpy.simulator.single_server import Solo
+from zkpy.wire import txn as txns
+from zkpy.wire.client import WatchEvent
+from zkpy.wire.codes import XID_PING, OpCode
+from zkpy.wire.operations import MultiRequest
+from zkpy.wire.records import AddWatchRequest, GetDataRequest, SetDataRequest, SyncRequest
+
+PATHS = ("/a", "/b", "/c", "/d")
+PASSES = 250
+
+
+def draw_request(rng):
+    def write():
+        return OpCode.SET_DATA, SetDataRequest(rng.choice(PATHS), b"", -1)
+
+    def read(watch=False):
+        return OpCode.GET_DATA, GetDataRequest(rng.choice(PATHS), watch)
+
+    requests = {
+        10: write(),
+        5: (OpCode.MULTI, MultiRequest([write() for _ in range(rng.randrange(2, 10))])),
+        9: (OpCode.MULTI_READ, MultiRequest([read() for _ in range(rng.randrange(15))])),
+        4: (OpCode.SYNC, SyncRequest("/")),
+        55: read(rng.random() < 0.7),
+    }
+    return rng.choices(list(requests.values()), list(requests))[0]
+
+
+def act(world, client, sent, rng):
+    chance = rng.random()
+    if chance < 0.1:
+        client.send(OpCode.PING, xid=XID_PING)
+    elif chance < 0.105:
+        world.replica.client_down(client.link, world.now)
+        client.closed = True
+    elif chance < 0.13:
+        world.replica.choke_client(client.link, rng.random() < 0.5, world.now)
+    elif chance < 0.16:
+        assert world.replica.state.is_whole
+    else:
+        request = draw_request(rng)
+        sent[client.send(*request)] = request
+
+
+def check(client, sent, watched, changes):
+    """`changes`: (zxid, path) of each setData; `watched`: the path of a persistent watch."""
+
+    def version(path, zxid):
+        return sum(changed == path and at <= zxid for at, changed in changes)
+
+    assert [reply.xid for reply in client.replies if reply.xid != XID_PING] == list(sent)
+    seen, told, due = 0, [], set()
+    for each in client.events:
+        if type(each) is WatchEvent:
+            assert each.zxid > seen, "an event comes before any reply that shows its change"
+            told.append((each.zxid, each.event.path))
+            continue
+        seen = max(seen, each.zxid)
+        opcode, body = sent.get(each.xid, (OpCode.PING, None))
+        if opcode == OpCode.MULTI_READ:
+            versions = [result.body.stat.version for result in each.body.results]
+            assert versions == [version(item.path, each.zxid) for _, item in body.ops]
+        elif opcode == OpCode.GET_DATA:
+            assert each.body.stat.version == version(body.path, each.zxid)
+            if body.watch and body.path != watched:
+                later = [(at, path) for at, path in changes if path == body.path and at > each.zxid]
+                due.update(later[:1])
+    assert sorted(told) == sorted([*due, *(each for each in changes if each[1] == watched)])
+
+
+@pytest.mark.parametrize("number", range(20))
+def test_replies_keep_their_order_and_state_and_no_event_is_lost(seed, number):
+    rng = random.Random(f"{seed} {number}")
+    world = Solo(operations_at_once=rng.choice([1, 2, 3]))
+    clients = [world.connect() for _ in range(rng.choice([4, 12]))]
+    for path in PATHS:
+        clients[0].create(path)
+    watched = {client: rng.choice(PATHS) for client in clients[: rng.randrange(4)]}
+    for client, path in watched.items():
+        client.ask(OpCode.ADD_WATCH, AddWatchRequest(path, rng.randrange(2)))
+    for client in clients:
+        client.events.clear()
+    sent, begun = {client: {} for client in clients}, world.replica.zxid
+
+    for _ in range(PASSES):
+        for client in rng.choices(clients, k=rng.choice([0, 0, 0, 1, 1, 3])):
+            if not client.closed:
+                act(world, client, sent[client], rng)
+        world.replica.handle_timer(world.now)
+        world.step()
+    for client in clients:
+        world.replica.choke_client(client.link, False, world.now)
+    world.run()
+    world.advance(2000)
+
+    assert world.replica.deadline() > world.now, "no pass spins"
+    logged = [(entry.zxid, txns.decode(entry.data)[1]) for entry in world.log if entry.zxid > begun]
+    changes = [(zxid, part.path) for zxid, txn in logged for part in getattr(txn, "txns", [txn])]
+    for client in clients:
+        if not client.closed:
+            check(client, sent[client], watched.get(client), changes)
