@@ -22,6 +22,7 @@ from zkpy.wire.records import (
     GetChildren2Response,
     GetChildrenRequest,
     GetChildrenResponse,
+    GetDataRequest,
 )
 
 CHILDREN = 5000
@@ -59,6 +60,21 @@ def test_small_requests_are_answered_between_large_replies(world, client):
     for each in listers:
         assert isinstance(each.replies[-1].body, GetChildrenResponse)
         assert len(each.replies[-1].body.children) == CHILDREN
+
+
+def test_large_replies_behind_one_write_take_several_passes(world, client):
+    data = bytes(LARGE_BYTES_PER_PASS * 2 // 3)
+    client.ask(OpCode.CREATE, CreateRequest("/large", data, list(OPEN_ACL), 0))
+    asked = [client.send(OpCode.CREATE, CreateRequest("/small", b"", list(OPEN_ACL), 0))]
+    for _ in range(7):
+        asked.append(client.send(OpCode.GET_DATA, GetDataRequest("/large", False)))
+        asked.append(client.send(OpCode.EXISTS, ExistsRequest("/small", False)))
+    client.events.clear()
+    world.replica.saved(one_pass(world).disk.number, world.now)
+    sent = [sum(len(each) for _, each in one_pass(world).clients) for _ in range(5)]
+    assert [size // len(data) for size in sent] == [2, 2, 2, 1, 0]
+    assert [reply.xid for reply in client.replies] == asked
+    assert all(reply.body.data == data for reply in client.replies[1::2])
 
 
 def test_clients_that_ask_for_the_same_list_share_one_copy(world, client):

@@ -55,6 +55,19 @@ def wait(world, client, xid):
     return passes
 
 
+def test_a_pass_applies_one_part_however_many_inputs_it_has(world, client):
+    client.create("/parent")
+    tree = world.replica.state.tree
+    client.send(OpCode.MULTI, create_all())
+    while not tree.children_of("/parent"):
+        world.step()
+    before = len(tree.children_of("/parent"))
+    for _ in range(3):
+        world.replica.handle_timer(world.now)
+    world.step()
+    assert len(tree.children_of("/parent")) == before + AT_ONCE
+
+
 def test_other_clients_see_all_of_it_or_nothing(world, client):
     client.create("/parent")
     client.create("/other")

@@ -380,8 +380,10 @@ class Replica(ClientServer):
 
     # --- zab ---
 
-    def _after_zab(self) -> None:
-        """Handle what an input did to zab: a SNAP, a new role, then commits, then messages."""
+    def _after_zab(self, ends_pass: bool = False) -> None:
+        """Handle what an input did to zab: a SNAP, a new role, then commits, then messages.
+
+        Work that was left goes on once in a pass, not with each of its inputs."""
         self._unsettled = False
         for event in self.zab.take_snap():
             _ON_SNAP[type(event)](self, event)
@@ -390,7 +392,7 @@ class Replica(ClientServer):
         if self._backend_key() != self._entered:
             self._enter_backend()
             self._apply_committed()
-        else:
+        elif ends_pass or not self._behind:
             self._apply_committed(APPLY_CHANGES_MAX)
         if self._early and self.zab.serving:
             self._receive_early()
@@ -744,7 +746,7 @@ class Replica(ClientServer):
     def ready(self) -> Ready:
         """The output of this pass.  Call it once per pass, after its inputs."""
         if self._unsettled or self._behind:
-            self._after_zab()
+            self._after_zab(ends_pass=True)
         self.clients.begin_pass()
         self.keys.flush()
         self.backend.flush()

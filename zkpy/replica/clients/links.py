@@ -389,11 +389,13 @@ class LinkTable:
             clients.append((link.id, piece))
             self._large_taken += len(piece)
             link.pieces = (link.pieces + 1) % len(body.pieces)
-            if link.pieces:
-                self._count_sent(link, position)
-                del link.out[:position]
+            if not link.pieces:
+                del link.bodies[number]
+            if link.pieces or (link.bodies and self._large_taken >= LARGE_BYTES_PER_PASS):
+                whole = position if link.pieces else position + 1
+                self._count_sent(link, whole)
+                del link.out[:whole]
                 return False
-            del link.bodies[number]
         if frames:
             clients.append((link.id, b"".join(frames)))
         link.bodies = _NO_BODIES
