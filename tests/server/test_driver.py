@@ -18,7 +18,7 @@ from zkpy.limits import Limits
 from zkpy.server.app import EXIT_HALTED, EXIT_STOPPED
 from zkpy.server.clock import monotonic_ms, monotonic_ns
 from zkpy.server.disk.housekeeping import SNAPSHOT_BACKLOG_MAX
-from zkpy.server.driver import CLOSES_PER_PASS
+from zkpy.server.driver import CLOSES_PER_PASS, INBOX_BYTES
 from zkpy.server.log_limits import LOG_BURST
 from zkpy.server.serving.tcp import ACCEPTORS
 
@@ -44,6 +44,26 @@ async def test_inputs_of_one_loop_turn_share_a_pass():
         for reader, _ in clients:
             assert await reader.readexactly(2) == b"ab"
         assert bench.core.passes == settled + 1
+
+
+async def test_the_core_gets_bytes_with_the_pass_unless_they_are_many():
+    async with Bench() as bench:
+        await bench.connect()
+        link, most = bench.server.clients.links[1], bytes(INBOX_BYTES - 1)
+        link.data_received(most)
+        assert "receive" not in bench.core.names()
+        link.data_received(b"a")
+        assert bench.core.calls[-2:] == [("receive", 1, most), ("receive", 1, b"a")]
+        assert bench.server.metrics.bytes_received == INBOX_BYTES
+
+
+async def test_the_core_gets_the_last_bytes_of_a_client_before_its_close():
+    async with Bench() as bench:
+        await bench.connect()
+        link = bench.server.clients.links[1]
+        link.data_received(b"last")
+        bench.server.driver.down(link)
+        assert bench.core.calls[-2:] == [("receive", 1, b"last"), ("down", 1)]
 
 
 async def test_each_loop_turn_accepts_several_connections():

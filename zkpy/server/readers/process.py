@@ -429,6 +429,7 @@ class ReaderProcess:
         links = [each.link for each in self._connections.values() if each.link is not None]
         for link in links:
             link.hold()
+        self.driver.deliver()
         if (
             self._taken >= passed
             and not self._reporting
