@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from mypy_extensions import mypyc_attr
+from mypy_extensions import i64, mypyc_attr
 
 from zkpy.state import digest
 from zkpy.state import znode as zn
@@ -107,6 +107,8 @@ class ReplicatedState:
     """Bytes of data and paths of all znodes: ZooKeeper's approximate data size."""
     _sum: int = 0
     """Sum of the digest terms of znodes, sessions and keyspaces, correct modulo 2^64."""
+    _delta: i64 = 0
+    """What changes of znodes have added to it.  Each sum of a long `int` would be a new object."""
     _digest_before: int = -1
     """While a multi is applied in parts: the digest before it; else -1."""
 
@@ -122,7 +124,7 @@ class ReplicatedState:
         """The 64-bit digest of everything replicated, as of `zxid`."""
         if self._digest_before >= 0:
             return self._digest_before
-        return (self._sum + self.tree.facts) & digest.MASK
+        return (self._sum + int(self._delta) + self.tree.facts) & digest.MASK
 
     @property
     def is_whole(self) -> bool:
@@ -141,7 +143,7 @@ class ReplicatedState:
         _HANDLERS[type(txn)](self, zxid, header, txn, applied)
         if applied.changes:
             self.data_bytes += self.quota.follow(applied.changes, self.tree)
-            self._sum += digest.delta_of(applied.changes)
+            self._delta += digest.delta_of(applied.changes)
         self.zxid = zxid
         return applied
 
@@ -161,11 +163,11 @@ class ReplicatedState:
             _apply_some(self, zxid, header, txn.txns[start : start + count], applied)
             changes = applied.changes[known:]
             self.quota.count(changes, touched)
-            self._sum += digest.delta_of(changes)
+            self._delta += digest.delta_of(changes)
             yield
         known = len(applied.changes)
         self.data_bytes += self.quota.settle(applied.changes, self.tree, touched)
-        self._sum += digest.delta_of(applied.changes[known:])
+        self._delta += digest.delta_of(applied.changes[known:])
         self.zxid = zxid
         self._digest_before = -1
 

@@ -40,7 +40,7 @@ _LONG: Final = Struct(">q")
 _LEASE: Final = Struct(">qq")
 
 
-def delta_of(changes: list[Change]) -> int:
+def delta_of(changes: list[Change]) -> "i64":
     """What these changes add to the sum, correct modulo 2^64 (an `i64` wraps around in compiled
     code and does not in Python)."""
     total: i64 = 0
