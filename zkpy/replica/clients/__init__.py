@@ -11,6 +11,7 @@ optable.py          one row per opcode
 requests.py         takes requests, and sends their replies
 outstanding.py      the order of requests on each connection; commits matched to waiting ones
 reads.py            answers from the tree, long ones in parts
+long_reads.py       the turns of long ones
 watches.py          which connections get which event
 events.py           what clients are told by their watches
 local.py            sessions that only this server knows

@@ -196,7 +196,7 @@ class Clients:
             self._events.forget_more()
         if self.requests.resting:
             self.requests.serve_resting()
-        if self.requests.long_reads:
+        if self.requests.long_reads.waiting:
             self.requests.read_more()
 
     # --- applied transactions ---

@@ -5,7 +5,7 @@ reply.  Znodes are stored as such bodies, so most replies are slices of one.  RE
 against the znode's present ACL.
 
 Reads that may be long are generators, which pause when they have used up `Reads.room`.  The tree
-must be the same when they go on: `Requests.read_more` sees to that.
+must be the same when they go on: `LongReads.read_more` sees to that.
 """
 
 from collections.abc import Iterator

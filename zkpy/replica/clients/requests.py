@@ -6,9 +6,6 @@ write of its connection waits in the connection's queue until that write is answ
 
 Some requests are barriers: later ones of the connection are not even examined before they are
 answered.  Those wait in `held`, like requests beyond the connection's share of a pass.
-
-A long read takes several passes, and shows one state (C4): meanwhile other reads are answered, and
-no entry is applied.  Long reads take turns, with entries applied between two of them.
 """
 
 from collections import deque
@@ -25,10 +22,10 @@ from zkpy.replica.clients.audit import Audit
 from zkpy.replica.clients.authentication import Authentication
 from zkpy.replica.clients.events import WATCHES_AT_ONCE, Events
 from zkpy.replica.clients.links import LARGE_BYTES, LINKS_PER_PASS, Body, ClientLink, LinkTable
+from zkpy.replica.clients.long_reads import LongReads
 from zkpy.replica.clients.optable import OPS, Op, Work, write_reply
 from zkpy.replica.clients.outstanding import Outstanding, Waiting
-from zkpy.replica.clients.reads import Parts, Reads, take_watches
-from zkpy.replica.clients.watches import ALL
+from zkpy.replica.clients.reads import Reads, take_watches
 from zkpy.replica.keys.requests import KeyRequests
 from zkpy.replica.keys.roles import FIRST_KEYS_NUMBER
 from zkpy.state.apply import Applied, ReplicatedState
@@ -67,8 +64,6 @@ _OF_ONE_PATH: Final = tuple(
 _LONG_READS: Final = tuple(opcode for opcode, op in OPS.items() if op.work is Work.LONG_READ)
 _LONG: Final = (int(OpCode.SET_WATCHES), int(OpCode.SET_WATCHES2), *_LONG_READS)
 """Requests that may take several passes; later requests of the connection wait for them."""
-_READING: Final = -1
-"""The number of a long read in its connection's queue; no write has it."""
 
 
 class Requests:
@@ -99,14 +94,9 @@ class Requests:
         """It is applied, and some clients have still to be told of its changes."""
         self._settled: list[ClientLink] = []
         """Connections whose first request was answered meanwhile."""
-        self._read_room = 2 * limits.operations_at_once
-        """The work of long reads in one step: see `Reads.room`."""
-        self.long_reads: dict[int, ClientLink] = {}
-        """Connections whose long read needs further passes, in the order of their turns."""
-        self._reading: Parts | None = None
-        """The read of the first one, if it has begun."""
-        self._reading_zxid = 0
-        """The state that it reads."""
+        self.long_reads = LongReads(
+            2 * limits.operations_at_once, links, self._reply, self._after_long_read
+        )
         self._links = links
         self._authentication = authentication
         self._events = events
@@ -121,7 +111,7 @@ class Requests:
         """Begin a role, when all connections of the one before are closed."""
         self._state = state
         self._reads = Reads(state, self._events.watches)
-        self._reads.room = self._read_room
+        self.long_reads.enter(state, self._reads)
         self._upstream = upstream
         self.outstanding = Outstanding(
             self.outstanding.server, self.outstanding.incarnation, self.outstanding.last_number
@@ -132,10 +122,7 @@ class Requests:
 
     def forget(self, link: ClientLink) -> None:
         self.resting.pop(link.id, None)
-        if link.id in self.long_reads:
-            if link.id == next(iter(self.long_reads)):
-                self._reading = None
-            del self.long_reads[link.id]
+        self.long_reads.forget(link)
         self.outstanding.forget(link)
         link.held.clear()
 
@@ -267,7 +254,7 @@ class Requests:
     @property
     def has_work(self) -> bool:
         """Whether the next pass can serve held requests or long reads."""
-        if self.long_reads:
+        if self.long_reads.waiting:
             return True
         if not self.resting or self.outstanding.bytes > self._bytes_max:
             return False
@@ -297,58 +284,20 @@ class Requests:
     @property
     def is_reading(self) -> bool:
         """Whether a long read has begun, so that entries should wait."""
-        return self._reading is not None and self._gate_bytes >= 0
+        return self.long_reads.begun is not None
 
     def _read_long(self, link: ClientLink, request: Request) -> None:
-        """Answer at once if there is room for all of it.  Otherwise it begins anew in its turn."""
-        if not self._read_part(link, request, self._begin_read(link, request)):
-            link.queue.append(Waiting(link, request, _READING, 0))
-            link.barred = True
-            self.long_reads[link.id] = link
-
-    def _begin_read(self, link: ClientLink, request: Request) -> Parts:
-        read = OPS[request.opcode].long_read
-        assert read is not None
-        return read(self._reads, link, request.body)
-
-    def _read_part(self, link: ClientLink, request: Request, parts: Parts) -> bool:
-        """Returns whether the request is answered."""
-        try:
-            body = next(parts) if self._reads.room > 0 else None
-        except ZkError as refusal:
-            self._links.emit(link, encode_reply(request.xid, self._state.zxid, refusal.code))
-            return True
-        if body is not None:
-            self._reply(link, request, self._state.zxid, body)
-        return body is not None
+        self.long_reads.take(link, request)
 
     def read_more(self) -> None:
-        """Go on with long reads, in a new pass.
+        """Go on with long reads, in a new pass."""
+        if not self.amid_parts:
+            self.long_reads.read_more()
 
-        Some entries cannot wait: a reader process applies them before it looks at any request.  The
-        read that they interrupt begins anew, and has no pauses then, or it might never end."""
-        if self._gate_bytes < 0:
-            return
-        parts, self._reading = self._reading, None
-        self._reads.room = self._read_room
-        if parts is not None and self._reading_zxid != self._state.zxid:
-            parts, self._reads.room = None, ALL
-        is_first = True
-        while self.long_reads:
-            link = next(iter(self.long_reads.values()))
-            request = link.queue[0].request
-            parts = parts or self._begin_read(link, request)
-            if not self._read_part(link, request, parts):
-                if is_first:  # behind another one, entries have their turn
-                    self._reading, self._reading_zxid = parts, self._state.zxid
-                break
-            parts, is_first = None, False
-            self._reads.room = min(self._reads.room, self._read_room)
-            del self.long_reads[link.id], link.queue[0]
-            if link.choked and link.held:  # each of them may be another long read
-                self.resting[link.id] = link
-            self._go_on(link)
-        self._reads.room = self._read_room  # for those that arrive
+    def _after_long_read(self, link: ClientLink) -> None:
+        if link.choked and link.held:  # each of them may be another long read
+            self.resting[link.id] = link
+        self._go_on(link)
 
     # --- one request
 
