@@ -4,6 +4,7 @@ import pytest
 
 from tests.replica.test_long_txns import create, wait
 from tests.replica.test_readers import Crew
+from zkpy.limits import Limits
 from zkpy.simulator.single_server import Solo
 from zkpy.state.listing import WIDE
 from zkpy.wire.client import Request
@@ -113,15 +114,45 @@ def test_a_refusal_in_a_late_part_is_the_whole_answer(world, client):
     assert not client.ask(*WRITE).error
 
 
-def test_a_reader_process_begins_anew_when_it_has_to_apply_a_write():
+def test_in_a_reader_process_a_write_waits_for_it_and_later_reads_for_the_write():
     crew = Crew(operations_at_once=AT_ONCE)
+    seat = crew.readers[1]
+    writer, client, other = crew.readers[0].connect(), seat.connect(), seat.connect()
+    asked = client.send(*READ)
+    seat.step()
+    written = writer.ask(*WRITE)
+    small, _ = other.send(*SMALL), other.send(OpCode.PING, xid=XID_PING)
+    seat.step()
+    assert not client.replies and [each.xid for each in other.replies] == [XID_PING]
+    wait(seat, other, small)
+    assert versions(client.reply(asked)) == [0] * COUNT
+    assert other.reply(small).zxid == written.zxid
+
+
+def test_a_reader_process_that_lags_too_long_begins_it_anew():
+    crew = Crew(operations_at_once=AT_ONCE, sync_ticks=1)
     writer, client = (seat.connect() for seat in crew.readers)
     asked = client.send(*READ)
     crew.readers[1].step()
-    assert not client.replies
     written = writer.ask(*WRITE)
+    assert not client.replies
+    crew.advance(Limits().tick_ms + 1)
     assert client.reply(asked).zxid == written.zxid
     assert versions(client.reply(asked)) == [1] * COUNT
+
+
+def test_a_reader_process_applies_all_that_has_waited_before_the_next_one():
+    crew = Crew(operations_at_once=AT_ONCE)
+    seat = crew.readers[1]
+    writer, first, second = crew.main.connect(), seat.connect(), seat.connect()
+    first.send(*READ)
+    asked = second.send(*READ)
+    seat.step()
+    for _ in range(COUNT):
+        writer.ask(*WRITE)
+    crew.run_main()
+    wait(seat, second, asked)
+    assert versions(second.reply(asked)) == [COUNT] * COUNT
 
 
 @pytest.mark.parametrize(("path", "count"), [("/a", 2 * COUNT), ("/a/7", 1), ("/ab", 0)])

@@ -152,7 +152,13 @@ def test_a_client_that_has_seen_it_elsewhere_is_served(world, client):
     while not world.replica._state.tree.children_of("/parent"):
         world.step()
     assert world.replica.zxid == before
-    other = world.connect(last_zxid_seen=before + 1)
+    world.run = lambda: None
+    other, stranger = (world.connect(last_zxid_seen=before + ahead) for ahead in (1, 2))
+    world.step()
+    assert world.replica.zxid == before, "the multi goes on in parts"
+    assert stranger.closed
+    del world.run
+    world.advance(100)
     assert not other.closed and other.granted.session_id
 
 

@@ -12,6 +12,7 @@ from zkpy.replica.long_txns import TOLD
 from zkpy.simulator.single_server import Solo
 from zkpy.wire.client import Reply, WatchEvent
 from zkpy.wire.codes import XID_PING, CreateMode, EventType, OpCode, WatchMode
+from zkpy.wire.etcd import PutRequest, RangeRequest
 from zkpy.wire.operations import MultiRequest
 from zkpy.wire.records import (
     AddWatchRequest,
@@ -204,6 +205,70 @@ def test_a_reader_process_shows_the_writes_behind_a_change_with_many_events():
     for _ in range(COUNT):
         crew.advance(1)
     assert not client.replies[0].error
+
+
+def behind_many_events():
+    """The second reader has begun the events of a write, and has not applied the create of `/a`
+    behind it, which the first one has answered."""
+    crew = Crew(operations_at_once=AT_ONCE)
+    writer, seat = crew.readers[0].connect(), crew.readers[1]
+    watchers = watching(seat, WATCH)
+    writer.send(*WRITE)
+    created = writer.send(*create("/a"))
+    while len(writer.replies) < 2:
+        crew.readers[0].step()
+        crew.run_main()
+    seat.step()
+    assert watchers[0].events and not watchers[-1].events
+    return crew, watchers, writer.reply(created).zxid
+
+
+def test_a_request_to_a_reader_process_waits_for_no_entry_that_came_after_it():
+    crew, watchers, _ = behind_many_events()
+    seat, writer = crew.readers[1], crew.main.connect()
+    asked = watchers[0].send(OpCode.EXISTS, ExistsRequest("/a", False))
+    for _ in range(2 * COUNT):
+        writer.ask(*WRITE)
+        writer.ask(*WRITE)
+        writer.ask(*WRITE)
+        crew.run_main()
+        seat.step()
+    assert seat.replica.state.zxid < crew.main.replica.zxid
+    assert not watchers[0].reply(asked).error
+
+
+def test_a_client_that_comes_from_another_reader_process_waits_for_what_it_has_seen():
+    crew, watchers, zxid = behind_many_events()
+    crew.readers[1].run = lambda: None
+    client = crew.readers[1].connect(last_zxid_seen=zxid)
+    crew.readers[1].step()
+    assert not watchers[-1].events
+    crew.advance(1)
+    assert client.granted.session_id and not client.closed
+
+
+def test_a_reader_process_sends_the_rest_before_its_role_ends():
+    crew, watchers, zxid = behind_many_events()
+    replica = crew.main.replica
+    replica.clients.enter(replica.backend, False)
+    crew.run_main()
+    crew.readers[1].step()
+    assert all(each.closed and each.watch_events == [CHANGED] for each in watchers)
+    assert crew.readers[1].replica.state.zxid == zxid
+
+
+def test_a_stale_read_of_keys_waits_for_the_backlog_of_a_reader_process():
+    crew, _, _ = behind_many_events()
+    one, two = (seat.replica.keys for seat in crew.readers)
+    one.write(PutRequest(key=b"a"), crew.main.now)
+    while not one.take_answers():
+        crew.readers[0].step()
+        crew.run_main()
+    two.read(RangeRequest(key=b"a", serializable=True), crew.main.now)
+    assert not two.take_answers()
+    crew.run()
+    ((_, answer),) = two.take_answers()
+    assert answer.count == 1
 
 
 def test_a_reader_process_shows_a_long_multi_that_another_has_answered():

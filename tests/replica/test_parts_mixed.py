@@ -4,6 +4,7 @@ import random
 
 import pytest
 
+from tests.replica.test_readers import Crew
 from zkpy.simulator.single_server import Solo
 from zkpy.wire import txn as txns
 from zkpy.wire.client import WatchEvent
@@ -41,7 +42,7 @@ def act(world, client, sent, rng):
         client.closed = True
     elif chance < 0.13:
         world.replica.choke_client(client.link, rng.random() < 0.5, world.now)
-    elif chance < 0.16:
+    elif chance < 0.16 and type(world) is Solo:
         assert world.replica.state.is_whole
     else:
         request = draw_request(rng)
@@ -74,11 +75,13 @@ def check(client, sent, watched, changes):
     assert sorted(told) == sorted([*due, *(each for each in changes if each[1] == watched)])
 
 
-@pytest.mark.parametrize("number", range(20))
-def test_replies_keep_their_order_and_state_and_no_event_is_lost(seed, number):
-    rng = random.Random(f"{seed} {number}")
-    world = Solo(operations_at_once=rng.choice([1, 2, 3]))
-    clients = [world.connect() for _ in range(rng.choice([4, 12]))]
+def changes_since(world, begun):
+    logged = [(entry.zxid, txns.decode(entry.data)[1]) for entry in world.log if entry.zxid > begun]
+    return [(zxid, part.path) for zxid, txn in logged for part in getattr(txn, "txns", [txn])]
+
+
+def prepare(clients, rng):
+    """Create the znodes; returns the path of each client's persistent watch."""
     for path in PATHS:
         clients[0].create(path)
     watched = {client: rng.choice(PATHS) for client in clients[: rng.randrange(4)]}
@@ -86,6 +89,15 @@ def test_replies_keep_their_order_and_state_and_no_event_is_lost(seed, number):
         client.ask(OpCode.ADD_WATCH, AddWatchRequest(path, rng.randrange(2)))
     for client in clients:
         client.events.clear()
+    return watched
+
+
+@pytest.mark.parametrize("number", range(20))
+def test_replies_keep_their_order_and_state_and_no_event_is_lost(seed, number):
+    rng = random.Random(f"{seed} {number}")
+    world = Solo(operations_at_once=rng.choice([1, 2, 3]))
+    clients = [world.connect() for _ in range(rng.choice([4, 12]))]
+    watched = prepare(clients, rng)
     sent, begun = {client: {} for client in clients}, world.replica.zxid
 
     for _ in range(PASSES):
@@ -100,8 +112,42 @@ def test_replies_keep_their_order_and_state_and_no_event_is_lost(seed, number):
     world.advance(2000)
 
     assert world.replica.deadline() > world.now, "no pass spins"
-    logged = [(entry.zxid, txns.decode(entry.data)[1]) for entry in world.log if entry.zxid > begun]
-    changes = [(zxid, part.path) for zxid, txn in logged for part in getattr(txn, "txns", [txn])]
+    changes = changes_since(world, begun)
     for client in clients:
         if not client.closed:
             check(client, sent[client], watched.get(client), changes)
+
+
+@pytest.mark.parametrize("number", range(20))
+def test_reader_processes_do_the_same_and_show_what_was_sent_to_them(seed, number):
+    rng = random.Random(f"{seed} {number}")
+    crew = Crew(operations_at_once=rng.choice([1, 2, 3]))
+    clients = [rng.choice(crew.readers).connect() for _ in range(rng.choice([4, 12]))]
+    watched = prepare(clients, rng)
+    sent, begun = {client: {} for client in clients}, crew.main.replica.zxid
+    shared = {}
+    """(client, xid) -> the zxid that any reader may have shown when it was sent."""
+
+    for _ in range(PASSES):
+        for client in rng.choices(clients, k=rng.choice([0, 0, 0, 1, 1, 3])):
+            if not client.closed:
+                act(client.world, client, sent[client], rng)
+                shared.setdefault((client, client.xid), crew.template.state.zxid)
+        crew.run_main()
+        rng.choice(crew.readers).step()
+    for client in clients:
+        client.world.replica.choke_client(client.link, False, crew.main.now)
+    for _ in range(4 * PASSES):
+        crew.advance(1)
+
+    assert all(seat.replica.deadline() > crew.main.now for seat in crew.readers), "no pass spins"
+    changes = changes_since(crew.main, begun)
+    for client in [each for each in clients if not each.closed]:
+        check(client, sent[client], watched.get(client), changes)
+        for reply in client.replies:
+            opcode, body = sent[client].get(reply.xid, (OpCode.PING, None))
+            if opcode == OpCode.MULTI_READ:
+                assert reply.zxid >= shared[client, reply.xid]
+            elif opcode == OpCode.GET_DATA:
+                missed = range(reply.zxid + 1, shared[client, reply.xid] + 1)
+                assert not any(path == body.path and at in missed for at, path in changes)

@@ -248,8 +248,8 @@ def test_a_sync_ends_with_an_entry_behind_a_long_multi():
     answer = pack(Kind.ANSWER, forwarding.encode(forwarding.Synced(number, zxid + 2)))
     for kind, body in Frames().receive(frame + answer):
         seat.replica.receive_peer(0, (kind, body), seat.now)
-    assert seat.replica._copy.has_more
-    while seat.replica._copy.has_more:
+    assert seat.replica._backlog
+    while seat.replica._backlog:
         seat.step()
     assert client.reply(sync).zxid == zxid + 2
 

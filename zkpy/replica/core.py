@@ -215,7 +215,6 @@ class Replica(ClientServer):
         )
         """Requests on keys: what etcd's clients ask for."""
         self.clients.requests.keys = self.keys
-        self.clients.handshakes.catch_up = self._finish_long
         self.zab.member.ping_payload = self._ping_payload
         self._enter_backend()
         self._apply_committed()

@@ -98,6 +98,7 @@ class LongTxns:
 
     def _apply_multi(self, zxid: int, header: TxnHeader, txn: MultiTxn) -> Iterator[None]:
         state, clients, at_once = self._state, self._clients, self._at_once
+        clients.requests.expect(zxid)
         touched: dict[str, None] = {}
         for start in range(0, len(txn.txns), 8 * at_once):
             _add_touched(touched, txn.txns[start : start + 8 * at_once])
@@ -134,6 +135,7 @@ class LongTxns:
         self, zxid: int, header: TxnHeader, txn: CreateTxn, root: str
     ) -> Iterator[None]:
         state = self._state
+        self._clients.requests.expect(zxid)
         yield from state.quota.count_first(root, state.tree)
         applied = state.apply(zxid, header, txn)
         self._backend.applied(zxid, header, txn, applied.changes)

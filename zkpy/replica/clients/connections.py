@@ -165,7 +165,7 @@ class Clients:
     @property
     def has_work(self) -> bool:
         """Whether `begin_pass` has something to do."""
-        return len(self._events.leaving) > 0 or self.requests.has_work
+        return bool(self._events.leaving or self.handshakes.ahead) or self.requests.has_work
 
     def deadline(self) -> int | None:
         """When `handle_timer` is due; 0: work waits for the next pass."""
@@ -194,6 +194,8 @@ class Clients:
         """Continue work that earlier passes left."""
         if self._events.leaving:
             self._events.forget_more()
+        if self.handshakes.ahead:
+            self.handshakes.go_on()
         if self.requests.resting:
             self.requests.serve_resting()
         if self.requests.long_reads.waiting:

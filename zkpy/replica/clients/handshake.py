@@ -4,14 +4,14 @@ The client opens a session, which is a write like others, or resumes one, which 
 allow.  After the reply its bytes go to `replica.requests`.
 """
 
-from collections.abc import Callable
 from hmac import compare_digest
+from itertools import islice
 
 from zkpy import zxid as zxids
 from zkpy.limits import Limits
 from zkpy.replica.backend import Upstream
 from zkpy.replica.clients.handshake_limit import TokenBucket
-from zkpy.replica.clients.links import ClientLink, LinkTable
+from zkpy.replica.clients.links import LINKS_PER_PASS, ClientLink, LinkTable
 from zkpy.replica.clients.outstanding import Waiting
 from zkpy.replica.clients.requests import Requests
 from zkpy.state.apply import Applied, ReplicatedState
@@ -45,8 +45,8 @@ class Handshakes:
         """Connections without a complete first packet, oldest first."""
         self.words: list[tuple[int, str]] = []
         """(link, four-letter word, or HTTP) to be answered by the shell."""
-        self.catch_up: Callable[[], None] = lambda: None
-        """Applies the rest of a long transaction, which the client may have seen elsewhere."""
+        self.ahead: dict[int, tuple[ClientLink, ConnectRequest]] = {}
+        """Clients that have seen elsewhere what is being applied here, and wait for it."""
 
     def enter(
         self, state: ReplicatedState, upstream: Upstream, serving: bool, read_only: bool
@@ -67,6 +67,12 @@ class Handshakes:
 
     def forget(self, link: ClientLink) -> None:
         self.silent.pop(link.id, None)
+        self.ahead.pop(link.id, None)
+
+    def go_on(self) -> None:
+        """Look again at some of those that are `ahead`, in a new pass."""
+        for link_id in list(islice(self.ahead, LINKS_PER_PASS)):
+            self._connect(*self.ahead.pop(link_id))
 
     def deadline(self) -> int | None:
         """When the oldest of these is due to be closed."""
@@ -115,6 +121,9 @@ class Handshakes:
 
     def _connect(self, link: ClientLink, request: ConnectRequest) -> None:
         """Open or resume a session; the checks are in ZooKeeper's order."""
+        if self._state.zxid < request.last_zxid_seen <= self._requests.coming:
+            self.ahead[link.id] = link, request
+            return
         counts = self._links.counts
         if not link.is_own and not self._tokens.take(link.heard_ms):
             counts.connections_throttled += 1
@@ -122,8 +131,6 @@ class Handshakes:
             return
         counts.connection_requests += 1
         counts.token_deficit.add(self._tokens.deficit)
-        if request.last_zxid_seen > self._state.zxid:
-            self.catch_up()
         if not self.serving and not (self.read_only and request.read_only):
             counts.connections_without_service += 1
             self._links.close(link)
@@ -212,6 +219,7 @@ class Handshakes:
         response = ConnectResponse(0, timeout_ms, session, password, self.read_only)
         self._links.emit(link, link.connection.send(response))
         if link.connection.unfinished:  # requests that the client sent before this reply
+            self._requests.hold_back(link)
             self._requests.receive(link, b"")
 
     def _deny(self, link: ClientLink) -> None:

@@ -80,8 +80,8 @@ class LongReads:
     def read_more(self) -> None:
         """Go on, in a new pass.
 
-        Some entries cannot wait: a reader process applies them before it looks at any request.  The
-        read that they interrupt begins anew, and has no pauses then, or it might never end."""
+        In a reader process that lags far behind, entries wait no longer.  The read that they
+        interrupt begins anew, and has no pauses then, or it might never end."""
         parts, self.begun = self.begun, None
         self._reads.room = self._room
         if parts is not None and self._zxid != self._state.zxid:

@@ -64,6 +64,8 @@ _OF_ONE_PATH: Final = tuple(
 _LONG_READS: Final = tuple(opcode for opcode, op in OPS.items() if op.work is Work.LONG_READ)
 _LONG: Final = (int(OpCode.SET_WATCHES), int(OpCode.SET_WATCHES2), *_LONG_READS)
 """Requests that may take several passes; later requests of the connection wait for them."""
+_WAIT: Final = 1 << 32
+"""The opcode of `hold_back`'s requests, which no client can send.  Their xid is a zxid."""
 
 
 class Requests:
@@ -112,6 +114,11 @@ class Requests:
         self._state = state
         self._reads = Reads(state, self._events.watches)
         self.long_reads.enter(state, self._reads)
+        self.coming = 0
+        """A zxid that is being applied here or waits for that, and that clients may have seen
+        elsewhere."""
+        self._next_read_zxid = 0
+        """The next long read begins when this is applied."""
         self._upstream = upstream
         self.outstanding = Outstanding(
             self.outstanding.server, self.outstanding.incarnation, self.outstanding.last_number
@@ -238,7 +245,7 @@ class Requests:
             return not self._is_untold(link)
         return (
             not link.queue
-            and request.opcode in _OF_ONE_PATH
+            and (request.opcode in _OF_ONE_PATH or request.opcode == _WAIT)
             and getattr(request.body, "path", "") not in self._touched
         )
 
@@ -279,6 +286,26 @@ class Requests:
             if link_id in self.resting:
                 self.resting[link_id] = self.resting.pop(link_id)
 
+    # --- while entries wait that clients may have seen elsewhere
+
+    def expect(self, zxid: int) -> None:
+        self.coming = max(self.coming, zxid)
+
+    def hold_back(self, link: ClientLink) -> None:
+        """The requests that the connection sends from now on wait for `coming`, except pings.  They
+        do not wait for later entries, of which there may always be more."""
+        if not self._shows(self.coming):
+            link.hold([Request(self.coming, _WAIT, None)])
+            self.resting[link.id] = link
+
+    def _shows(self, zxid: int) -> bool:
+        """Whether no read can miss that entry.  Those of a half-applied multi's paths wait."""
+        return zxid <= self._state.zxid + (not self._state.is_whole)
+
+    def _wait(self, link: ClientLink, request: Request) -> None:
+        if not self._shows(request.xid):
+            self._put_off(link, request)
+
     # --- long reads
 
     @property
@@ -291,10 +318,11 @@ class Requests:
 
     def read_more(self) -> None:
         """Go on with long reads, in a new pass."""
-        if not self.amid_parts:
+        if not self.amid_parts and self._state.zxid >= self._next_read_zxid:
             self.long_reads.read_more()
 
     def _after_long_read(self, link: ClientLink) -> None:
+        self._next_read_zxid = self.coming
         if link.choked and link.held:  # each of them may be another long read
             self.resting[link.id] = link
         self._go_on(link)
@@ -302,7 +330,7 @@ class Requests:
     # --- one request
 
     def _on_request(self, link: ClientLink, request: Request) -> None:
-        if link.must_authenticate and request.opcode not in _BARRIERS:
+        if link.must_authenticate and request.opcode not in _BARRIERS and request.opcode != _WAIT:
             self._authentication.refuse(link, request)
             return
         op, body = OPS.get(request.opcode), request.body
@@ -312,7 +340,7 @@ class Requests:
             self._answer_read(link, request, op)
         elif op is not None and op.work is _WRITE:
             self.write(link, request)
-        elif link.queue and request.opcode != OpCode.SYNC:
+        elif link.queue and request.opcode != OpCode.SYNC and request.opcode != _WAIT:
             if self._answers_ping(link, request):
                 return
             self.outstanding.admit_read(link, request)
@@ -541,5 +569,6 @@ _LOCAL: Final[dict[int, Callable[[Requests, ClientLink, Request], None]]] = {
     OpCode.SET_WATCHES: Requests._set_watches,
     OpCode.SET_WATCHES2: Requests._set_watches,
     OpCode.SYNC: Requests._sync,
+    _WAIT: Requests._wait,
     **dict.fromkeys(_LONG_READS, Requests._read_long),
 }

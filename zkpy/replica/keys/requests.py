@@ -201,6 +201,10 @@ class KeyRequests(KeysListener):
         """Writes on their way."""
         self._asked: list[_Question] = []
         """Reads of this pass, or without a leader."""
+        self.coming = 0
+        """In a reader process: the last zxid that other readers may have shown."""
+        self._behind: list[tuple[int, _Question]] = []
+        """Stale reads that wait for such a zxid."""
         self._syncing: dict[int, list[_Question]] = {}
         """Number of a sync -> the reads that share it."""
         self._work = Work()
@@ -256,10 +260,12 @@ class KeyRequests(KeysListener):
         except Refusal as refusal:
             self._answer(number, refusal)
             return number
-        if is_stale or (isinstance(request, RangeRequest) and request.serializable):
-            self._settle(question)
-        else:
+        if not (is_stale or (isinstance(request, RangeRequest) and request.serializable)):
             self._asked.append(question)
+        elif self.coming > self._state.zxid:
+            self._behind.append((self.coming, question))
+        else:
+            self._settle(question)
         return number
 
     def renew(self, lease: int, now: int, space: int = ETCD) -> int:
@@ -381,6 +387,8 @@ class KeyRequests(KeysListener):
     def flush(self) -> None:
         """At the end of a pass: send what has come in, and go on with long reads."""
         self._go_on()
+        while self._behind and self._behind[0][0] <= self._state.zxid:
+            self._settle(self._behind.pop(0)[1])
         if self._sync is None:
             return
         if self._held and self._role.ready:

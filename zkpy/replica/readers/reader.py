@@ -15,13 +15,18 @@ A reader that has had fewer frames takes the others before it looks at a client'
 read shows every write that any client of this server has seen, whichever reader answered that one
 (C1, C3), and no reader answers in a role that has ended.  If ALIVE is old, the main process stands
 still or hears no quorum: answers wait, as they would there (C13).
+
+Long work is done in parts, as in the main process.  Frames wait in a backlog behind a long
+transaction, a long read, or a pass's share of entries.  A request that arrives meanwhile waits for
+the entries that are there by then (`Requests.hold_back`); pings are answered.
 """
 
 import random
 import struct
+from collections import deque
 from collections.abc import Callable, Iterator
 from functools import partial
-from typing import Final, Protocol
+from typing import Final
 
 from zkpy.effects import EntryKind, Ready
 from zkpy.errors import CorruptionError
@@ -37,11 +42,13 @@ from zkpy.replica.long_txns import LongTxns
 from zkpy.replica.membership import shown
 from zkpy.replica.read_only import ReadOnlyBackend
 from zkpy.replica.snapshots import ReceivedSnapshot
-from zkpy.state.apply import Applied, ReplicatedState
+from zkpy.state.apply import ReplicatedState
+from zkpy.state.keys.work import ALL, ROWS_A_PASS, Later
 from zkpy.wire import forwarding
 from zkpy.wire import txn as txns
+from zkpy.wire.operations import DECODED_AT_ONCE, LONG_BYTES
 from zkpy.wire.reader import DIGEST, NUMBER, ROLE, Frame, Kind, SnapStep, pack, unpack_entries
-from zkpy.wire.txn import CloseSessionTxn, MultiTxn, Txn, TxnHeader
+from zkpy.wire.txn import Txn, TxnHeader
 from zkpy.zab.quorum import VoterSet
 
 SENT: Final = 0
@@ -63,19 +70,11 @@ HEARD_TICKS: Final = 4
 WITHHELD_MS: Final = 5
 """The time between two looks at ALIVE while answers wait."""
 
+_ANSWER_WORK: Final = 4
+"""An answer of the main process takes as long as so many changes."""
 _OPENED: Final = struct.Struct(">qq")
 _TXN: Final = int(EntryKind.TXN)
 _CONFIG: Final = int(EntryKind.CONFIG)
-
-
-class Follower(Protocol):
-    """Has clients."""
-
-    def begin(self, zxid: int, header: TxnHeader, txn: Txn) -> Iterator[None] | None:
-        """The parts of a long transaction; None if it is short."""
-
-    def applied(self, zxid: int, header: TxnHeader, txn: Txn, applied: Applied) -> None:
-        """Tell them of a short one."""
 
 
 class Copy:
@@ -91,35 +90,16 @@ class Copy:
         self.role = b""
         """As its frame says it."""
         self._received = ReceivedSnapshot()
-        self._follower: Follower | None = None
-        self._applying: Iterator[None] = iter(())
-        """The rest of the last entries."""
-        self.has_more = False
-        """Whether there is any."""
 
-    def follow(self, follower: Follower) -> None:
-        """This process is a reader from now on, with clients that are told of each transaction."""
-        self._follower = follower
-        self._received.abort()  # only the template takes snapshots
-
-    def go_on(self) -> None:
-        """Apply the next part of a long transaction."""
-        for _ in self._applying:
-            return
-        self.has_more = False
-
-    def finish(self) -> None:
-        """Apply all parts that are left."""
-        while self.has_more:
-            self.go_on()
+    def leave_template(self) -> None:
+        """This process is a reader from now on, and only the template takes snapshots."""
+        self._received.abort()
 
     def take(self, kind: int, body: bytes) -> None:
-        """Take the next frame, behind all of those before."""
-        self.finish()
+        """Take the next frame, as a whole."""
         if kind == Kind.ENTRIES:
             self.position += 1
-            self._applying, self.has_more = self._apply(body), True
-            self.go_on()
+            self._apply(body)
         elif kind == Kind.ROLE:
             self.position += 1
             self.roles += 1
@@ -131,28 +111,17 @@ class Copy:
         self.role, role = body, ROLE.unpack(body)
         self.serving, self.read_only, self.leader, self.epoch, self.cluster_id = role
 
-    def _apply(self, body: bytes) -> Iterator[None]:
-        """Apply entries, with pauses in a long transaction if there are clients.
-
-        It has none if another change is behind it: reads in the pauses would lack that one, which
-        another reader may have answered."""
+    def _apply(self, body: bytes) -> None:
         digest, entries = unpack_entries(body)
-        for position, (zxid, kind, data) in enumerate(entries):
+        for zxid, kind, data in entries:
             change = decode_entry(zxid, kind, data)
             if change is None:
                 self.state.apply_other(zxid)
-                continue
-            header, txn = change
-            parts = None if self._follower is None else self._follower.begin(zxid, header, txn)
-            if parts is not None:
-                is_last = not any(each[1] in (_TXN, _CONFIG) for each in entries[position + 1 :])
-                for _ in parts:
-                    if is_last:
-                        yield
-                continue
-            applied = self.state.apply(zxid, header, txn)
-            if self._follower is not None:
-                self._follower.applied(zxid, header, txn, applied)
+            else:
+                self.state.apply(zxid, *change)
+        self.check(digest)
+
+    def check(self, digest: int) -> None:
         assert self.state.digest == digest, "the tree differs from the main process's"
 
     def _take_snapshot(self, step: int, data: bytes) -> None:
@@ -233,7 +202,7 @@ class Reader(ClientServer):
     ) -> None:
         """`copy`: the template's, from which this goes on.  `pull` waits for the next frames."""
         self._copy = copy
-        copy.follow(self)
+        copy.leave_template()
         self.options = options
         self._page = page
         self._pull = pull
@@ -244,6 +213,10 @@ class Reader(ClientServer):
         self._heard_at = now
         """When the main process is told next which sessions were heard from."""
         self._withheld = False
+        self._backlog: deque[tuple[int, Iterator[None]]] = deque()
+        """For each frame that is not done: when it came, and its work, with the pauses."""
+        self._share = self._room = 2 * options.limits.operations_at_once
+        """The changes and events of a pass, and those that are left in this one."""
         self.asides: list[Frame] = []
         """Frames for the shell, which may come while this waits for others."""
         self.outbox = Outbox()
@@ -269,7 +242,6 @@ class Reader(ClientServer):
             FIRST_KEYS_NUMBER + (number << READER_BITS),
         )
         self.clients.requests.keys = self.keys
-        self.clients.handshakes.catch_up = copy.finish
         self._enter()
 
     @property
@@ -289,23 +261,94 @@ class Reader(ClientServer):
         self.take(*message)
 
     def take(self, kind: int, body: bytes) -> None:
+        if kind == Kind.ENTRIES:
+            self._take_entries(body)
+        elif kind in (Kind.TEXT, Kind.REPORT, Kind.HOLD):
+            self.asides.append((kind, body))
+        elif kind not in (Kind.ANSWER, Kind.OPENED, Kind.LEAVE):  # the role ends, or this process
+            self._finish()
+            self._copy.take(kind, body)
+            if kind == Kind.ROLE:
+                self._enter()
+        elif self._backlog:
+            self._backlog.append((self._now, self._answer_later(kind, body)))
+        else:
+            self._answer(kind, body)
+
+    def _take_entries(self, body: bytes) -> None:
+        digest, entries = unpack_entries(body)
+        self._copy.position += 1
+        self.clients.requests.coming = self.keys.coming = entries[-1][0]
+        self._backlog.append((self._now, self._apply(digest, entries)))
+        if len(self._backlog) == 1:  # otherwise the work goes on once in a pass
+            self._go_on()
+
+    def _go_on(self) -> None:
+        """Work on the backlog, up to the next pause."""
+        backlog = self._backlog
+        while backlog and not self.clients.requests.is_reading:
+            for _ in backlog[0][1]:
+                return
+            backlog.popleft()
+
+    def _finish(self) -> None:
+        """Do the whole backlog, without pauses."""
+        self.state.keys.room = ALL
+        while self._backlog:
+            for _ in self._backlog.popleft()[1]:
+                pass
+
+    def _apply(self, digest: int, entries: list[tuple[int, int, bytes]]) -> Iterator[None]:
+        for zxid, kind, data in entries:
+            if self._room <= 0:
+                yield
+            change: tuple[TxnHeader, Txn] | None = None
+            if kind == _TXN and len(data) > LONG_BYTES:
+                decoding = txns.decode_in_parts(data, DECODED_AT_ONCE)
+                while (change := next(decoding)) is None:
+                    yield
+            else:
+                change = decode_entry(zxid, kind, data)
+            if change is None:
+                self.state.apply_other(zxid)
+                self.clients.requests.finish_syncs()
+                continue
+            header, txn = change
+            parts = self._long_txns.begin(zxid, header, txn)
+            if parts is not None:
+                yield from parts
+            else:
+                while not self._apply_txn(zxid, header, txn):
+                    yield
+        self._copy.check(digest)
+
+    def _apply_txn(self, zxid: int, header: TxnHeader, txn: Txn) -> bool:
+        """As `Replica` does: events, the reply, and then the reads that waited for this state.
+        False if it looks at so many keys that it needs another pass."""
+        try:
+            applied = self._copy.state.apply(zxid, header, txn)
+        except Later:
+            return False
+        self._room -= 1 + len(applied.changes) + self.clients.applied(zxid, header, applied)
+        self.clients.follow_session(header, txn, applied.changes)
+        return True
+
+    def _answer_later(self, kind: int, body: bytes) -> Iterator[None]:
+        if self._room <= 0:
+            yield
+        self._room -= _ANSWER_WORK
+        self._answer(kind, body)
+
+    def _answer(self, kind: int, body: bytes) -> None:
         if kind == Kind.ANSWER:
             self._on_answer(forwarding.decode(body))
         elif kind == Kind.OPENED:
             number, timeout_ms = _OPENED.unpack_from(body)
             self.clients.handshakes.opened_at_once(number, timeout_ms, body[_OPENED.size :])
-        elif kind == Kind.LEAVE:
+        else:
             link = self.clients.links.by_session.get(NUMBER.unpack(body)[0])
             if link is not None:
                 self.clients.links.close(link)
-        elif kind in (Kind.TEXT, Kind.REPORT, Kind.HOLD):
-            self.asides.append((kind, body))
-        else:
-            self._copy.take(kind, body)
-            if kind == Kind.ROLE:
-                self._enter()
-            elif self.clients.requests.confirmed:
-                self.clients.requests.finish_syncs()
 
     def _on_answer(self, message: forwarding.Message) -> None:
         if isinstance(message, forwarding.Refused) and not message.code:
@@ -351,24 +394,16 @@ class Reader(ClientServer):
             self._now,
         )
 
-    def begin(self, zxid: int, header: TxnHeader, txn: Txn) -> Iterator[None] | None:
-        parts = self._long_txns.begin(zxid, header, txn)
-        return self._guard(parts) if parts is not None and type(txn) is MultiTxn else parts
+    # --- from clients ---
 
-    def _guard(self, parts: Iterator[None]) -> Iterator[None]:
-        """Leave out the pauses of a multi that come before the reads of its paths wait: another
-        reader may have answered it."""
-        has_begun = False
-        for _ in parts:
-            has_begun = has_begun or self.clients.requests.amid_parts
-            if has_begun:
-                yield
-
-    def applied(self, zxid: int, header: TxnHeader, txn: Txn, applied: Applied) -> None:
-        """As `Replica` does: events, the reply, and then the reads that waited for this state."""
-        self.clients.applied(zxid, header, applied)
-        if type(txn) is CloseSessionTxn:
-            self.clients.session_closed(header.session, applied.changes)
+    def receive_client(self, link: int, data: bytes, now: int) -> bool:
+        self._advance(now)
+        if self._backlog:
+            links = self.clients.links
+            known = links.by_id.get(link)
+            if known is not None and links.by_session.get(known.session) is known:
+                self.clients.requests.hold_back(known)
+        return self.clients.receive(link, data, now)
 
     def _advance(self, now: int) -> None:
         self._now = self._backend.now = now
@@ -393,9 +428,13 @@ class Reader(ClientServer):
         self.outbox.frames.append(pack(Kind.HEARD, self._backend.ping_payload()))
 
     def ready(self) -> Ready:
-        if self._copy.has_more:
-            self._copy.go_on()
-            self.clients.requests.finish_syncs()  # the last entry may be no transaction
+        self._room, self._copy.state.keys.room = self._share, ROWS_A_PASS
+        if self._backlog:
+            # A reader that cannot keep up must not fall behind without a bound.  Now it catches up,
+            # or it is silent so long that the main process replaces it.
+            if self._now - self._backlog[0][0] > self.options.limits.sync_ticks * self._tick_ms:
+                self._finish()
+            self._go_on()
         self.clients.begin_pass()
         self.keys.flush()
         self._backend.flush()
@@ -410,7 +449,7 @@ class Reader(ClientServer):
         links = self.clients.links
         if self._withheld and links.has_output:
             return self._now + WITHHELD_MS  # ALIVE changes without a frame
-        if links.delayed or self._copy.has_more:
+        if links.delayed or self._backlog:
             return self._now
         due = self.clients.deadline()
         keys_due = self.keys.deadline()
