@@ -141,6 +141,8 @@ class ReplicatedState:
         assert zxid > self.zxid, f"{zxid:#x} applied after {self.zxid:#x}"
         applied = Applied([])
         _HANDLERS[type(txn)](self, zxid, header, txn, applied)
+        if self.tree.aside:
+            self.tree.put_all_back(applied.changes)
         if applied.changes:
             self.data_bytes += self.quota.follow(applied.changes, self.tree)
             self._delta += digest.delta_of(applied.changes)
@@ -161,6 +163,8 @@ class ReplicatedState:
         for start in range(0, len(txn.txns), count):
             known = len(applied.changes)
             _apply_some(self, zxid, header, txn.txns[start : start + count], applied)
+            if start + count >= len(txn.txns):
+                self.tree.put_all_back(applied.changes)
             changes = applied.changes[known:]
             self.quota.count(changes, touched)
             self._delta += digest.delta_of(changes)

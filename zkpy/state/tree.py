@@ -26,6 +26,7 @@ from zkpy.wire.records import ACL, OPEN_ACL
 from zkpy.wire.txn import CreateTxn, SetACLTxn, SetDataTxn
 
 _NO_CHILDREN: Final[dict[str, None]] = {}
+LARGE_PARENT_BYTES: Final = 4096
 _VISITED: Final = 256
 """Znodes that a count visits in one part."""
 _SCANNED: Final = 4
@@ -48,6 +49,8 @@ class DataTree:
     facts: int = 0
     """Sum of the digest terms of `acls` and `owners`, correct modulo 2^64."""
     _pool: AclPool = field(default_factory=AclPool)
+    aside: dict[str, bytes] = field(default_factory=dict)
+    """Large parents that have a stand-in, until the transaction ends: see `_as_parent`."""
 
     @classmethod
     def founded(cls) -> "DataTree":
@@ -156,6 +159,7 @@ class DataTree:
         parent = parent or paths.ROOT
         before = nodes.get(parent)
         assert before is not None and path not in nodes, f"cannot create {path}"
+        before = self._as_parent(parent, before, changes)
         shown = self._note_owner(path, txn.owner) if txn.owner else 0
         nodes[path] = znode = zn.new(txn.data, shown, zxid, time_ms)
         nodes[parent] = after = zn.with_child_created(before, txn.parent_cversion, zxid)
@@ -167,18 +171,41 @@ class DataTree:
 
     def delete(self, path: str, zxid: int, changes: list[Change]) -> bytes:
         """Remove a znode without children, and its rows in the side tables; returns it."""
+        self._put_back(path, changes)
         gone = self.nodes.get(path)
         assert gone is not None and path not in self.children, f"cannot delete {path}"
         del self.nodes[path]
         parent, _, name = path.rpartition("/")
         parent = parent or paths.ROOT
-        before = self.nodes[parent]
+        before = self._as_parent(parent, self.nodes[parent], changes)
         self.nodes[parent] = after = zn.with_child_deleted(before, zxid)
         self._unlink(parent, name)
         self._forget_acl(path)
         self._forget_owner(path)
         changes += (path, gone, None), (parent, before, after)
         return gone
+
+    def _as_parent(self, path: str, znode: bytes, changes: list[Change]) -> bytes:
+        """The znode, or a stand-in without its data if that is large and the transaction has
+        several operations.  A multi of 20,000 creates would copy a megabyte for each of them, and
+        keep all copies in its changes.  The change to a stand-in fires no watch."""
+        if len(znode) < LARGE_PARENT_BYTES or not changes:
+            return znode
+        self.aside[path] = znode
+        short = zn.without_data(znode)
+        changes.append((path, znode, short))
+        return short
+
+    def _put_back(self, path: str, changes: list[Change]) -> None:
+        if self.aside and path in self.aside:
+            short = self.nodes[path]
+            self.nodes[path] = whole = zn.with_stat_of(self.aside.pop(path), short)
+            changes.append((path, short, whole))
+
+    def put_all_back(self, changes: list[Change]) -> None:
+        """End a transaction that has set znodes aside."""
+        for path in list(self.aside):
+            self._put_back(path, changes)
 
     def set_usage(self, path: str, text: bytes, changes: list[Change]) -> int:
         """Set the data of a quota's stats znode; returns by how many bytes it grew.
@@ -196,6 +223,7 @@ class DataTree:
     ) -> tuple[bytes, bytes]:
         """Replace the data of a znode; returns it as it was and as it is."""
         path = txn.path
+        self._put_back(path, changes)
         before = self.nodes.get(path)
         assert before is not None, f"cannot set {path}"
         self.nodes[path] = after = zn.with_data(before, txn.data, txn.version, zxid, time_ms)

@@ -103,6 +103,15 @@ def with_data_alone(znode: bytes, data: bytes) -> bytes:
     return length + data + znode[-68:-16] + length + znode[-12:]
 
 
+def without_data(znode: bytes) -> bytes:
+    """A short stand-in with the same Stat, until `with_stat_of` joins the two again."""
+    return _NULL + znode[-68:]
+
+
+def with_stat_of(znode: bytes, other: bytes) -> bytes:
+    return znode[:-68] + other[-68:]
+
+
 def with_aversion(znode: bytes, aversion: int) -> bytes:
     """The znode after a setACL, which changes neither mzxid nor mtime."""
     return znode[:-28] + _INT.pack(aversion) + znode[-24:]
