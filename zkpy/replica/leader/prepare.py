@@ -182,14 +182,14 @@ class Preparer:
     # --- sessions ---
 
     def _check_session(self, header: TxnHeader) -> None:
-        pending, session = self._pending, header.session
-        owner = self._expiry.owner_of(session)
-        known = owner is not None or session in self._sessions or session in pending.opening
-        if not known or (pending.closing and session in pending.closing):
+        pending = self._pending
+        key: Any = header.session  # one object: an `int` would become one for each look-up
+        known = key in self._sessions or key in pending.opening
+        if not known or key in pending.closing:
             if header.number < 0 and not known:
                 return  # local to the server of origin, which vouches for it
             raise ZkError(ErrorCode.SESSION_EXPIRED)
-        if header.origin != LEADER and header.origin != owner:
+        if header.origin != LEADER and header.origin != self._expiry.owner_of(header.session):
             raise ZkError(ErrorCode.SESSION_MOVED)
 
     def _create_session(self, header: TxnHeader, body: OpenSession, identities: Identities) -> Txn:
