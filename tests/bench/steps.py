@@ -11,6 +11,7 @@ import random
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ProcessPoolExecutor
+from functools import partial
 
 from zkpy.compiled import COMPILED
 from zkpy.etcd.api import Api
@@ -26,6 +27,7 @@ from zkpy.etcd.http2 import (
     SETTINGS,
     WINDOW_UPDATE,
 )
+from zkpy.replica.leader.prepare import Rules
 from zkpy.simulator.single_server import Client, Solo
 from zkpy.state.keys.keyspaces import CONSUL
 from zkpy.wire import etcd
@@ -88,8 +90,8 @@ class TimedKeys:
         return self._timed._timed(name, act) if name in KEY_STEPS else act
 
 
-def world_of(**limits: int) -> tuple[Solo, Client]:
-    world = Solo(session_timeout_max_ms=1 << 40, **limits)
+def world_of(**limits: object) -> tuple[Solo, Client]:
+    world = Solo(session_timeout_max_ms=1 << 40, clock_ns=time.thread_time_ns, **limits)
     world.replica = Timed(world.replica)
     return world, world.connect(timeout_ms=1 << 30)
 
@@ -102,6 +104,14 @@ def ask(client: Client, opcode: OpCode, body: Record) -> None:
         assert not client.closed, client.world.failures
         client.world.advance(1)
     client.world.advance(100)  # memory is freed after the reply
+
+
+def send_together(client: Client, requests: list[tuple[OpCode, Record]]) -> None:
+    client.events.clear()
+    frames = [client.connection.send(Request(1, *each)) for each in requests]
+    client.world.replica.receive_client(client.link, b"".join(frames), client.world.now)
+    while len(client.replies) < len(requests):
+        client.world.step()
 
 
 def create_all(
@@ -214,18 +224,38 @@ def pipelines(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
     reads = [(OpCode.GET_DATA, GetDataRequest(path, True)) for path in paths]
     writes = [(OpCode.SET_DATA, SetDataRequest(path, b"", -1)) for path in paths]
 
-    def send(requests: list[tuple[OpCode, Record]]) -> None:
-        client.events.clear()
-        frames = [client.connection.send(Request(1, *each)) for each in requests]
-        world.replica.receive_client(client.link, b"".join(frames), world.now)
-        while len(client.replies) < len(requests):
-            world.step()
-
+    send = partial(send_together, client)
     yield f"{count:,} writes come at once", world, lambda: send(writes)
     yield "as many reads that set watches", world, lambda: send(reads)
     yield "the same behind a write", world, lambda: send([writes[0], *reads])
     both = MultiRequest(reads * 2)
     yield f"multiRead of {2 * count:,}", world, lambda: ask(client, OpCode.MULTI_READ, both)
+
+
+def costly(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
+    """Small requests that take long, in rows."""
+    world, client = world_of(rules=Rules(enforce_quota=True))
+
+    def create(path, flags=0):
+        return OpCode.CREATE, CreateRequest(path, b"", list(OPEN_ACL), flags)
+
+    def row(what, requests):
+        return what, world, partial(send_together, client, requests)
+
+    client.create("/large", bytes(1_000_000))
+    below = [create(f"/large/{number}", EPHEMERAL) for number in range(2 * count)]
+    yield row(f"{count:,} creates below a megabyte", below[:count])
+    yield row("as many in a multi", [(OpCode.MULTI, MultiRequest(below[count:]))])
+    for path in ("/q", "/zookeeper/quota/q", "/zookeeper/quota/q/zookeeper_limits"):
+        client.create(path, b"countHardLimit=10000000")
+    yield row("as many below a quota", [create(f"/q/{number}") for number in range(count)])
+    parts = [[create(f"/{each}-{number}") for number in range(250)] for each in range(20)]
+    yield row("20 multis of 250", [(OpCode.MULTI, MultiRequest(each)) for each in parts])
+    hosts = [ACL(31, "ip", f"10.0.{each // 256}.{each % 256}") for each in range(count)]
+    client.ask(OpCode.CREATE, CreateRequest("/acl", b"", [*hosts, ACL(1, "ip", "127.0.0.1")], 0))
+    read = OpCode.GET_DATA, GetDataRequest("/acl", False)
+    yield row(f"reads by an ACL of {count:,} addresses", [read] * 200)
+    yield row("the session ends", [(OpCode.CLOSE_SESSION, None)])
 
 
 def sessions(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
@@ -451,6 +481,7 @@ SCENES = {
     multis: 10,
     trees: 1,
     pipelines: 20,
+    costly: 200,
     sessions: 20,
     watchers: 4,
     containers: 1,

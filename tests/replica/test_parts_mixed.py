@@ -1,10 +1,12 @@
 """Random requests of several clients, with limits so small that most work is done in parts."""
 
+import itertools
 import random
 
 import pytest
 
 from tests.replica.test_readers import Crew
+from zkpy.replica.time_slice import STEP_NS
 from zkpy.simulator.single_server import Solo
 from zkpy.wire import txn as txns
 from zkpy.wire.client import WatchEvent
@@ -14,6 +16,11 @@ from zkpy.wire.records import AddWatchRequest, GetDataRequest, SetDataRequest, S
 
 PATHS = ("/a", "/b", "/c", "/d")
 PASSES = 250
+
+
+def draw_limits(rng):
+    clock = itertools.count(0, rng.choice([0, STEP_NS]))
+    return {"operations_at_once": rng.choice([1, 2, 3]), "clock_ns": clock.__next__}
 
 
 def draw_request(rng):
@@ -95,7 +102,7 @@ def prepare(clients, rng):
 @pytest.mark.parametrize("number", range(20))
 def test_replies_keep_their_order_and_state_and_no_event_is_lost(seed, number):
     rng = random.Random(f"{seed} {number}")
-    world = Solo(operations_at_once=rng.choice([1, 2, 3]))
+    world = Solo(**draw_limits(rng))
     clients = [world.connect() for _ in range(rng.choice([4, 12]))]
     watched = prepare(clients, rng)
     sent, begun = {client: {} for client in clients}, world.replica.zxid
@@ -121,7 +128,7 @@ def test_replies_keep_their_order_and_state_and_no_event_is_lost(seed, number):
 @pytest.mark.parametrize("number", range(20))
 def test_reader_processes_do_the_same_and_show_what_was_sent_to_them(seed, number):
     rng = random.Random(f"{seed} {number}")
-    crew = Crew(operations_at_once=rng.choice([1, 2, 3]))
+    crew = Crew(**draw_limits(rng))
     clients = [rng.choice(crew.readers).connect() for _ in range(rng.choice([4, 12]))]
     watched = prepare(clients, rng)
     sent, begun = {client: {} for client in clients}, crew.main.replica.zxid

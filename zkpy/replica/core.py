@@ -53,6 +53,7 @@ from zkpy.replica.long_txns import LongTxns
 from zkpy.replica.membership import MembershipRules, shown, version_of
 from zkpy.replica.read_only import ReadOnlyBackend
 from zkpy.replica.snapshots import OwnSnapshots, ReceivedSnapshot, SentSnapshots, load_state
+from zkpy.replica.time_slice import TimeSlice, standing_clock
 from zkpy.state.apply import ReplicatedState
 from zkpy.state.keys.work import ALL, ROWS_A_PASS, Later
 from zkpy.wire import forwarding
@@ -112,6 +113,8 @@ class ReplicaOptions:
     """`audit.enable`: see `take_audit`."""
     return_ms: int = 0
     """How long sessions may take to come back after the start; 0: their own timeouts."""
+    clock_ns: Callable[[], int] = standing_clock
+    """Read during a step, only to decide where work pauses: see `TimeSlice`."""
 
 
 class Replica(ClientServer):
@@ -173,6 +176,7 @@ class Replica(ClientServer):
             suspect=recovered.suspect is not None,
         )
         self.incarnation = rng.getrandbits(62)  # mypyc keeps a larger number as an object
+        self._time_slice = TimeSlice(options.clock_ns)
         self.clients = Clients(
             options.server_id,
             self.incarnation,
@@ -183,6 +187,7 @@ class Replica(ClientServer):
             rng,
             Audit() if options.audited else None,
             options.local_sessions,
+            self._time_slice,
         )
         self._welcome = False
         """Whether the present role serves clients."""
@@ -554,7 +559,7 @@ class Replica(ClientServer):
     # --- the state ---
 
     def _apply_committed(self, changes_max: int = _NEVER) -> None:
-        """Apply committed entries until they have made so many changes.
+        """Apply committed entries until they have made so many changes, or taken their time.
 
         A new backend needs all of them at once: a leader checks writes against the state and its
         own later proposals, and would miss the entries between."""
@@ -573,19 +578,23 @@ class Replica(ClientServer):
         self._state.keys.room = ROWS_A_PASS if may_pause else ALL
         while changes < changes_max:
             entries = self.zab.take_committed(count)
+            if entries and not applied:
+                self._time_slice.start()
             done = 0
             try:
                 for entry in entries:
                     if self._diverged:
                         return
-                    changes += self._apply(entry, may_pause)
+                    work = self._apply(entry, may_pause)
+                    changes += work
                     done += 1
                     if self._long is not None:
                         if may_pause:
                             self._behind = True
                             break
                         self._finish_long()
-                    if changes >= changes_max:
+                    is_late = may_pause and self._time_slice.is_up(work, len(entry.data))
+                    if is_late or changes >= changes_max:
                         self._behind = True
                         break
             except Later:  # it has changed nothing

@@ -32,7 +32,7 @@ from zkpy.replica.clients.local import LocalSessionRules
 from zkpy.replica.core import Replica, ReplicaOptions
 from zkpy.replica.leader.prepare import Rules
 from zkpy.replica.membership import VOTERS_MIN_STANDALONE, MembershipRules
-from zkpy.server.clock import monotonic_ms, wall_ms
+from zkpy.server.clock import monotonic_ms, monotonic_ns, wall_ms
 from zkpy.server.sockets import bind, refusal_of, wait_to_bind
 from zkpy.zab.bootstrap import Claim
 from zkpy.zab.member import ZabOptions
@@ -126,6 +126,7 @@ def build_replica(config: Config, recovered: Recovered, return_ms: int = 0) -> R
         local_sessions=local_session_rules(config),
         audited=config.audit,
         return_ms=return_ms,
+        clock_ns=monotonic_ns,
     )
     rng = random.SystemRandom()  # the output of Python's own generator can be predicted
     return Replica(options, recovered, rng=rng, wall_clock=wall_ms, now=monotonic_ms())

@@ -9,6 +9,7 @@ A crash decides what survives of unfinished work: a random number of the file-sy
 batch being written took place, and `MemFileSystem` draws which of their unsynced effects remain.
 """
 
+import itertools
 import random
 from collections import deque
 from collections.abc import Callable
@@ -187,6 +188,7 @@ class Member:
             membership=MembershipRules(self.setup.changes, 1, self.setup.configuration),
             authenticator=Authenticator(digest_id(SUPERUSER)),
             local_sessions=LocalSessionRules(True) if self.setup.local_sessions else None,
+            clock_ns=itertools.count(0, self.setup.look_ns).__next__,
         )
 
     def crash(self, *, power: bool, why: str = "") -> None:

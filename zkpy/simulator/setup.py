@@ -74,6 +74,8 @@ class Setup:
     """A session with more of them ends in several transactions."""
     operations_at_once: int = 1000
     """A multi with more of them is checked and applied in parts."""
+    look_ns: int = 0
+    """The time that passes between two looks of a member at the clock of its `TimeSlice`."""
     local_sessions: bool = False
     """Sessions begin as local ones, and become global with their first ephemeral."""
 

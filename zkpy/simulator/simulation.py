@@ -17,6 +17,7 @@ from typing import Final
 
 import attrs
 
+from zkpy.replica.time_slice import STEP_NS
 from zkpy.simulator import histories, keys
 from zkpy.simulator.cluster import Member, SimulatedEnsemble
 from zkpy.simulator.histories import Connection, History, Summary, linearizable, register_ops
@@ -137,6 +138,7 @@ def draw_plan(seed: int, choice: Choice = DRAWN) -> Plan:
     at_once = random.Random(f"{seed} ends").choice((1, 2, 500))
     in_parts = random.Random(f"{seed} parts").choice((1, 2, 1000))
     setup = attrs.evolve(setup, ephemerals_at_once=at_once, operations_at_once=in_parts)
+    setup = attrs.evolve(setup, look_ns=random.Random(f"{seed} looks").choice((0, STEP_NS)))
     if random.Random(f"{seed} local").random() < LOCAL_CHANCE:
         setup = attrs.evolve(setup, local_sessions=len(setup.ids) > 1)
     keys_clients = _draw_keys(random.Random(f"{seed} keys"), choice)

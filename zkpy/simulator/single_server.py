@@ -5,6 +5,7 @@ Whole ensembles, with faults of disks and networks, are in `zkpy.simulator.clust
 
 import itertools
 import random
+from collections.abc import Callable
 
 from zkpy.effects import Append, DiskBatch, Entry, Recovered, WriteIdentity
 from zkpy.limits import Limits
@@ -14,6 +15,7 @@ from zkpy.replica.clients.local import LocalSessionRules
 from zkpy.replica.core import Replica, ReplicaOptions
 from zkpy.replica.leader.prepare import Rules
 from zkpy.replica.membership import MembershipRules, founding_set
+from zkpy.replica.time_slice import standing_clock
 from zkpy.wire.client import ClientConnection, Event, Reply, Request, Role, WatchEvent
 from zkpy.wire.codes import OpCode
 from zkpy.wire.jute import Record
@@ -52,6 +54,7 @@ class Solo:
         audited: bool = False,
         return_ms: int = 0,
         seed: int = 7,
+        clock_ns: Callable[[], int] = standing_clock,
         **limits: int,
     ) -> None:
         """With a `membership` that may change, `super:test` may change it."""
@@ -81,6 +84,7 @@ class Solo:
                 leader_serves=leader_serves,
                 audited=audited,
                 return_ms=return_ms,
+                clock_ns=clock_ns,
             ),
             recovered,
             rng=random.Random(seed),

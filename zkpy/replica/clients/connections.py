@@ -24,6 +24,7 @@ from zkpy.replica.clients.local import LocalSessionRules, LocalSessions
 from zkpy.replica.clients.outstanding import Outstanding, Waiting
 from zkpy.replica.clients.requests import Requests
 from zkpy.replica.clients.watches import Firing
+from zkpy.replica.time_slice import TimeSlice
 from zkpy.state.apply import Applied, ReplicatedState
 from zkpy.state.digest import Change
 from zkpy.wire.codes import OpCode
@@ -50,6 +51,7 @@ class Clients:
         rng: random.Random,
         audit: Audit | None,
         local_sessions: LocalSessionRules | None,
+        time_slice: TimeSlice,
     ) -> None:
         self._state = state
         self.audit = audit
@@ -67,6 +69,7 @@ class Clients:
             self._authentication,
             self._events,
             audit,
+            time_slice,
         )
         self.handshakes = Handshakes(server_id, wall_ms, limits, links, requests)
         self.local: LocalSessions | None = None

@@ -28,6 +28,7 @@ from zkpy.replica.clients.outstanding import Outstanding, Waiting
 from zkpy.replica.clients.reads import Reads, take_watches
 from zkpy.replica.keys.requests import KeyRequests
 from zkpy.replica.keys.roles import FIRST_KEYS_NUMBER
+from zkpy.replica.time_slice import TimeSlice
 from zkpy.state.apply import Applied, ReplicatedState
 from zkpy.wire import forwarding
 from zkpy.wire.client import Event, Request, encode_reply
@@ -43,7 +44,9 @@ _RECONFIG: Final = int(OpCode.RECONFIG)
 _PING: Final = int(OpCode.PING)
 _SESSION_MOVED: Final = int(ErrorCode.SESSION_MOVED)
 _BURST: Final = 16
-"""Requests that arrive together and are served without measuring their replies."""
+"""Requests that arrive together and are served without measuring their replies or their time."""
+_BURST_BYTES: Final = 8 * 1024
+"""Their size at most: they may be multis."""
 REQUESTS_AT_ONCE: Final = 500
 """Requests of one connection that are served in one pass, or that wait for one write.  They take 1
 to 3 ms; a single read from a socket may bring 10,000."""
@@ -79,6 +82,7 @@ class Requests:
         authentication: Authentication,
         events: Events,
         audit: Audit | None,
+        time_slice: TimeSlice,
     ) -> None:
         # Copied, since each request reads them, and `limits` is not compiled.
         self._waiting_max = limits.outstanding_per_connection_max
@@ -103,6 +107,7 @@ class Requests:
         self._authentication = authentication
         self._events = events
         self._audit = audit
+        self._time_slice = time_slice
         self.outstanding = outstanding
         self.keys: KeyRequests | None = None
         """Requests on keys, whose answers arrive here, too."""
@@ -145,8 +150,9 @@ class Requests:
         events = connection.receive_data(data)
         count = len(events)
         link.received += count
-        if count > _BURST:
+        if count > _BURST or (count > 1 and len(data) > _BURST_BYTES):
             link.hold(events)  # type: ignore[arg-type]  # after the handshake, all are requests
+            self._time_slice.start()
             self._resume(link)
             if link.held:  # no ping waits with them (C2)
                 link.held = deque([one for one in link.held if not self._answers_ping(link, one)])
@@ -204,10 +210,12 @@ class Requests:
             if self._has_enough(link) or (is_gated and not self._may_pass(link, held[0])):
                 self.resting[link.id] = link
                 return
-            self._on_request(link, held.popleft())
+            request = held.popleft()
+            self._on_request(link, request)
             size += read_i32_be(out[-1], 0) if out else 0
             count += 1
-            if size > self._share_bytes_max or count >= REQUESTS_AT_ONCE:
+            is_late = self._time_slice.is_up(1, request.size) and len(held) > 0
+            if is_late or size > self._share_bytes_max or count >= REQUESTS_AT_ONCE:
                 self.resting[link.id] = link
                 return
 
@@ -274,7 +282,10 @@ class Requests:
             return
         resting = list(islice(self.resting.values(), LINKS_PER_PASS))
         had_room: list[int] = []
+        self._time_slice.start()
         for link in resting:
+            if self._time_slice.is_up(0, 0):
+                break
             self.resting.pop(link.id, None)
             if len(self.outstanding) < self._outstanding_max:
                 had_room.append(link.id)

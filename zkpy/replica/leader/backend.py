@@ -170,6 +170,8 @@ class LeaderBackend(Backend):
         )
         self._long_multi: Iterator[None] | None = None
         """A multi that is checked in parts: see `_check_in_parts`."""
+        self._operations = 0
+        """Those of all multis of this pass."""
         self._behind: list[Callable[[], None]] = []
         """Writes and syncs that came after it."""
         self._reconfigs: list[tuple[TxnHeader, object, Identities]] = []
@@ -224,12 +226,17 @@ class LeaderBackend(Backend):
             self._ends.begin(header)
             self._end_more()
             return
-        if opcode == _MULTI and (
-            not isinstance(body, MultiRequest) or len(body.ops) > self._limits.operations_at_once
-        ):
+        if opcode == _MULTI and self._is_long(body):
             self._long_multi = self._check_in_parts(header, body, identities)
             return
         self._append(header, opcode, self._preparer.prepare(header, opcode, body, identities))
+
+    def _is_long(self, multi: object) -> bool:
+        """Whether it has too many operations for this pass, with the multis before it."""
+        if not isinstance(multi, MultiRequest):
+            return True
+        self._operations += len(multi.ops)
+        return self._operations > self._limits.operations_at_once
 
     def _append(self, header: TxnHeader, opcode: int, txn: Txn) -> None:
         """Append what was just prepared to the log."""
@@ -664,6 +671,8 @@ class LeaderBackend(Backend):
         return len(self._syncs)
 
     def flush(self) -> None:
+        self._operations = 0
+        self._pending.hold()  # a part of a long multi may have been applied
         if self._long_multi is not None:
             self._check_more()
         self._leader_keys.compact()

@@ -32,8 +32,9 @@ class _Tracked:
         self.bucket = 0
 
 
-DUE_AT_ONCE: Final = 500
-"""Sessions that one call of `due` looks at.  Closing so many takes a leader about 10 ms."""
+DUE_AT_ONCE: Final = 32
+"""Sessions that one call of `due` looks at.  Closing so many takes a leader 0.5 ms, and 4 ms if
+each has 500 ephemerals."""
 
 
 class SessionExpiry:

@@ -92,7 +92,7 @@ class Pending:
 
     `view` and `draft` read through it.  `put` adds a change to the transaction being prepared;
     `seal` gives that transaction its zxid, and `undo` drops it.  `applied` removes the changes of
-    an applied transaction.  If others may be applied before `seal` or `undo`, call `hold`.
+    an applied transaction.  If the tree may change without that call, call `hold`.
     """
 
     def __init__(self, tree: DataTree) -> None:
@@ -102,8 +102,7 @@ class Pending:
         self._changes: list[_Change] = []
         """Those of the transaction being prepared."""
         self._growths: dict[str, tuple[int, int]] = {}
-        """What `growth` has found while the present transaction is prepared: a multi asks for each
-        of its operations."""
+        """What `growth` has found since the tree changed last: each write below a quota asks."""
         self._applied = 0
         """The last zxid that was applied."""
         self._owned: dict[int, dict[str, None]] = {}
@@ -198,7 +197,7 @@ class Pending:
                 self._growths[root] = known[0] + more - less, known[1] + longer - shorter
 
     def hold(self) -> None:
-        """Other transactions may be applied now, before the present one is prepared."""
+        """The tree may change: forget what was computed from it."""
         self._growths.clear()
 
     def undo(self) -> None:
@@ -213,7 +212,6 @@ class Pending:
 
     def seal(self, zxid: int) -> None:
         """Assign everything put since the last call to `zxid`."""
-        self._growths.clear()
         for change in self._changes:
             change.zxid = zxid
             change.before = None
@@ -225,6 +223,8 @@ class Pending:
         `changes` names the same paths that were put for it.
         """
         self._applied = zxid
+        if self._growths:
+            self._growths.clear()
         for path, _, _ in changes:
             change = self._latest.get(path)
             if change is not None and change.zxid == zxid:

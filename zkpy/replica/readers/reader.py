@@ -42,6 +42,7 @@ from zkpy.replica.long_txns import LongTxns
 from zkpy.replica.membership import shown
 from zkpy.replica.read_only import ReadOnlyBackend
 from zkpy.replica.snapshots import ReceivedSnapshot
+from zkpy.replica.time_slice import TimeSlice
 from zkpy.state.apply import ReplicatedState
 from zkpy.state.keys.work import ALL, ROWS_A_PASS, Later
 from zkpy.wire import forwarding
@@ -220,6 +221,7 @@ class Reader(ClientServer):
         self.asides: list[Frame] = []
         """Frames for the shell, which may come while this waits for others."""
         self.outbox = Outbox()
+        self._time_slice = TimeSlice(options.clock_ns)
         self.clients = Clients(
             options.server_id,
             incarnation,
@@ -230,6 +232,7 @@ class Reader(ClientServer):
             rng,
             ClientAudit() if options.audited else None,
             None,  # the main process has the local sessions
+            self._time_slice,
         )
         self.clients.requests.outstanding.last_number = number << READER_BITS
         self.keys = KeyRequests(
@@ -286,6 +289,8 @@ class Reader(ClientServer):
     def _go_on(self) -> None:
         """Work on the backlog, up to the next pause."""
         backlog = self._backlog
+        if self._room == self._share:  # all frames of a pass share the time, too
+            self._time_slice.start()
         while backlog and not self.clients.requests.is_reading:
             for _ in backlog[0][1]:
                 return
@@ -300,7 +305,7 @@ class Reader(ClientServer):
 
     def _apply(self, digest: int, entries: list[tuple[int, int, bytes]]) -> Iterator[None]:
         for zxid, kind, data in entries:
-            if self._room <= 0:
+            if self._room <= 0 or self._time_slice.is_up(1, len(data)):
                 yield
             change: tuple[TxnHeader, Txn] | None = None
             if kind == _TXN and len(data) > LONG_BYTES:

@@ -1,0 +1,44 @@
+"""Ends a row of requests or entries when it has taken its time, so that other clients get a turn.
+
+A count cannot do that alone.  A create takes 5 us, and 200 us below a znode with a megabyte of
+data; a long ACL, a deep path or a busy machine change the cost as much.
+"""
+
+from collections.abc import Callable
+from typing import Final
+
+STEP_NS: Final = 2_000_000
+"""A pass may have two such rows, and sends replies afterwards."""
+WORK_BETWEEN_LOOKS: Final = 8
+"""To read the clock for each request would cost a twentieth of a read."""
+BYTES_OF_WORK: Final = 512
+"""So many bytes of a request or entry count as one more."""
+
+
+def standing_clock() -> int:
+    """With this clock, counts alone end a row."""
+    return 0
+
+
+class TimeSlice:
+    """One for a member.  A row that begins inside another one shares its time."""
+
+    def __init__(self, clock_ns: Callable[[], int]) -> None:
+        self._clock_ns = clock_ns
+        self._until = 0
+        self._work = 0
+
+    def start(self) -> None:
+        self._until = self._clock_ns() + STEP_NS
+        self._work = 0
+
+    def is_up(self, work: int, size: int) -> bool:
+        """Count so many requests or changes, which have `size` bytes; returns whether the time is
+        up.  Then it stays so."""
+        self._work += work + size // BYTES_OF_WORK
+        if self._work < WORK_BETWEEN_LOOKS:
+            return False
+        if self._clock_ns() < self._until:
+            self._work = 0
+            return False
+        return True
