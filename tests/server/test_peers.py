@@ -21,6 +21,7 @@ from zkpy.wire.peer import (
     FollowerInfo,
     Hello,
     LeaderInfo,
+    ReplicaMessage,
     encode_message,
 )
 
@@ -317,6 +318,22 @@ async def test_a_leader_can_be_held():
 
 
 @pytest.mark.patches
+@pytest.mark.parametrize("held", [False, True])
+async def test_a_slow_large_read_is_the_last_one_of_its_loop_turn(monkeypatch, held):
+    monkeypatch.setattr(peers_module, "SLOW_READ_NS", 0)
+    async with scene() as it:
+        learner = it.members[1]
+        learner.dial(2)
+        await learner.inputs.until(("up", 2))
+        link = learner.peers.up[2]
+        link.data_received(encode_message(ReplicaMessage(bytes(peers_module.LARGE_READ_BYTES))))
+        assert not link._transport.is_reading()
+        if held:
+            learner.peers.hold_leader(True)
+        await asyncio.sleep(0)
+        assert link._transport.is_reading() is not held
+
+
 async def test_frame_for_several_links_is_encoded_once(monkeypatch):
     encoded = []
     plain = PeerConnection.send

@@ -6,7 +6,7 @@ import pytest
 
 from zkpy import zxid as zxids
 from zkpy.effects import CHAIN_START, Entry, chain_next
-from zkpy.zab.window import ENTRY_OVERHEAD_BYTES, Window
+from zkpy.zab.window import DROPPED_AT_ONCE, ENTRY_OVERHEAD_BYTES, Window
 
 
 def log_of(shape, tag=b""):
@@ -67,6 +67,17 @@ def test_a_disk_that_is_far_behind_holds_up_what_is_applied():
     window.trim(window.last)
     window.note_saved(zxids.make(1, 2), sizes[1])
     assert [entry.zxid & 0xFF for entry in window.take_committed()] == [2, 3, 4, 5]
+
+
+def test_a_long_window_is_trimmed_in_steps():
+    entries = log_of([(1, 2 * DROPPED_AT_ONCE + 1)])
+    window = Window(entries=entries, committed=entries[-1].zxid, bytes_max=0)
+    window.take_committed()
+    left = []
+    while window.entries:
+        window.trim(window.last)
+        left.append(len(window.entries))
+    assert left == [DROPPED_AT_ONCE + 1, 1, 0]
 
 
 def test_an_appended_window_equals_a_recovered_one():

@@ -153,6 +153,8 @@ class Replica(ClientServer):
         """A batch was saved, and its entries are not applied yet."""
         self._behind = False
         """More entries are committed than one pass may apply: the next one continues."""
+        self._applying = False
+        """The inputs of this pass have applied entries: they share one time slice."""
         self._state = load_state(recovered)
         self._long: Iterator[None] | None = None
         """A transaction that is applied in parts."""
@@ -578,7 +580,8 @@ class Replica(ClientServer):
         self._state.keys.room = ROWS_A_PASS if may_pause else ALL
         while changes < changes_max:
             entries = self.zab.take_committed(count)
-            if entries and not applied:
+            if entries and not self._applying:
+                self._applying = True
                 self._time_slice.start()
             done = 0
             try:
@@ -754,7 +757,9 @@ class Replica(ClientServer):
     def ready(self) -> Ready:
         """The output of this pass.  Call it once per pass, after its inputs."""
         if self._unsettled or self._behind:
+            self._applying = False
             self._after_zab(ends_pass=True)
+        self._applying = False
         self.clients.begin_pass()
         self.keys.flush()
         self.backend.flush()

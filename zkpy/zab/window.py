@@ -24,6 +24,8 @@ from typing import Final
 from zkpy import zxid as zxids
 from zkpy.effects import CHAIN_START, Entry, chain_next
 
+DROPPED_AT_ONCE: Final = 8192
+"""To free so many entries takes 2 ms.  A learner that has caught up leaves up to 700,000."""
 ENTRY_OVERHEAD_BYTES: Final = 200
 """Memory that an entry takes besides its data, rounded up."""
 COUNTER_MASK: Final = zxids.COUNTER_MAX
@@ -253,12 +255,13 @@ class Window:
     def trim(self, floor: int) -> None:
         """Drop the oldest entries up to `floor` while the window is too big.
 
-        This frees a quarter of the window, so that the list is moved only once in a while.
+        This frees a quarter of the window, so that the list is moved only once in a while, but no
+        more than `DROPPED_AT_ONCE` entries.
         """
         if self.held_bytes <= self.bytes_max:
             return
         # mypyc has a fast `min` only for two values.
-        limit = self.position(min(floor, min(self.applied, self.saved)))
+        limit = min(self.position(min(floor, min(self.applied, self.saved))), DROPPED_AT_ONCE)
         goal = self.bytes_max * 3 // 4
         count = 0
         held = self.held_bytes

@@ -26,7 +26,7 @@ from functools import partial
 from typing import Any, Final, Protocol, cast
 
 from zkpy.limits import Limits
-from zkpy.server.clock import monotonic_ms
+from zkpy.server.clock import monotonic_ms, monotonic_ns
 from zkpy.server.log_limits import Complaints
 from zkpy.server.members.addresses import Directory
 from zkpy.server.sockets import Place, keep_alive, plain_host
@@ -44,6 +44,10 @@ REDIAL_MIN_S: Final = 0.05
 REDIAL_MAX_S: Final = 1.0
 STRANGERS_MAX: Final = 64
 """Accepted connections without a Hello."""
+LARGE_READ_BYTES: Final = 64 * 1024
+SLOW_READ_NS: Final = 1_000_000
+"""After a large read that took so long, clients get a turn.  uvloop would go on for up to 8 MB,
+which takes 50 ms on a member that catches up."""
 
 
 class Inputs(Protocol):
@@ -268,6 +272,7 @@ class PeerLink(asyncio.Protocol):
 
     __slots__ = (
         "_deadline",
+        "_held",
         "_moved_ms",
         "_peers",
         "_settled",
@@ -288,6 +293,7 @@ class PeerLink(asyncio.Protocol):
         self._deadline: asyncio.TimerHandle | None = None
         self._settled = asyncio.Event()
         self._waited = self._moved_ms = 0
+        self._held = False
         self.gone = asyncio.Event()
         self.wire = PeerConnection(side)
         self.sid = sid
@@ -337,6 +343,7 @@ class PeerLink(asyncio.Protocol):
         self._transport.write(self.wire.send(peers.greeting()))
 
     def data_received(self, data: bytes) -> None:
+        begun_ns = monotonic_ns()
         try:
             messages = self._receive(data)
         except RemoteProtocolError as why:
@@ -348,6 +355,9 @@ class PeerLink(asyncio.Protocol):
         if messages and self._is_up:
             assert self.sid is not None
             self._peers.driver.receive_peer(self.sid, messages)
+            if len(data) >= LARGE_READ_BYTES and monotonic_ns() - begun_ns >= SLOW_READ_NS:
+                self._set_reading(False)
+                asyncio.get_running_loop().call_soon(lambda: self._set_reading(not self._held))
 
     def _receive(self, data: bytes) -> list[object]:
         """Read nothing behind the Hello before its sender is admitted.
@@ -411,13 +421,17 @@ class PeerLink(asyncio.Protocol):
 
     def hold(self, held: bool) -> None:
         """Read nothing for now, or go on."""
+        self._held = held
+        self._set_reading(not held)
+
+    def _set_reading(self, reading: bool) -> None:
         transport = self._transport
         if transport is None or transport.is_closing():
             return
-        if held:
-            transport.pause_reading()
-        else:
+        if reading:
             transport.resume_reading()
+        else:
+            transport.pause_reading()
 
     def abort(self) -> None:
         if self._transport is not None:
