@@ -26,31 +26,39 @@ from zkpy.etcd.http2 import (
     SETTINGS,
     WINDOW_UPDATE,
 )
+from zkpy.membership import parse_configuration
+from zkpy.replica.readers.reader import ALIVE, PAGE_SIZE, READER_BITS, SENT, Reader
+from zkpy.replica.readers.relaying import EVERY, open_relay
+from zkpy.simulator.readers import fork
 from zkpy.simulator.single_server import Client, Solo
 from zkpy.state.keys.keyspaces import CONSUL
+from zkpy.state.paths import CONFIG
 from zkpy.wire import etcd
 from zkpy.wire.client import Request
 from zkpy.wire.codes import OpCode, WatchMode
 from zkpy.wire.consul import ConsulRequest, Operation, Verb
 from zkpy.wire.jute import Record
 from zkpy.wire.operations import MultiRequest
+from zkpy.wire.reader import Frames
 from zkpy.wire.records import (
     ACL,
     OPEN_ACL,
     AddWatchRequest,
+    AuthPacket,
     CreateRequest,
     DeleteRequest,
     GetAllChildrenNumberRequest,
     GetChildrenRequest,
     GetDataRequest,
     GetEphemeralsRequest,
+    ReconfigRequest,
     SetDataRequest,
     SetWatches,
 )
 
 EPHEMERAL = 1
 CONTENT = literal(b"content-type", b"application/grpc")
-STEPS = ("receive_client", "ready", "saved", "handle_timer", "client_down")
+STEPS = ("receive_client", "receive_peer", "ready", "saved", "handle_timer", "client_down")
 """The calls of a replica that do the work of a server."""
 KEY_STEPS = ("write", "read", "watch", "unwatch", "take_watches", "read_watch", "take_answers")
 """Those of its keys."""
@@ -88,7 +96,7 @@ class TimedKeys:
         return self._timed._timed(name, act) if name in KEY_STEPS else act
 
 
-def world_of(**limits: int) -> tuple[Solo, Client]:
+def world_of(**limits) -> tuple[Solo, Client]:
     world = Solo(session_timeout_max_ms=1 << 40, **limits)
     world.replica = Timed(world.replica)
     return world, world.connect(timeout_ms=1 << 30)
@@ -260,6 +268,90 @@ def watchers(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
 
     yield "it leaves", world, leave
     assert not world.replica.clients.watches.count
+
+
+def reconfigs(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
+    world, client = world_of(membership=parse_configuration("server.1=a:1:2;a:3"))
+    client.ask(OpCode.AUTH, AuthPacket(0, "digest", b"super:test"))
+    clients = [world.connect() for _ in range(count)]
+    for each in clients:
+        each.send(OpCode.GET_DATA, GetDataRequest(CONFIG, True))
+    world.run()
+    change = ReconfigRequest("server.2=b:1:2:observer;b:3", "", "", -1)
+    yield f"{count:,} clients watch a reconfig", world, lambda: ask(client, OpCode.RECONFIG, change)
+    assert all(each.watch_events for each in clients)
+
+
+class WithReader:
+    """A reader process, in the place of a `Solo`.  The steps of its main process are not timed."""
+
+    first_link = 1 << READER_BITS
+
+    def __init__(self, **limits: int) -> None:
+        self.main = main = Solo(session_timeout_max_ms=1 << 40, **limits)
+        self.relay = open_relay(main.replica)
+        self.page = memoryview(bytearray(PAGE_SIZE)).cast("q")
+        self.now = self.page[ALIVE] = main.now
+        self.clients, self.frames = {}, []
+        copy = fork(self.relay.begin_copy())
+        given = 1, copy, main.replica.incarnation, self.page, self.pull, main.replica.options
+        self.replica = Timed(Reader(*given, rng=random.Random(1), wall_ms=main.wall, now=main.now))
+
+    def pull(self):
+        frames, self.frames = self.frames, []
+        return frames
+
+    def step(self) -> bool:
+        """A pass of the reader, when the main process has nothing left to do."""
+        while self.main.step() or self.main.replica.deadline() <= self.now:
+            pass
+        for to, data in self.relay.take_frames():
+            self.page[SENT] += to == EVERY
+            self.frames += Frames().receive(data)
+        while self.frames:
+            self.replica.receive_peer(0, self.frames.pop(0), self.now)
+        ready = self.replica.ready()
+        for link, data in ready.clients:
+            self.clients[link].take(data)
+        outbox = self.replica.outbox
+        sent, outbox.frames = outbox.frames, []
+        for kind, body in Frames().receive(b"".join(sent)):
+            self.main.replica.receive_reader(1, kind, body, self.now)
+        return bool(sent or ready.clients) or self.replica.deadline() <= self.now
+
+    def run(self) -> None:
+        self.replica.handle_timer(self.now)
+        while self.step():
+            pass
+
+
+def readers(count: int) -> Iterator[tuple[str, WithReader, Callable[[], object]]]:
+    """Another write follows each long request."""
+    world = WithReader(frame_bytes_max=1 << 24, entry_bytes_max=1 << 24)
+    client, writer = Client(world), world.main.connect()
+    write = OpCode.SET_DATA, SetDataRequest("/", b"", -1)
+
+    def then_write(sender: Client, opcode: OpCode, body: Record) -> None:
+        asked = sender.send(opcode, body)
+        while sender is client and world.step() and not world.replica.clients.requests.is_reading:
+            pass
+        writer.send(*write)
+        world.run()
+        assert not sender.reply(asked).error
+
+    paths = [f"/{number:x}" for number in range(2 * count // 5)]
+    creates = [(OpCode.CREATE, CreateRequest(path, b"", list(OPEN_ACL), 0)) for path in paths]
+    multi = writer, OpCode.MULTI, MultiRequest(creates)
+    yield f"a reader: multi of {len(paths):,}, a write", world, lambda: then_write(*multi)
+    reads = [(OpCode.GET_DATA, GetDataRequest(path, True)) for path in paths]
+    read = client, OpCode.MULTI_READ, MultiRequest(reads)
+    yield f"a reader: multiRead of {len(paths):,}, a write", world, lambda: then_write(*read)
+    clients = [Client(world) for _ in range(count)]
+    for each in clients:
+        each.send(OpCode.GET_DATA, GetDataRequest("/", True))
+    world.run()
+    yield f"a reader: {count:,} events, a write", world, lambda: then_write(writer, *write)
+    assert all(each.watch_events for each in clients)
 
 
 def containers(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
@@ -453,6 +545,8 @@ SCENES = {
     pipelines: 20,
     sessions: 20,
     watchers: 4,
+    reconfigs: 4,
+    readers: 4,
     containers: 1,
     keys: 1,
     leases: 2,

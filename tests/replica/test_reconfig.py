@@ -70,6 +70,26 @@ def test_each_reconfig_fires_a_watch_though_the_version_stays(world, client):
     assert watching.watch_events == [(CHANGED, CONFIG)] * 2
 
 
+def test_many_watchers_of_the_configuration_are_told_in_parts():
+    world = Solo(membership=parse_configuration(ONE), operations_at_once=2)
+    client, *watchers = (world.connect() for _ in range(20))
+    client.ask(OpCode.AUTH, records.AuthPacket(0, "digest", b"super:test"))
+    for each in watchers:
+        each.get(CONFIG, watch=True)
+    asked = client.send(OpCode.RECONFIG, reconfig(TWO))
+    while not watchers[0].watch_events:
+        world.step()
+    assert not watchers[-1].watch_events and len(client.replies) == 1
+    read = watchers[-1].send(OpCode.GET_DATA, records.GetDataRequest(CONFIG, False))
+    world.advance(100)
+    assert all(each.watch_events == [(CHANGED, CONFIG)] for each in watchers)
+    assert watchers[-1].events[-1] is watchers[-1].reply(read)
+    assert text_of(watchers[-1].reply(read)) == text_of(client.reply(asked))
+    assert not client.ask(OpCode.RECONFIG, reconfig(leaving="2")).error
+    restarted = Solo(world.recovered(), membership=parse_configuration(ONE))
+    assert not restarted.failures
+
+
 def test_reconfigs_can_follow_each_other_at_once(client):
     """The second one waits until the first is complete, without an error."""
     first = client.send(OpCode.RECONFIG, reconfig(TWO))

@@ -626,6 +626,8 @@ class Replica(ClientServer):
         elif entry.kind != _CONFIG or not self._apply_voters(entry):
             self._state.apply_other(zxid)
             self.clients.requests.finish_syncs()
+        elif self._long is not None:
+            return count
         self._note_digest(zxid)
         return count
 
@@ -676,14 +678,26 @@ class Replica(ClientServer):
         voters = VoterSet.decode(entry.data).at(entry.zxid)
         change = shown(voters)
         if change is not None:
+            parts = self._long_txns.begin(entry.zxid, *change)
+            if parts is not None:
+                self._long = self._show_voters(parts, voters)
+                return True
             self._apply_txn(entry.zxid, *change)
+        self._note_voters(voters)
+        return change is not None
+
+    def _show_voters(self, parts: Iterator[None], voters: VoterSet) -> Iterator[None]:
+        """Many clients watch the configuration: each of Curator's does."""
+        yield from parts
+        self._note_voters(voters)
+
+    def _note_voters(self, voters: VoterSet) -> None:
         if not voters.joint and not self.options.standalone:
             self.clients.notices.append(
                 f"configuration changed: version {_describe_voters(voters)}"
             )
             self._tell_role()
         self._judge_welcome()
-        return change is not None
 
     def _check_digest(self, zxid: int, expected: int | None) -> None:
         """Compare the digest at a zxid with the one of the log or the leader (A12)."""
