@@ -781,9 +781,9 @@ class Replica(ClientServer):
             self.snapshots.advance(self._state, self.zab.member.window, generation, self._now)
         if is_whole:
             self._sent.advance()
-        elif self.zab.active.begins_snapshot:
-            self._finish_long()
         out = self.zab.ready(*self._vouched_digest(), self._now)
+        if not is_whole and self.zab.active.begins_snapshot:
+            self.zab.stirred = True  # the next pass tries again
         for sid in out.snapshots:
             self._sent.begin(sid, self._state)
         steps = self.snapshots.take_steps()

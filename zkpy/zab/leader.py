@@ -741,7 +741,9 @@ class Leading(ActiveRole):
         """Send frames to all learners; returns those that need a snapshot, to be begun now."""
         if self._wanted_round > self.round:
             self._begin_round()
-        snapshots, self._snapshots = self._snapshots, []
+        snapshots: list[int] = []
+        if self._snapshots and not 0 < digest_zxid < self.window.applied:  # no entry is in parts
+            snapshots, self._snapshots = self._snapshots, []
         for sid in snapshots:
             self._begin_snapshot(sid)
         for sid in self._stream.send(self.progress, digest_zxid, digest):

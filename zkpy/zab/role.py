@@ -125,7 +125,7 @@ class ActiveRole:
 
     @property
     def begins_snapshot(self) -> bool:
-        """Whether the next `flush` begins to send a snapshot."""
+        """Whether a learner waits for `flush` to begin its snapshot."""
         return False
 
     def snapshot_room(self, sid: int) -> int | None:
