@@ -39,9 +39,9 @@ _TABLES: Final[dict[str, tuple[str, ...]]] = {
 CONNECTIONS_AT_ONCE: Final = 100
 PATHS_AT_ONCE: Final = 500
 """A piece with so many takes each process about a millisecond."""
-SHARDS: Final = 256
+SHARDS: Final = 4096
 """Dicts among which the watched paths are divided: one dict of 200,000 takes 10 ms to grow, and as
-long to free."""
+long to free.  `StepRunner.finish` frees 16 between two looks at the clock."""
 SAMPLES_SENT: Final = 1024
 """Values that a report has for percentiles, out of those since the last one."""
 
