@@ -228,6 +228,12 @@ class Replica(ClientServer):
         return self._state
 
     @property
+    def state_as_is(self) -> ReplicatedState:
+        """The state, maybe with half of a multi: for a caller that shows no client what it reads,
+        or reads one znode that multis leave alone."""
+        return self._state
+
+    @property
     def amid_multi(self) -> bool:
         """Whether a long multi is applied in parts, or many events are still being sent."""
         return self.clients.requests.amid_parts

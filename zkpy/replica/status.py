@@ -198,7 +198,7 @@ class Tables:
         return self._replica.state.tree
 
     def keyspace(self, space: int) -> Keyspace:
-        return self._replica.state.keys.get(space)
+        return self._replica.keys.keyspace(space)
 
     def identities_of(self, session: int) -> tuple[Identity, ...]:
         """Those of the session's client; none if it is not connected here."""

@@ -246,6 +246,11 @@ class Reader(ClientServer):
 
     @property
     def state(self) -> ReplicatedState:
+        """Maybe with half of a multi."""
+        return self._copy.state
+
+    @property
+    def state_as_is(self) -> ReplicatedState:
         return self._copy.state
 
     @property

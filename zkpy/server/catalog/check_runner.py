@@ -14,7 +14,7 @@ For each service that needs it, a task
 
 import asyncio
 import logging
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from functools import partial
 from typing import Final
 
@@ -48,6 +48,8 @@ CALLED: Final = (HTTP, TCP)
 class CheckRunner:
     _client: InProcessClient
     _tree: Callable[[], DataTree]
+    _until_free: Callable[[], Awaitable[None]]
+    """To be awaited between any other wait and `_tree`: see `StepRunner`."""
     _catalog: Catalog
     _registrations: Registrations
     _calls: Calls
@@ -81,14 +83,17 @@ class CheckRunner:
         while not await self._holds_lock():  # noqa: ASYNC110  (the lock is another member's)
             await asyncio.sleep(RETRY_S)
         self._has_seat = True
+        await self._until_free()
         for path in self._tree().walk(registration_paths.RECORDS):
-            self.note(path)
+            self.note(self._tree(), path)
             await asyncio.sleep(0)  # the task that it may have started runs here
+            await self._until_free()
         await self._keep_more()
 
     async def _holds_lock(self) -> bool:
         if await self._create(LOCK, CreateMode.EPHEMERAL):
             return True
+        await self._until_free()
         lock = self._tree().nodes.get(LOCK)
         return lock is not None and zn.ephemeral_owner(lock) == self._client.session
 
@@ -100,14 +105,14 @@ class CheckRunner:
             return False
         return True
 
-    def note(self, path: str) -> None:
+    def note(self, tree: DataTree, path: str) -> None:
         """A znode below RECORDS has changed."""
         if not self._has_seat or not registration_paths.is_of_service(path):
             return
         record = registration_paths.record_of(path)
         if record in self._changed:
             self._changed[record].set()
-        elif (service := self._catalog.record(self._tree(), record)) and needs_care(service):
+        elif (service := self._catalog.record(tree, record)) and needs_care(service):
             self._changed[record] = asyncio.Event()
             self._tasks[record] = asyncio.create_task(guarded(self._look_after, record))
 
@@ -140,12 +145,14 @@ class CheckRunner:
         since: dict[str, float] = {}
         """Check -> when it was first seen to be critical."""
         while True:
+            await self._until_free()
             changed.clear()
             service = self._catalog.record(self._tree(), record)
             if service is None or not needs_care(service):
                 return
             self._run_checks(record, service, running, group)
             await self._persist(self._registrations.settle, service)
+            await self._until_free()
             due = self._find_due(service, since)
             now = asyncio.get_running_loop().time()
             if due is not None and due <= now:
@@ -209,6 +216,7 @@ class CheckRunner:
         count, last = 0, ""
         while True:
             status, output = await self._calls.run(check)
+            await self._until_free()
             count = count + 1 if status == last else 1
             last = status
             needed = check.failures if status == CRITICAL else check.successes

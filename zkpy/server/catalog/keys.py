@@ -355,6 +355,7 @@ class Keys:
                 raise
         failing = (id if self._has_critical(checks) else None for id, checks in guarded.items())
         for id in await self._step_runner.finish(collect(failing)):
+            await self._step_runner.until_free()
             if self._has_critical(guarded[id]):  # it may have passed since then
                 await self._try(self._write(Operation(verb=Verb.DESTROY_SESSION, session=id)))
 

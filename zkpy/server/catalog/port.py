@@ -135,11 +135,12 @@ class CatalogSite:
         self._keys = Keys(driver, replica, step_runner, self._catalog, self._describe)
         calls = Calls(settings.networks, self._find_key)
         self._registrations = Registrations(
-            driver, lambda: replica.state, self._catalog, self._sync, calls
+            driver, lambda: replica.state, step_runner.until_free, self._catalog, self._sync, calls
         )
         self._check_runner = CheckRunner(
             self._client,
             lambda: replica.state.tree,
+            step_runner.until_free,
             self._catalog,
             self._registrations,
             calls,
@@ -177,6 +178,7 @@ class CatalogSite:
         except RequestError as why:
             log.info("the catalog cannot watch the services: %s", why)
             return  # the next connection tries again
+        await self._step_runner.until_free()
         await self._step_runner.finish(self._catalog.load(self._replica.state.tree))
         if not self._find_key() and self._client.state is KeeperState.SYNC_CONNECTED:
             await self._make_key()
@@ -187,12 +189,13 @@ class CatalogSite:
             signal.notify()
         self._address = await find_address_towards(each.host for each in self._describe().servers)
         # Read all once: the first question about them would take seconds.
+        await self._step_runner.until_free()
         await self._step_runner.finish(self._view(SUPER).everything())
 
     def _find_key(self) -> bytes:
         """The key for signatures; b"" where every client may read it."""
         is_secret = not self._config.access.skip_acl
-        return check_signatures.find_key(self._replica.state.tree) if is_secret else b""
+        return check_signatures.find_key(self._replica.state_as_is.tree) if is_secret else b""
 
     async def _make_key(self) -> None:
         """Another member may be faster.  Without a leader, the next connection tries again."""
@@ -206,8 +209,10 @@ class CatalogSite:
                 await self._client.request(OpCode.CREATE, request)
 
     def _on_event(self, path: str, event: EventType) -> None:
-        name = self._catalog.note(self._replica.state.tree, path)
-        self._check_runner.note(path)
+        """Half of a multi does no harm here: its events follow, and answers wait for its end."""
+        tree = self._replica.state_as_is.tree
+        name = self._catalog.note(tree, path)
+        self._check_runner.note(tree, path)
         if not self._changed:
             asyncio.get_running_loop().call_soon(self._ring)
         self._changed |= {name: None, EVERYTHING: None}

@@ -95,6 +95,8 @@ class NotOwnError(Exception):
 class Registrations:
     _driver: Driver
     _state: Callable[[], ReplicatedState]
+    _until_free: Callable[[], Awaitable[None]]
+    """To be awaited between any other wait and `_state`: see `StepRunner`."""
     _catalog: Catalog
     _sync: Callable[[], Awaitable[object]]
     """Returns when this member has caught up."""
@@ -309,6 +311,7 @@ class Registrations:
         found = look(self._tree, caller.machines, id)
         if found is None:
             await self._sync()
+            await self._until_free()
             found = look(self._tree, caller.machines, id)
         return found
 
@@ -328,6 +331,7 @@ class Registrations:
         the machine has: that one would lose its check."""
         admitted = []
         for check in checks:
+            await self._until_free()
             other = self._catalog.find_check(self._tree, caller.machines, check.id)
             if other is not None and other.owner in caller.machines and other.id != id:
                 raise bad_request(
@@ -363,6 +367,7 @@ class Registrations:
     ) -> None:
         deadline = monotonic_ms() + PATIENCE_MS
         while True:
+            await self._until_free()
             tree = self._tree
             if not may_change(tree, service, caller.identities):
                 raise refusal_of(ErrorCode.NO_AUTH)
@@ -401,9 +406,11 @@ class Registrations:
             requests.append((OpCode.CLOSE_SESSION, None))
         await send_requests(self._driver, login, requests)
         for session in plan.closes:
+            await self._until_free()
             with suppress(ZkError):  # it is gone, or ends with its timeout
                 login = self._resume(session, identities)
                 await send_requests(self._driver, login, [(OpCode.CLOSE_SESSION, None)])
+        await self._until_free()
         # The watch tells it, too, but perhaps after the answer to this client.
         for _, operation in plan.operations:
             self._catalog.note(self._tree, operation.path)

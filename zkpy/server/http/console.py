@@ -43,6 +43,7 @@ from zkpy.server.loading import load
 from zkpy.state.keys.keyspaces import CONSUL, ETCD
 from zkpy.web import JSON, Request, Response, say
 from zkpy.wire.codes import ErrorCode, EventType, KeeperState, OpCode
+from zkpy.wire.jute import Record
 from zkpy.wire.records import ExistsRequest, SetWatches
 
 log = logging.getLogger("zkpy.server")
@@ -199,7 +200,9 @@ class Console:
     ) -> Response:
         user = _read_user(question)
         with self._use(user) as client:
-            reader = Reader(client, self._tables, Pace(self._step_runner))
+            patient = Patient(client, self._step_runner)
+            reader = Reader(patient, self._tables, Pace(self._step_runner))
+            await self._step_runner.until_free()
             return _encode(await act(reader, question))
 
     @contextmanager
@@ -281,11 +284,13 @@ class Console:
             await load("zkpy.server.catalog.console_keys")
             from zkpy.server.catalog import console_keys as consul
 
+            await self._step_runner.until_free()
             uses += consul.show_keys(self._tables, session)
         if self._tables.keyspace(ETCD).table.count:
             await load("zkpy.server.etcd.console_keys")
             from zkpy.server.etcd import console_keys as etcd
 
+            await self._step_runner.until_free()
             uses += etcd.show_keys(self._tables, session)
         return uses
 
@@ -389,6 +394,25 @@ class Console:
                 for page, _ in self._watchers.pop(key):
                     page.all_changed = True
                     page.wakes.set()
+
+
+@attrs.frozen
+class Patient:
+    """A client whose requests end when no long multi is under way: the console reads the tree after
+    them."""
+
+    _client: InProcessClient
+    _step_runner: StepRunner
+
+    @property
+    def session(self) -> int:
+        return self._client.session
+
+    async def request(self, opcode: OpCode, body: Record | None = None) -> Any:
+        try:
+            return await self._client.request(opcode, body)
+        finally:
+            await self._step_runner.until_free()
 
 
 class Pace:
