@@ -235,6 +235,12 @@ class Replica(ClientServer):
         return self._state
 
     @property
+    def state_as_is(self) -> ReplicatedState:
+        """The state, maybe with half of a multi: for a caller that shows no client what it reads,
+        or reads one znode that multis leave alone."""
+        return self._state
+
+    @property
     def amid_multi(self) -> bool:
         """Whether a long multi is applied in parts, or many events are still being sent."""
         return self.clients.requests.amid_parts
@@ -638,6 +644,8 @@ class Replica(ClientServer):
         elif entry.kind != _CONFIG or not self._apply_voters(entry):
             self._state.apply_other(zxid)
             self.clients.requests.finish_syncs()
+        elif self._long is not None:
+            return count
         self._note_digest(zxid)
         return count
 
@@ -688,14 +696,26 @@ class Replica(ClientServer):
         voters = VoterSet.decode(entry.data).at(entry.zxid)
         change = shown(voters)
         if change is not None:
+            parts = self._long_txns.begin(entry.zxid, *change)
+            if parts is not None:
+                self._long = self._show_voters(parts, voters)
+                return True
             self._apply_txn(entry.zxid, *change)
+        self._note_voters(voters)
+        return change is not None
+
+    def _show_voters(self, parts: Iterator[None], voters: VoterSet) -> Iterator[None]:
+        """Many clients watch the configuration: each of Curator's does."""
+        yield from parts
+        self._note_voters(voters)
+
+    def _note_voters(self, voters: VoterSet) -> None:
         if not voters.joint and not self.options.standalone:
             self.clients.notices.append(
                 f"configuration changed: version {_describe_voters(voters)}"
             )
             self._tell_role()
         self._judge_welcome()
-        return change is not None
 
     def _check_digest(self, zxid: int, expected: int | None) -> None:
         """Compare the digest at a zxid with the one of the log or the leader (A12)."""
@@ -781,9 +801,9 @@ class Replica(ClientServer):
             self.snapshots.advance(self._state, self.zab.member.window, generation, self._now)
         if is_whole:
             self._sent.advance()
-        elif self.zab.active.begins_snapshot:
-            self._finish_long()
         out = self.zab.ready(*self._vouched_digest(), self._now)
+        if not is_whole and self.zab.active.begins_snapshot:
+            self.zab.stirred = True  # the next pass tries again
         for sid in out.snapshots:
             self._sent.begin(sid, self._state)
         steps = self.snapshots.take_steps()
