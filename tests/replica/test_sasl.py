@@ -3,6 +3,7 @@
 import pytest
 
 from tests.replica.digest_client import respond
+from zkpy.replica.clients.authentication import REFUSAL_MS
 from zkpy.replica.clients.digest_md5 import SaslUsers, secret_of
 from zkpy.replica.clients.identities import Authenticator
 from zkpy.replica.leader.prepare import Rules
@@ -19,11 +20,10 @@ BOBS = ACL(31, "sasl", "bob")
 OWN = ACL(31, "auth", "")
 
 
-def build(*, off=(), required=(), keeps_failed=False):
+def build(*, off=(), required=(), keeps_failed=False, **limits):
     users = SaslUsers(SECRETS, ("root",), keeps_failed)
-    return Solo(
-        authenticator=Authenticator(sasl=users, required=required), rules=Rules(schemes_off=off)
-    )
+    authenticator = Authenticator(sasl=users, required=required)
+    return Solo(authenticator=authenticator, rules=Rules(schemes_off=off), **limits)
 
 
 @pytest.fixture
@@ -50,6 +50,12 @@ def log_in(client, user="bob"):
     token = respond(challenge(client), user, PASSWORD)
     answer = token_of(client.ask(OpCode.SASL, records.SaslRequest(token)))
     assert answer.startswith(b"rspauth=")
+
+
+def refusal_of(client, token):
+    xid = client.send(OpCode.SASL, records.SaslRequest(token))
+    client.world.advance(REFUSAL_MS)
+    return client.reply(xid)
 
 
 def create(path, *acl):
@@ -115,7 +121,7 @@ def test_nonces_differ_between_connections_and_not_between_runs(world):
 @pytest.mark.parametrize("token", [b"", b"garbage", b"username=bob", b"x" * 5000])
 def test_a_failed_exchange_ends_the_connection(client, token):
     challenge(client)
-    reply = client.ask(OpCode.SASL, records.SaslRequest(token))
+    reply = refusal_of(client, token)
     assert (reply.error, reply.zxid, reply.body) == (ErrorCode.AUTH_FAILED, 0, None)
     assert client.closed
 
@@ -132,6 +138,7 @@ def test_a_refusal_carries_a_null_token(served):
     for _ in range(2 if served else 1):
         world.replica.receive_client(raw.link, encode_frame(token), world.now)
     world.run()
+    world.advance(REFUSAL_MS)
     refusal = encode_reply(7, 0, ErrorCode.AUTH_FAILED, records.SaslResponse(None).encode())
     assert raw.data.endswith(refusal)
     assert raw.closed == served
@@ -147,6 +154,7 @@ def test_a_user_with_too_many_identities_is_told_by_a_null_token_too(keeps_faile
     sent = packet(OpCode.SASL, records.SaslRequest(token), 7)
     before = world.replica.clients.links.by_id[client.link].identities
     world.replica.receive_client(client.link, encode_frame(sent), world.now)
+    world.replica.handle_timer(world.now + REFUSAL_MS)
     ready = world.replica.ready()
     (written,) = [data for _, data in ready.clients]
     error = 0 if keeps_failed else ErrorCode.AUTH_FAILED
@@ -161,7 +169,7 @@ def test_a_wrong_password_ends_the_connection_and_what_was_sent_behind_it(world,
     token = respond(challenge(client), "bob", "wrong")
     client.send(OpCode.SASL, records.SaslRequest(token))
     client.send(OpCode.CREATE, create("/a", *records.OPEN_ACL))
-    world.run()
+    world.advance(REFUSAL_MS)
     assert errors(client, 1) == [ErrorCode.AUTH_FAILED] and len(client.replies) == 2
     assert client.closed
     assert world.connect().get("/a").error == ErrorCode.NO_NODE
@@ -171,10 +179,26 @@ def test_a_wrong_password_ends_the_connection_and_what_was_sent_behind_it(world,
     assert world.replica.clients.counts.auths_failed == 1
 
 
+@pytest.mark.parametrize(("timeout_ms", "wait_ms"), [(40_000, REFUSAL_MS), (200, 10)])
+def test_a_refusal_comes_later_and_nothing_is_served_meanwhile(timeout_ms, wait_ms):
+    world = build(session_timeout_min_ms=timeout_ms)
+    client, other = world.connect(), world.connect()
+    client.ask(OpCode.EXISTS, records.ExistsRequest("/a", True))
+    client.send(OpCode.SASL, records.SaslRequest(respond(challenge(client), "bob", "wrong")))
+    client.events.clear()
+    world.advance(wait_ms - 1)
+    client.send(OpCode.PING, xid=XID_PING)
+    assert other.create("/a").error == 0
+    assert not client.events and not client.closed
+    assert world.replica.deadline() == world.now + 1
+    world.advance(1)
+    assert [each.error for each in client.events] == [ErrorCode.AUTH_FAILED] and client.closed
+
+
 def test_a_connection_has_one_exchange(client):
     """As in ZooKeeper, a token after success is refused, and the connection is closed."""
     log_in(client)
-    reply = client.ask(OpCode.SASL, records.SaslRequest(b""))
+    reply = refusal_of(client, b"")
     assert reply.error == ErrorCode.AUTH_FAILED and client.closed
 
 
@@ -182,7 +206,7 @@ def test_an_answer_to_another_connections_challenge_is_refused(world):
     first, second = world.connect(), world.connect()
     token = respond(challenge(first))
     challenge(second)
-    assert second.ask(OpCode.SASL, records.SaslRequest(token)).error == ErrorCode.AUTH_FAILED
+    assert refusal_of(second, token).error == ErrorCode.AUTH_FAILED
 
 
 def test_what_is_sent_behind_the_exchange_is_done_by_the_user(world, client):
@@ -313,7 +337,7 @@ def test_failed_clients_get_the_same_error_as_unauthenticated_ones(keeps_failed)
     world = build(required=("sasl",), keeps_failed=keeps_failed)
     client = world.connect()
     token = respond(challenge(client), "bob", "wrong")
-    assert client.ask(OpCode.SASL, records.SaslRequest(token)).error == REFUSED
+    assert refusal_of(client, token).error == REFUSED
     assert client.closed
 
 

@@ -1,17 +1,24 @@
 """The identities of connections: what certificates, auth packets and SASL tokens prove."""
 
 import random
+from collections import deque
+from typing import Final
 
 from zkpy.errors import ZkError
 from zkpy.limits import Limits
 from zkpy.replica.clients.digest_md5 import RANDOM_BYTES, SaslError, SaslUsers
 from zkpy.replica.clients.identities import Authenticator
-from zkpy.replica.clients.links import ClientLink, LinkTable
+from zkpy.replica.clients.links import LINKS_PER_PASS, ClientLink, LinkTable
 from zkpy.wire.client import Request, encode_reply
 from zkpy.wire.codes import ErrorCode
 from zkpy.wire.errors import RemoteProtocolError
 from zkpy.wire.forwarding import Identities
 from zkpy.wire.records import AuthPacket, SaslRequest, SaslResponse
+
+REFUSAL_MS: Final = 200
+"""A failed SASL login is answered so much later, or after a twentieth of the shortest session
+timeout if that is less.  This slows down clients that try again and again.  And kazoo's `start`
+reports a timeout in place of the refusal if that arrives before its thread has woken up."""
 
 
 class Authentication:
@@ -29,6 +36,8 @@ class Authentication:
         self._rng = rng
         self._links = links
         self._of_all = authenticator.welcome()
+        self.refusals: deque[tuple[int, ClientLink, bytes]] = deque()
+        """(when it is due, link, reply) of failed logins.  These links are served no more."""
 
     def welcome(self, link: ClientLink, subject: str | None) -> None:
         """Identify a new connection; `subject` is that of its certificate, if it has shown one."""
@@ -102,7 +111,7 @@ class Authentication:
         users, body = self._authenticator.sasl, request.body
         assert isinstance(body, SaslRequest)
         if users is None:
-            self._reply_token(link, request, None, ErrorCode.AUTH_FAILED)
+            self._links.emit(link, _token_reply(request, None, ErrorCode.AUTH_FAILED))
             return
         exchange = link.sasl
         if exchange is None:
@@ -116,25 +125,33 @@ class Authentication:
         if why:
             self._fail(link, request, users, why)
         else:
-            self._reply_token(link, request, answer)
+            self._links.emit(link, _token_reply(request, answer))
 
     def _fail(self, link: ClientLink, request: Request, users: SaslUsers, why: str) -> None:
         self._note_failure(link, f"SASL: {why}")
         required = "sasl" in self._authenticator.required
         if users.keeps_failed and not required:
-            self._reply_token(link, request, None)
+            self._links.emit(link, _token_reply(request, None))
             return
         code = ErrorCode.SESSION_CLOSED_REQUIRE_SASL_AUTH if required else ErrorCode.AUTH_FAILED
-        self._reply_token(link, request, None, code)
-        self._links.close(link)
+        wait_ms = min(REFUSAL_MS, self._limits.session_timeout_min_ms // 20)
+        self.refusals.append((link.heard_ms + wait_ms, link, _token_reply(request, None, code)))
+        self._links.drop(link)
 
-    def _reply_token(
-        self, link: ClientLink, request: Request, token: bytes | None, error: int = 0
-    ) -> None:
-        """Send the reply to a token.  It has its record even with an error, unlike other replies:
-        without it, ZooKeeper's Java client sees a broken connection and retries for ever."""
-        body = SaslResponse(token).encode()
-        self._links.emit(link, encode_reply(request.xid, 0, error, body))
+    def send_refusals(self, now: int) -> None:
+        """Answer failed logins that are due, and close their connections."""
+        for _ in range(LINKS_PER_PASS):
+            if not self.refusals or self.refusals[0][0] > now:
+                return
+            _, link, reply = self.refusals.popleft()
+            self._links.emit(link, reply)
+            self._links.hang_up(link)
+
+
+def _token_reply(request: Request, token: bytes | None, error: int = 0) -> bytes:
+    """The reply to a token.  It has its record even with an error, unlike other replies: without
+    it, ZooKeeper's Java client sees a broken connection and retries for ever."""
+    return encode_reply(request.xid, 0, error, SaslResponse(token).encode())
 
 
 def _size_of(identities: Identities) -> int:

@@ -58,6 +58,7 @@ class Clients:
         self.links = links = LinkTable(limits.frame_bytes_max, self._forget)
         self.failures, self.counts = links.failures, links.counts
         self._authentication = Authentication(authenticator, limits, rng, links)
+        self._refusals = self._authentication.refusals
         self._events = Events(links)
         self.watches = self._events.watches
         self.requests = requests = Requests(
@@ -175,6 +176,8 @@ class Clients:
         due = handshakes.deadline() if handshakes.silent else None
         if self.links.blocked and (due is None or self._tidy_at < due):
             due = self._tidy_at
+        if self._refusals and (due is None or self._refusals[0][0] < due):
+            due = self._refusals[0][0]
         if self.local is not None:
             expiry = self.local.deadline()
             if due is None or (expiry is not None and expiry < due):
@@ -187,6 +190,8 @@ class Clients:
             self.requests.forget_lists()
             self.links.forgive_unread()
         self.handshakes.close_silent(now)
+        if self._refusals:
+            self._authentication.send_refusals(now)
         if self.local is not None:
             self.local.handle_timer(now)
 

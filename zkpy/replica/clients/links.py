@@ -277,6 +277,11 @@ class LinkTable:
             self._closes.append(link.id)
             self.drop(link)
 
+    def hang_up(self, link: ClientLink) -> None:
+        """Close the connection of a link that was dropped earlier, when its output is written."""
+        self._closes.append(link.id)
+        self._note_read(link.id)
+
     def refuse(self, link: ClientLink, why: object) -> None:
         """Close a connection because of an error of its client."""
         self.failures.append(f"closing {link.address}: {why}")
