@@ -10,13 +10,14 @@ Each part has one job, and its own state:
 """
 
 import random
+from collections import deque
 from typing import Final
 
 from zkpy.limits import Limits
 from zkpy.replica.backend import Backend, ReaderProcesses, Upstream
 from zkpy.replica.clients.audit import Audit
 from zkpy.replica.clients.authentication import Authentication
-from zkpy.replica.clients.events import Events
+from zkpy.replica.clients.events import WATCHES_AT_ONCE, Events
 from zkpy.replica.clients.handshake import Handshakes
 from zkpy.replica.clients.identities import Authenticator
 from zkpy.replica.clients.links import Body, ClientLink, LinkTable
@@ -34,6 +35,10 @@ _CREATE_SESSION: Final = int(OpCode.CREATE_SESSION)
 TIDY_MS: Final = 1000
 """How long a long list of children is kept for other clients, and how long clients that do not read
 may hold up the large replies of others."""
+FREED_PER_PASS: Final = 4000
+"""Requests of an earlier role that one pass frees, in about 1 ms."""
+_LINK_WEIGHT: Final = 10
+"""A link counts as so many requests."""
 
 
 class Clients:
@@ -79,6 +84,9 @@ class Clients:
         self.relay: ReaderProcesses | None = None
         """None without reader processes."""
         self._tidy_at = 0
+        self._backend: Backend | None = None
+        self._former: deque[ClientLink] = deque()
+        """Links of earlier roles, which later passes close and free."""
 
     def add_readers(self, relay: ReaderProcesses, backend: Backend) -> None:
         """From now on, reader processes serve clients, too."""
@@ -91,12 +99,16 @@ class Clients:
         self._state = state
 
     def enter(self, backend: Backend, serving: bool, read_only: bool = False) -> None:
-        """Begin a role: close the connections of the one before, with all their requests.
+        """Begin a role.  The connections of the one before get nothing of it; the next passes close
+        them, and forget their requests.
 
         `serving`: all clients are served; `read_only`: only clients that accept reads alone.
         """
-        for link in list(self.links.by_id.values()):
-            self.links.close(link)
+        if backend is self._backend:  # it goes on expiring their sessions
+            for link in self.links.by_session.values():
+                self._upstream.left(link)
+        self._backend = backend
+        self._former.extend(self.links.drop_all())
         if self.audit is not None:
             self.audit.lose()
         state = self._state
@@ -110,6 +122,15 @@ class Clients:
         self._upstream = upstream
         if self.relay is not None:
             self.relay.enter(state, backend, upstream, serving, read_only)
+
+    def _close_former(self) -> None:
+        room = FREED_PER_PASS
+        while self._former and room > 0:
+            link = self._former.popleft()
+            room -= _LINK_WEIGHT + len(link.queue) + len(link.held)
+            self.links.hang_up(link)
+            self.requests.forget(link)
+            self._events.forget(link)
 
     # --- connections ---
 
@@ -151,6 +172,7 @@ class Clients:
         """Forget a closed connection.  Its session continues until it is closed or expires."""
         link = self.links.by_id.get(link_id)
         if link is not None:
+            self.watches.forget(link_id, WATCHES_AT_ONCE)  # this step has no other work
             self.links.drop(link)
 
     def _forget(self, link: ClientLink) -> None:
@@ -166,7 +188,7 @@ class Clients:
     @property
     def has_work(self) -> bool:
         """Whether `begin_pass` has something to do."""
-        return len(self._events.leaving) > 0 or self.requests.has_work
+        return len(self._former) + len(self._events.leaving) > 0 or self.requests.has_work
 
     def deadline(self) -> int | None:
         """When `handle_timer` is due; 0: work waits for the next pass."""
@@ -197,6 +219,8 @@ class Clients:
 
     def begin_pass(self) -> None:
         """Continue work that earlier passes left."""
+        if self._former:
+            self._close_former()
         if self._events.leaving:
             self._events.forget_more()
         if self.requests.resting:

@@ -1,5 +1,6 @@
 """The events that this server's clients get, by their watches."""
 
+from collections import deque
 from typing import Final
 
 from zkpy.replica.clients.counts import FRAME_HEAD
@@ -11,7 +12,7 @@ from zkpy.wire.client import encode_event
 from zkpy.wire.codes import EventType, Perm
 
 WATCHES_AT_ONCE: Final = 1000
-"""Watched paths of one client that are added or removed in one pass, which takes some 2 ms."""
+"""Watched paths that one pass adds for a client, or removes for closed ones: some 2 ms."""
 
 
 class Events:
@@ -20,21 +21,25 @@ class Events:
     def __init__(self, links: LinkTable) -> None:
         self._links = links
         self.watches = WatchTable()
-        self.leaving: dict[int, None] = {}
+        self.leaving: deque[int] = deque()
         """Closed connections that still have watches."""
 
     def enter(self, state: ReplicatedState) -> None:
         self._tree = state.tree
 
     def forget(self, link: ClientLink) -> None:
-        if not self.watches.forget(link.id, WATCHES_AT_ONCE):
-            self.leaving[link.id] = None
+        """Its watches go in `forget_more`: one step may close hundreds of connections."""
+        if self.watches.count_paths(link.id):
+            self.leaving.append(link.id)
 
     def forget_more(self) -> None:
         """Remove a share of the watches of closed connections, if there are any left."""
-        link_id = next(iter(self.leaving))
-        if self.watches.forget(link_id, WATCHES_AT_ONCE):
-            del self.leaving[link_id]
+        room = WATCHES_AT_ONCE
+        while self.leaving and room > 0:
+            count = self.watches.count_paths(self.leaving[0])
+            if self.watches.forget(self.leaving[0], room):
+                self.leaving.popleft()
+            room -= count + 1
 
     def notify(self, firings: list[Firing], zxid: int, lost: dict[str, AclList]) -> None:
         """Send events to connections that may read the path, by its ACL at the change."""
@@ -48,7 +53,7 @@ class Events:
                 encoded = encode_event(zxid, event, path)
                 acls = self._acls_at_event(event, path, lost)
             link = links.by_id.get(link_id)
-            if link is None:  # it is closed, and had too many watches to remove them all at once
+            if link is None:  # it is closed, and its watches wait for `forget_more`
                 continue
             if acls and not all(allowed(acl, Perm.READ, link.identities) for acl in acls):
                 continue

@@ -6,12 +6,13 @@ allow.  After the reply its bytes go to `replica.requests`.
 
 from collections.abc import Callable
 from hmac import compare_digest
+from itertools import islice
 
 from zkpy import zxid as zxids
 from zkpy.limits import Limits
 from zkpy.replica.backend import Upstream
 from zkpy.replica.clients.handshake_limit import TokenBucket
-from zkpy.replica.clients.links import ClientLink, LinkTable
+from zkpy.replica.clients.links import LINKS_PER_PASS, ClientLink, LinkTable
 from zkpy.replica.clients.outstanding import Waiting
 from zkpy.replica.clients.requests import Requests
 from zkpy.state.apply import Applied, ReplicatedState
@@ -54,6 +55,7 @@ class Handshakes:
         """Begin a role, when all connections of the one before are closed."""
         self._state = state
         self._upstream = upstream
+        self.silent = {}
         self.serving = serving
         """All clients are served."""
         self.read_only = read_only
@@ -80,11 +82,13 @@ class Handshakes:
         return words
 
     def close_silent(self, now: int) -> None:
+        """If many are due, `deadline` stays in the past."""
         late = now - self._limits.handshake_ms
-        while self.silent and next(iter(self.silent.values())).opened_ms <= late:
+        for link in list(islice(self.silent.values(), LINKS_PER_PASS)):
+            if link.opened_ms > late:
+                return
             self._links.counts.handshakes_expired += 1
             patience_s = self._limits.handshake_ms / 1000
-            link = next(iter(self.silent.values()))
             self._links.refuse(link, f"no handshake within {patience_s:g} s")
 
     def receive(self, link: ClientLink, data: bytes) -> None:

@@ -277,6 +277,15 @@ class LinkTable:
             self._closes.append(link.id)
             self.drop(link)
 
+    def drop_all(self) -> Iterable[ClientLink]:
+        """Serve no present link any more; returns them, for `hang_up`.  `forget` is not called."""
+        links, self.by_id, self.by_session = self.by_id.values(), {}, {}
+        for link in links:
+            link.closed = True
+            self.received_by_closed += link.received
+            self.sent_by_closed += link.sent
+        return links
+
     def hang_up(self, link: ClientLink) -> None:
         """Close the connection of a link that was dropped earlier, when its output is written."""
         self._closes.append(link.id)

@@ -129,6 +129,7 @@ class Requests:
         self.confirmed: deque[tuple[int, int]] = deque()
         """(barrier, number) of syncs, which end when the barrier is applied here."""
         self._finishing = False
+        self.resting, self.long_reads, self._reading = {}, {}, None
 
     def forget(self, link: ClientLink) -> None:
         self.resting.pop(link.id, None)
