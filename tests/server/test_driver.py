@@ -18,7 +18,8 @@ from zkpy.limits import Limits
 from zkpy.server.app import EXIT_HALTED, EXIT_STOPPED
 from zkpy.server.clock import monotonic_ms, monotonic_ns
 from zkpy.server.disk.housekeeping import SNAPSHOT_BACKLOG_MAX
-from zkpy.server.driver import CLOSES_PER_PASS
+from zkpy.server.driver import CLOSES_PER_PASS, RELEASES_PER_PASS
+from zkpy.server.in_process_link import InProcessLink
 from zkpy.server.log_limits import LOG_BURST
 from zkpy.server.serving.tcp import ACCEPTORS
 
@@ -188,6 +189,22 @@ async def test_reading_stops_while_the_core_is_overloaded():
         writer.write(b"two")
         assert await reader.readexactly(3) == b"two"
         assert bench.server.clients.links[1].reading
+
+
+async def test_many_held_connections_are_released_in_several_passes():
+    async with Bench() as bench:
+        driver, counts = bench.server.driver, []
+        bench.core.is_overloaded = True
+        links = [
+            InProcessLink(driver, "here", lambda data: None, lambda: None)
+            for _ in range(2 * RELEASES_PER_PASS + 1)
+        ]
+        for link in links:
+            link.say(b"one")
+        bench.core.is_overloaded = False
+        driver.after_pass.append(lambda: counts.append(sum(link.reading for link in links)))
+        await bench.core.until(lambda: links[-1].reading)
+        assert counts == [RELEASES_PER_PASS, 2 * RELEASES_PER_PASS, len(links)]
 
 
 async def test_connections_per_address_are_bounded():

@@ -37,6 +37,8 @@ SOON_MS: Final = 1000
 WEIGH_BYTES: Final = 32 * 1024 * 1024
 CLOSES_PER_PASS: Final = 50
 """Connections that are closed in one pass, at 10 to 30 us for each.  Thousands may end together."""
+RELEASES_PER_PASS: Final = 400
+"""Held connections that are read again after one pass."""
 
 
 class Snapshots(Protocol):
@@ -478,8 +480,14 @@ class Driver:
             self.request_pass()
 
     def _release(self) -> None:
-        overloaded = self._core.overloaded
-        for number in [number for number in self._held if not overloaded(number)]:
+        free: list[int] = []
+        for number in self._held:
+            if len(free) == RELEASES_PER_PASS:
+                self.request_pass()
+                break
+            if not self._core.overloaded(number):
+                free.append(number)
+        for number in free:
             self._held.pop(number).release()
 
     # --- time -------------------------------------------------------------------
