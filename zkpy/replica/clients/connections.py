@@ -119,7 +119,7 @@ class Clients:
         self._events.enter(state)
         self.requests.enter(state, upstream)
         self.handshakes.enter(state, upstream, serving, read_only)
-        self._upstream = upstream
+        self._upstream: Upstream = upstream
         if self.relay is not None:
             self.relay.enter(state, backend, upstream, serving, read_only)
 
