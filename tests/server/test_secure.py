@@ -14,9 +14,10 @@ import pytest
 
 from tests.server.authority import DAY, Authority, lines_of, read_tls
 from tests.server.fakes import LIMIT_S, Bench
-from tests.server.test_driver import is_cut
+from tests.server.test_driver import count_closes, is_cut
 from zkpy.config import ClientAddress
 from zkpy.limits import Limits
+from zkpy.server.driver import CLOSES_PER_PASS
 from zkpy.server.serving import tls as secure
 
 HERE = ClientAddress("127.0.0.1", 0)
@@ -272,6 +273,24 @@ async def test_damaged_records_close_the_connection(bench, authority, ann, caplo
         await server.core.until_called("down", 1)
         await gone(server)
     assert "closing 127.0.0.1:" in caplog.text
+
+
+@pytest.mark.parametrize("notifies", [False, True])
+async def test_clients_that_leave_together_are_closed_in_passes(bench, authority, ann, notifies):
+    context, count = authority.client(ann), 3 * CLOSES_PER_PASS
+    async with bench(limits=Limits(connections_per_address_max=0)) as server:
+        opened = [await asyncio.to_thread(open_by_hand, server, context) for _ in range(count)]
+        await server.core.until_called("up", count)
+        for each in opened:
+            if notifies:
+                each.setblocking(False)
+                with suppress(ssl.SSLWantReadError):
+                    each.unwrap()
+            each.shutdown(socket.SHUT_WR)
+        assert max(await count_closes(server)) == CLOSES_PER_PASS
+        assert server.server.metrics.connections_lost == count
+        for each in opened:
+            each.close()
 
 
 # --- sessions of TLS 1.2 --------------------------------------------------------------------

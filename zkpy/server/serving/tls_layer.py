@@ -92,12 +92,13 @@ class Sealed(asyncio.Protocol, asyncio.Transport):
         if self._above is not None:
             self._pass_on(self._above, said, ended)
 
-    def eof_received(self) -> None:
-        """The event loop closes the connection afterwards."""
+    def eof_received(self) -> bool:
+        """The event loop closes the connection, unless the protocol above will do that."""
         if self._above is not None:
-            self._above.eof_received()
-        elif self._tls is not None:
+            return bool(self._above.eof_received())
+        if self._tls is not None:
             self.refused("the other end closed the connection")
+        return False
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._socket = None
@@ -127,8 +128,9 @@ class Sealed(asyncio.Protocol, asyncio.Transport):
         self._flush()
         if said:
             above.data_received(said[0] if len(said) == 1 else b"".join(said))
-        if ended:  # the peer may leave the connection open
-            above.eof_received()
+        if ended and above.eof_received():
+            self.pause_reading()
+        elif ended:  # the peer may leave the connection open
             self.close()
 
     def _drop(self, why: ssl.SSLError) -> None:
