@@ -196,7 +196,33 @@ async def test_an_answer_may_come_later():
         assert not port.hub.rooms["test"].busy
 
 
-async def test_a_client_that_leaves_cancels_its_request():
+@pytest.fixture
+def impatient(monkeypatch):
+    monkeypatch.setattr(http, "HALF_CLOSED_S", 0.01)
+
+
+@pytest.mark.parametrize("in_pieces", [False, True])
+async def test_a_client_that_closes_its_half_gets_answers_that_come_later(in_pieces):
+    async def pieces():
+        await until(is_half_closed)
+        yield b"at last"
+
+    async def later(request):
+        if in_pieces:
+            return Response(200, TEXT, pieces())
+        await until(is_half_closed)
+        return say(200, "at last")
+
+    def is_half_closed():
+        return all(each._half_closed for each in port.hub.rooms["test"].busy)
+
+    async with serving(Site(later)) as port:
+        reader, writer = await port.ask(head("/"))
+        writer.write_eof()
+        assert b"at last" in await reader.read()
+
+
+async def test_a_client_that_leaves_cancels_its_request(impatient):
     ended = asyncio.Event()
 
     async def wait(request):
@@ -246,7 +272,7 @@ async def test_the_loop_turns_between_empty_pieces():
 
 
 @pytest.mark.parametrize("version", ["1.0", "1.1"])
-async def test_each_piece_of_an_endless_answer_is_sent_at_once(version):
+async def test_each_piece_of_an_endless_answer_is_sent_at_once(version, impatient):
     asked = asyncio.Event()
     ended = asyncio.Event()
 
@@ -280,7 +306,7 @@ async def test_headers_of_a_site_cannot_end_the_head():
         assert (await read_answer(reader))[0] == 500
 
 
-async def test_late_answers_leave_no_cyclic_garbage():
+async def test_late_answers_leave_no_cyclic_garbage(impatient):
     async def later(request):
         if request.path == "/fail":
             raise ValueError

@@ -1,6 +1,7 @@
 """HTTPS on the port of the admin server and the console."""
 
 import asyncio
+import socket
 import ssl
 from contextlib import ExitStack, asynccontextmanager
 from pathlib import Path
@@ -73,6 +74,18 @@ async def test_the_port_may_take_https_alone(authority):
     async with serving(configure(authority, "admin.forceHttps=true")) as (port, _):
         assert (await ask(port, authority.client())).startswith(b"HTTP/1.1 200")
         assert b"the address begins with https://" in await ask(port)
+
+
+async def test_a_client_may_close_its_half_after_asking(authority):
+    def ask_and_end(port):
+        plain = socket.create_connection(("127.0.0.1", port))
+        with authority.client().wrap_socket(plain) as opened:
+            opened.sendall(ASKED)
+            socket.socket.shutdown(opened, socket.SHUT_WR)  # its own method would end TLS
+            return opened.recv(1024)
+
+    async with serving(configure(authority, "admin.forceHttps=true")) as (port, _):
+        assert (await asyncio.to_thread(ask_and_end, port)).startswith(b"HTTP/1.1 200")
 
 
 async def test_the_port_may_take_both(authority):

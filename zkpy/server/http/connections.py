@@ -15,7 +15,8 @@ object with the methods of `zkpy.web.Site`:
             return Response(200, "text/event-stream", events())    # piece by piece, as they come
 
 A long poll is a coroutine that waits for a `ChangeSignal`, and is cancelled if its client leaves
-first.
+first.  A client that has left looks like one that has only closed its half of the connection, as
+`nc` does.  So both get `HALF_CLOSED_S` for the answer, or for its next piece.
 
 HTTP requests of any kind must cost the server's clients little:
 
@@ -74,6 +75,8 @@ PIECE_BYTES: Final = 256 * 1024
 """A longer answer is sent piece by piece, as the client reads."""
 LEFT_BYTES_MAX: Final = 256 * 1024
 """Read and thrown away behind a refused request, so that the client gets the refusal."""
+HALF_CLOSED_S: Final = 2.0
+"""How long a coroutine may go on for a client that sends no more, and may have left."""
 _HEAD_END: Final = re.compile(rb"\n\r?\n")
 _BODILESS: Final = (HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED)
 
@@ -265,6 +268,8 @@ class Connection(asyncio.BufferedProtocol):
     """Whether the head of an answer was sent, and not all of its body."""
     _ended: bool = False
     """Whether its last answer was sent."""
+    _half_closed: bool = False
+    """Whether the client has sent its last byte."""
     _left_bytes: int = LEFT_BYTES_MAX
     _body_bytes: int = 0
     """Its share of the hub's `bodies_bytes`."""
@@ -294,6 +299,12 @@ class Connection(asyncio.BufferedProtocol):
             self._arm()  # a request begins
         self._received += data
         self._guard(self._go_on)
+
+    def eof_received(self) -> bool:
+        """The connection stays open until what the client has asked is answered."""
+        self._half_closed = True
+        self._guard(self._go_on)
+        return True
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._transport = self._pieces = self._reading = None
@@ -334,13 +345,17 @@ class Connection(asyncio.BufferedProtocol):
             return
         if self._later is not None:
             self._disarm()  # the client waits for this server
-            self._read(transport, not self._received)
+            self._read(transport, not (self._received or self._half_closed))
+            if self._half_closed:
+                self._alarm = self._hub.loop.call_later(HALF_CLOSED_S, self.abort)
         elif self._made is not None or self._pieces is not None or self._has_request():
             self._disarm()
             self._read(transport, False)
             self._room.begin(self)
             self.in_pump = True
             self._hub.step_runner.add(self._step)
+        elif self._half_closed:
+            transport.close()
         else:
             self._read(transport, True)
 
