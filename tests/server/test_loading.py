@@ -48,6 +48,19 @@ def test_first_requests_import_nothing_on_the_loop(tmp_path):
     assert "on the loop" not in later
 
 
+@pytest.mark.served
+def test_the_first_filter_with_a_pattern_imports_nothing_on_the_loop(tmp_path):
+    pytest.importorskip("re2")
+    (port,) = free_ports(1)
+    more = f"catalogPort={port}\n"
+    with RealServer(tmp_path, (sys.executable, "-c", TELLING), more=more) as server:
+        connection = http.client.HTTPConnection(HOST, port, timeout=LIMIT_S)
+        connection.request("GET", "/v1/catalog/service/a?filter=ServiceID+matches+a")
+        assert connection.getresponse().status == 200
+        connection.close()
+        assert "import re2 aside" in server.log.read_text()
+
+
 @pytest.fixture
 def slow_import(monkeypatch):
     """Imports wait for `may_end`."""

@@ -287,6 +287,9 @@ class CatalogSite:
     async def _wait(self, asked: Asked) -> Response:
         """Answer once the index is beyond the one that the client has seen, or the time is over."""
         query, topic = asked.query, queries.topic_of(asked.route, asked.rest)
+        if "matches" in query.first("filter"):
+            with suppress(ImportError):  # the filter says what is missing
+                await load("re2")
         wait_ms = query.wait_ms + random.randrange(query.wait_ms // JITTER + 1)
         signal = self._signals.setdefault(topic, ChangeSignal(self._step_runner))
         return await signal.poll(partial(self._look_up, asked), query.index, wait_ms / 1000)
