@@ -6,6 +6,7 @@ import gc
 import logging
 import socket
 import struct
+from itertools import pairwise
 from types import SimpleNamespace
 
 import attrs
@@ -191,9 +192,9 @@ async def test_reading_stops_while_the_core_is_overloaded():
         assert bench.server.clients.links[1].reading
 
 
-async def test_many_held_connections_are_released_in_several_passes():
+async def test_many_held_connections_are_released_in_several_steps():
     async with Bench() as bench:
-        driver, counts = bench.server.driver, []
+        driver, counts = bench.server.driver, [0]
         bench.core.is_overloaded = True
         links = [
             InProcessLink(driver, "here", lambda data: None, lambda: None)
@@ -201,10 +202,13 @@ async def test_many_held_connections_are_released_in_several_passes():
         ]
         for link in links:
             link.say(b"one")
-        bench.core.is_overloaded = False
-        driver.after_pass.append(lambda: counts.append(sum(link.reading for link in links)))
-        await bench.core.until(lambda: links[-1].reading)
-        assert counts == [RELEASES_PER_PASS, 2 * RELEASES_PER_PASS, len(links)]
+        await bench.core.until_called("ready", bench.core.passes + 1)
+        bench.core.is_overloaded = False  # some were checked before this
+        driver.request_pass()
+        while counts[-1] < len(links):
+            await asyncio.sleep(0)
+            counts.append(sum(link.reading for link in links))
+        assert max(after - before for before, after in pairwise(counts)) == RELEASES_PER_PASS
 
 
 async def test_connections_per_address_are_bounded():

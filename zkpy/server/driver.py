@@ -18,6 +18,7 @@ import sys
 from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
+from itertools import islice
 from typing import Final, Protocol
 
 from zkpy.admin.metrics import Metrics
@@ -38,7 +39,7 @@ WEIGH_BYTES: Final = 32 * 1024 * 1024
 CLOSES_PER_PASS: Final = 50
 """Connections that are closed in one pass, at 10 to 30 us for each.  Thousands may end together."""
 RELEASES_PER_PASS: Final = 400
-"""Held connections that are read again after one pass."""
+"""Held connections that are checked in one step, and read again if they may."""
 
 
 class Snapshots(Protocol):
@@ -183,6 +184,8 @@ class Driver:
         """Limits log lines about errors of clients and connections."""
         self._links: dict[int, Link] = {}
         self._held: dict[int, Link] = {}
+        self._unchecked = 0
+        """How many of them `_release` has not checked since the last pass, if above 0."""
         self._closing: deque[Link] = deque()
         """Connections that later passes close."""
         self._closed = 0
@@ -432,7 +435,9 @@ class Driver:
             for line in self._core.take_audit():
                 self.audit(line)
         if self._held:
-            self._release()
+            is_checking, self._unchecked = self._unchecked > 0, len(self._held)
+            if not is_checking:
+                self._release()
         assert self.ensemble is not None or not (ready.peers or ready.votes)
 
     def _write(self, outputs: list[tuple[int, bytes]], updated: list[int], now_ns: int) -> None:
@@ -480,15 +485,20 @@ class Driver:
             self.request_pass()
 
     def _release(self) -> None:
-        free: list[int] = []
-        for number in self._held:
-            if len(free) == RELEASES_PER_PASS:
-                self.request_pass()
-                break
-            if not self._core.overloaded(number):
-                free.append(number)
-        for number in free:
-            self._held.pop(number).release()
+        """Check a share of the held connections, and the next share in the next round."""
+        held = self._held
+        numbers = list(islice(held, min(self._unchecked, RELEASES_PER_PASS)))
+        self._unchecked -= RELEASES_PER_PASS
+        if self.stopped:
+            return
+        for number in numbers:
+            link = held.pop(number)
+            if self._core.overloaded(number):
+                held[number] = link
+            else:
+                link.release()
+        if self._unchecked > 0:
+            self._loop.call_soon(self._release)
 
     # --- time -------------------------------------------------------------------
 
