@@ -32,8 +32,8 @@ class _Tracked:
         self.bucket = 0
 
 
-DUE_AT_ONCE: Final = 500
-"""Sessions that one call of `due` looks at.  Closing so many takes a leader about 10 ms."""
+DUE_AT_ONCE: Final = 100
+"""Sessions that one call of `due` looks at.  To close and log so many takes a leader about 3 ms."""
 
 
 class SessionExpiry:
