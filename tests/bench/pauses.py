@@ -23,6 +23,7 @@ from pathlib import Path
 from tests.bench import peers
 from tests.bench.big import Session, creating
 from tests.differential.servers import HOST
+from tests.server.authority import Authority, lines_of
 from zkpy.server.serving.descriptors import raise_limit
 from zkpy.testing.realserver import end, free_ports
 from zkpy.wire.client import ClientConnection, Role
@@ -39,13 +40,19 @@ from zkpy.wire.records import (
 )
 
 CONNECTIONS = 15_000
+TLS_CONNECTIONS = 2500
+"""A handshake may take 8 ms, and the first session has to last until the last one is open."""
 OPERATIONS = 20_000
 WATCHES = 200_000
 WATCHES_AT_ONCE = 10_000
+WATCHES_EACH = 20
 REST_S = 0.0005
 """Between two pings, so that they leave a processor to the others."""
 AFTER_S = 0.5
 """The pings go on so long after a case: the server may have work left."""
+SILENT_S = 4
+"""The timeout of handshakes or sessions, in the cases where it passes."""
+WRITE = OpCode.SET_DATA, SetDataRequest("/", b"", -1)
 CONNECT = ClientConnection(Role.CLIENT, 1024).send(
     ConnectRequest(0, 0, 40_000, 0, bytes(16), False)
 )
@@ -71,12 +78,13 @@ class Run:
     def session(self):
         return self.stack.enter_context(Session(f"{HOST}:{self.port}"))
 
-    def connect(self, count):
+    def connect(self, count, opener=None):
         """Sockets with a session each."""
+        opener = opener or partial(connect, self.port)
         sockets = []
         for start in range(0, count, 500):
             for _ in range(min(500, count - start)):
-                sockets.append(self.stack.enter_context(connect(self.port)))
+                sockets.append(self.stack.enter_context(opener()))
             for each in sockets[start:]:
                 each.recv(1024)
         return sockets
@@ -97,8 +105,10 @@ class Run:
         process.join()
 
 
-def connect(port):
+def connect(port, tls=None):
     opened = socket.create_connection((HOST, port), 60)
+    if tls is not None:
+        opened = tls.wrap_socket(opened)
     opened.sendall(CONNECT)
     return opened
 
@@ -181,23 +191,80 @@ def all_close(run, reset=False):
             each.close()
 
 
-def all_ask(run):
-    run.start()
-    sockets = run.connect(CONNECTIONS)
-    request = encode(OpCode.EXISTS, ExistsRequest("/", False))
+def all_close_tls(run):
+    authority, (port,) = Authority(run.directory.parent), free_ports(1)
+    stores = dict(line.split("=") for line in lines_of(authority, authority.issue()))
+    run.start({"secureClientPort": port, "ssl.clientAuth": "none", **stores})
+    sockets = run.connect(TLS_CONNECTIONS, partial(connect, port, authority.client()))
     with run.measured():
         for each in sockets:
-            each.sendall(request)
+            each.shutdown(socket.SHUT_WR)
+        for each in sockets:
+            while each.recv(1024):
+                pass
+
+
+def all_connect(run):
+    run.start()
+    with run.measured():
+        sockets = [run.stack.enter_context(connect(run.port)) for _ in range(CONNECTIONS)]
         for each in sockets:
             each.recv(1024)
 
 
-def new_role(run):
-    """A member loses its quorum, and closes all connections."""
-    run.start(voters=2)
+def all_silent(run):
+    """No client sends its handshake."""
+    run.start({"nio.sessionlessCnxnTimeout": SILENT_S * 1000})
+    sockets = [socket.create_connection((HOST, run.port), 60) for _ in range(CONNECTIONS)]
+    with run.measured():
+        for each in sockets:
+            with each:
+                each.recv(1024)
+
+
+def all_expire(run):
+    """The sessions of clients with watches expire."""
+    run.start({"maxSessionTimeout": SILENT_S * 1000})
     sockets = run.connect(CONNECTIONS)
+    set_watches(sockets)
+    with run.measured():
+        assert not any(each.recv(1024) for each in sockets)
+
+
+def all_ask(opcode, body, run):
+    run.start()
+    sockets = run.connect(CONNECTIONS)
+    with run.measured():
+        ask_all(sockets, encode(opcode, body))
+
+
+def ask_all(sockets, request):
+    for each in sockets:
+        each.sendall(request)
+    for each in sockets:
+        each.recv(1024)
+
+
+def set_watches(sockets):
+    paths = [f"/watched/{number}" for number in range(WATCHES_EACH)]
+    ask_all(sockets, encode(OpCode.SET_WATCHES, SetWatches(0, [], paths, [])))
+
+
+def new_role(run, busy=False, settings=None):
+    """A member loses its quorum, and closes all connections.  `busy`: each client has watches, and
+    a write that waits for the other member."""
+    run.start(settings, voters=2)
+    sockets = run.connect(CONNECTIONS)
+    other = run.peer.servers.pop().process
+    run.stack.callback(end, other, signal.SIGKILL)
+    if busy:
+        set_watches(sockets)
+        other.send_signal(signal.SIGSTOP)
+        for each in sockets:
+            each.sendall(encode(*WRITE))
+        time.sleep(AFTER_S)
     with run.measured(health_check):
-        end(run.peer.servers.pop().process, signal.SIGKILL)
+        end(other, signal.SIGKILL)
         assert not any(each.recv(1024) for each in sockets)
 
 
@@ -262,8 +329,15 @@ CASES = {
     "first-etcd": first_etcd,
     "all-close": all_close,
     "all-reset": partial(all_close, reset=True),
-    "all-ask": all_ask,
+    "all-close-tls": all_close_tls,
+    "all-connect": all_connect,
+    "all-silent": all_silent,
+    "all-expire": all_expire,
+    "all-ask": partial(all_ask, OpCode.EXISTS, ExistsRequest("/", False)),
+    "all-write": partial(all_ask, *WRITE),
     "new-role": new_role,
+    "new-role-busy": partial(new_role, busy=True),
+    "new-role-local": partial(new_role, settings={"localSessionsEnabled": "true"}),
     "multi": partial(long_multi, lambda run: None),
     "multi-mntr": partial(long_multi, lambda run: ask(run.port, "mntr")),
     "multi-metrics": partial(long_multi, lambda run: fetch(run.admin, "/metrics")),
