@@ -108,7 +108,8 @@ class Solo:
                 self.clients[link].take(data)
         for link in ready.closes:
             self.closed.append(link)
-            self.clients[link].closed = True
+            if link in self.clients:  # it may have left before a late close
+                self.clients[link].closed = True
             self.replica.client_down(link, self.now)
         self.snapshot_steps += ready.snapshot
         saved = self.save() if self.disk_works else False
