@@ -33,8 +33,8 @@ class _Tracked:
 
 
 DUE_AT_ONCE: Final = 32
-"""Sessions that one call of `due` looks at.  Closing so many takes a leader 0.5 ms, and 4 ms if
-each has 500 ephemerals."""
+"""Sessions that one call of `due` looks at.  To close and log so many takes a leader 1 ms, and 4 ms
+if each has 500 ephemerals."""
 
 
 class SessionExpiry:
