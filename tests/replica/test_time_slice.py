@@ -5,6 +5,7 @@ import itertools
 import pytest
 
 from tests.replica.test_readers import Crew
+from zkpy.replica.clients.requests import WRITE_BYTES_PER_PASS
 from zkpy.replica.leader.prepare import Rules
 from zkpy.replica.time_slice import BYTES_OF_WORK, STEP_NS, WORK_BETWEEN_LOOKS
 from zkpy.simulator.single_server import Solo
@@ -68,6 +69,19 @@ def test_a_few_large_requests_are_timed_too(world):
     assert len(world.replica.clients.requests.outstanding) == 1
     world.run()
     assert [reply.error for reply in client.replies] == [0] * 3
+
+
+def test_a_pass_takes_a_share_of_large_writes():
+    world = Solo()
+    clients = [world.connect() for _ in range(6)]
+    world.disk_works = False
+    for each in clients:
+        each.send(OpCode.SET_DATA, SetDataRequest("/", bytes(WRITE_BYTES_PER_PASS * 2 // 3), -1))
+    taken = []
+    for _ in range(3):
+        taken.append(len(world.replica.clients.requests.outstanding))
+        world.step()
+    assert taken == [2, 4, 6]
 
 
 def test_slow_entries_are_applied_in_several_passes(world):

@@ -32,7 +32,7 @@ from zkpy.wire.peer import (
 from zkpy.zab.election import NOBODY
 from zkpy.zab.leader import LEGAL
 from zkpy.zab.quorum import Members, Voter, VoterSet
-from zkpy.zab.stream import Stage
+from zkpy.zab.stream import BYTES_PER_PASS, Stage
 
 LOG = log_to((1, 4), (2, 3))
 LAST = LOG[-1].zxid
@@ -452,6 +452,17 @@ def test_an_ack_of_unsent_entries_or_a_lower_one_ends_the_link(zxid):
     driver = serving()
     driver.tell(2, Ack(zxid))
     assert driver.closed == [2]
+
+
+def test_a_pass_sends_a_learner_its_share_and_an_ack_brings_the_next():
+    driver = serving()
+    sent = [driver.zab.propose(EntryKind.TXN, bytes(BYTES_PER_PASS // 2)) for _ in range(4)]
+
+    def proposed(messages):
+        return [each.entries[0][0] for each in messages if isinstance(each, Propose)]
+
+    assert proposed(driver.sent(2)) == sent[:2]
+    assert proposed(driver.tell(2, Ack(sent[0]))) == sent[2:]
 
 
 def test_a_slow_learner_costs_limited_memory():

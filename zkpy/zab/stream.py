@@ -20,6 +20,9 @@ PATIENCE: Final = 2
 """Entries that a learner still needs stay in memory up to this many windows."""
 PATIENCE_CATCHING_UP: Final = 16
 """The same while it is sent a snapshot and the entries written meanwhile."""
+BYTES_PER_PASS: Final = 2 * 1024 * 1024
+"""A pass sends a learner no further frame after so many bytes, which take 3 ms.  Its ACK causes the
+next pass."""
 
 
 class Stage(Enum):
@@ -119,7 +122,8 @@ class Stream:
 
     def _feed(self, sid: int, progress: Progress, digest_zxid: int, digest: int) -> None:
         window, options = self._window, self._member.options
-        while progress.sent < window.due and progress.inflight_bytes < options.inflight_bytes_max:
+        most = min(progress.inflight_bytes + BYTES_PER_PASS, options.inflight_bytes_max)
+        while progress.sent < window.due and progress.inflight_bytes < most:
             self._send_entries(sid, progress, digest_zxid, digest)
         progress.caught_up |= progress.sent >= window.due
         committed = min(window.committed, progress.sent)

@@ -229,8 +229,7 @@ class Clients:
             self._events.forget_more()
         if self.handshakes.ahead:
             self.handshakes.go_on()
-        if self.requests.resting:
-            self.requests.serve_resting()
+        self.requests.begin_pass()
         if self.requests.long_reads.waiting:
             self.requests.read_more()
 

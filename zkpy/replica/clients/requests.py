@@ -50,6 +50,9 @@ _BURST_BYTES: Final = 8 * 1024
 REQUESTS_AT_ONCE: Final = 500
 """Requests of one connection that are served in one pass, or that wait for one write.  They take 1
 to 3 ms; a single read from a socket may bring 10,000."""
+WRITE_BYTES_PER_PASS: Final = 1024 * 1024
+"""After so many bytes of new writes, requests wait for the next pass.  A follower copies each byte
+five times on its way to the leader."""
 _BARRIERS: Final = (int(OpCode.AUTH), int(OpCode.SASL))
 """Requests that change the identities of a connection.  They wait for the connection's outstanding
 writes, and later requests wait for them, so that each is checked by the identities of its time."""
@@ -91,7 +94,10 @@ class Requests:
         self._bytes_max = limits.outstanding_bytes_max
         """While outstanding writes have more bytes than this, new requests wait."""
         self._gate_bytes = self._bytes_max
-        """The same; -1 while a transaction is applied in parts: each request is looked at."""
+        """The same; 0 when this pass has taken enough; -1 while a transaction is applied in parts:
+        each request is looked at."""
+        self._taken_bytes = 0
+        """Those of the writes since `begin_pass`."""
         self._touched: dict[str, None] = {}
         """The paths that this transaction touches."""
         self._session = 0
@@ -276,7 +282,14 @@ class Requests:
             return False
         return any(not link.choked and not self._has_enough(link) for link in self.resting.values())
 
-    def serve_resting(self) -> None:
+    def begin_pass(self) -> None:
+        self._taken_bytes = 0
+        if not self._gate_bytes:
+            self._gate_bytes = self._bytes_max
+        if self.resting:
+            self._serve_resting()
+
+    def _serve_resting(self) -> None:
         """Serve held requests, in a new pass, of clients that read their replies.  Thousands may
         have waited for a long transaction: they take turns."""
         if self.outstanding.bytes > self._bytes_max:
@@ -406,6 +419,9 @@ class Requests:
     def write(self, link: ClientLink, request: Request) -> None:
         outstanding = self.outstanding
         number = outstanding.admit_write(link, request)
+        self._taken_bytes += request.size
+        if self._taken_bytes > WRITE_BYTES_PER_PASS and self._gate_bytes > 0:
+            self._gate_bytes = 0
         if self._audit is not None:
             self._audit.begin(number, link, request)
         header = TxnHeader(
