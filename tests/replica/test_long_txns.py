@@ -345,3 +345,15 @@ def test_snapshots_and_removals_go_on_beside_a_series_of_them():
         world.step()
     assert any(type(step) is SnapshotEnd for step in world.snapshot_steps)
     assert "/mortal" not in world.replica.state.tree.nodes
+
+
+def test_too_many_bytes_behind_a_waiting_handshake_close_only_that_connection(world, client):
+    """The last of them look like the beginning of HTTP."""
+    world.replica.clients.requests.expect(world.replica.zxid + 1)
+    world.run = lambda: None
+    early = world.connect(last_zxid_seen=world.replica.zxid + 1)
+    for data in (bytes(world.replica.options.limits.frame_bytes_max), b"GET / HTTP/1.1\r\n\r\n"):
+        world.replica.receive_client(early.link, data, world.now)
+    world.step()
+    assert early.closed and not client.closed and not world.replica.clients.has_work
+    assert "before the handshake" in world.failures[0]

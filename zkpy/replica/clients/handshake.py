@@ -114,7 +114,7 @@ class Handshakes:
 
     def _refuse(self, link: ClientLink, data: bytes, why: RemoteProtocolError) -> None:
         """Name what came instead of a handshake.  Only a browser gets an answer."""
-        kind = recognize(data)
+        kind = recognize(data) if link.id in self.silent else ""  # else the handshake has come
         if kind != HTTP:
             self._links.refuse(link, kind + ADVICE.get(kind, "") if kind else why)
             return
