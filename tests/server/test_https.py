@@ -88,6 +88,14 @@ async def test_a_client_may_close_its_half_after_asking(authority):
         assert (await asyncio.to_thread(ask_and_end, port)).startswith(b"HTTP/1.1 200")
 
 
+@pytest.mark.parametrize("rest", [0, 100_000])
+async def test_a_refused_request_gets_one_answer_and_logs_no_error(authority, caplog, rest):
+    async with serving(configure(authority, "admin.forceHttps=true")) as (port, _):
+        said = await ask(port, authority.client(), b"no request\r\n\r\n" + bytes(rest))
+    assert said.startswith(b"HTTP/1.1 400") and said.count(b"HTTP/1.1") == 1
+    assert not [record for record in caplog.records if record.levelname == "ERROR"]
+
+
 async def test_the_port_may_take_both(authority):
     async with serving(configure(authority, "admin.portUnification=true")) as (port, _):
         assert (await ask(port, authority.client())).startswith(b"HTTP/1.1 200")

@@ -33,7 +33,7 @@ their way in."""
 class Sealed(asyncio.Protocol, asyncio.Transport):
     """One connection.  Subclasses decide which peers are admitted, and which protocol follows."""
 
-    __slots__ = ("_above", "_incoming", "_outgoing", "_socket", "_tls")
+    __slots__ = ("_above", "_has_ended", "_incoming", "_outgoing", "_socket", "_tls")
 
     def __init__(self) -> None:
         super().__init__()
@@ -41,6 +41,8 @@ class Sealed(asyncio.Protocol, asyncio.Transport):
         self._tls: ssl.SSLObject | None = None
         self._above: asyncio.Protocol | None = None
         """None until the handshake is done."""
+        self._has_ended = False
+        """Whether this end has closed its half of the connection."""
 
     # --- for subclasses ------------------------------------------------------------
 
@@ -156,8 +158,16 @@ class Sealed(asyncio.Protocol, asyncio.Transport):
         except ssl.SSLError as why:
             self._drop(why)
 
+    def write_eof(self) -> None:
+        """Send no more, and go on reading.  After a `close_notify`, OpenSSL might refuse that."""
+        self._has_ended = True
+        if self._socket is not None:
+            self._socket.write_eof()
+
     def _flush(self) -> None:
-        if self._outgoing.pending and self._socket is not None:
+        if self._has_ended:
+            self._outgoing.read()  # the socket takes no more
+        elif self._outgoing.pending and self._socket is not None:
             self._socket.write(self._outgoing.read())
 
     def close(self) -> None:
