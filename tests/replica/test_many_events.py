@@ -223,6 +223,12 @@ def behind_many_events():
     return crew, watchers, writer.reply(created).zxid
 
 
+def catch_up(crew):
+    """`run` ends with a pass that has no output, though a reader may have more to do."""
+    while any(seat.replica.deadline() <= seat.now for seat in crew.readers):
+        crew.advance(0)
+
+
 def test_a_request_to_a_reader_process_waits_for_no_entry_that_came_after_it():
     crew, watchers, _ = behind_many_events()
     seat, writer = crew.readers[1], crew.main.connect()
@@ -237,13 +243,30 @@ def test_a_request_to_a_reader_process_waits_for_no_entry_that_came_after_it():
     assert not watchers[0].reply(asked).error
 
 
+@pytest.mark.parametrize("is_long", [False, True])
+def test_a_reader_process_serves_watchers_between_two_changes_with_many_events(is_long):
+    crew = Crew(1, operations_at_once=AT_ONCE)
+    (seat,), writer = crew.readers, crew.main.connect()
+    watchers = watching(seat, (OpCode.ADD_WATCH, AddWatchRequest("/", WatchMode.PERSISTENT)))
+    read = OpCode.GET_DATA, GetDataRequest("/", False)
+    asked = 0
+    for _ in range(2 * COUNT):
+        writer.ask(*WRITE)
+        crew.run_main()
+        seat.step()
+        request = (OpCode.MULTI_READ, MultiRequest([read] * COUNT)) if is_long else read
+        asked = asked or watchers[-1].send(*request)
+    assert seat.replica.state.zxid < crew.main.replica.zxid
+    assert [each.xid for each in watchers[-1].replies] == [asked]
+
+
 def test_a_client_that_comes_from_another_reader_process_waits_for_what_it_has_seen():
     crew, watchers, zxid = behind_many_events()
     crew.readers[1].run = lambda: None
     client = crew.readers[1].connect(last_zxid_seen=zxid)
     crew.readers[1].step()
     assert not watchers[-1].events
-    crew.advance(1)
+    catch_up(crew)
     assert client.granted.session_id and not client.closed
 
 
@@ -266,7 +289,7 @@ def test_a_stale_read_of_keys_waits_for_the_backlog_of_a_reader_process():
         crew.run_main()
     two.read(RangeRequest(key=b"a", serializable=True), crew.main.now)
     assert not two.take_answers()
-    crew.run()
+    catch_up(crew)
     ((_, answer),) = two.take_answers()
     assert answer.count == 1
 

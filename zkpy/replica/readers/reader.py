@@ -327,6 +327,7 @@ class Reader(ClientServer):
             parts = self._long_txns.begin(zxid, header, txn)
             if parts is not None:
                 yield from parts
+                self._room = 0  # requests that have waited for it get a turn before the next one
             else:
                 while not self._apply_txn(zxid, header, txn):
                     yield
