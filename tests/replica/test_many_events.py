@@ -10,7 +10,7 @@ from zkpy.replica.clients.links import LINKS_PER_PASS
 from zkpy.replica.core import APPLY_CHANGES_MAX
 from zkpy.replica.long_txns import TOLD
 from zkpy.simulator.single_server import Solo
-from zkpy.wire.client import Reply, WatchEvent
+from zkpy.wire.client import Reply, Request, WatchEvent
 from zkpy.wire.codes import XID_PING, CreateMode, EventType, OpCode, WatchMode
 from zkpy.wire.etcd import PutRequest, RangeRequest
 from zkpy.wire.operations import MultiRequest
@@ -258,6 +258,36 @@ def test_a_reader_process_serves_watchers_between_two_changes_with_many_events(i
         asked = asked or watchers[-1].send(*request)
     assert seat.replica.state.zxid < crew.main.replica.zxid
     assert [each.xid for each in watchers[-1].replies] == [asked]
+
+
+def behind_a_share():
+    """A reader that needs many passes for the entries that it has, and a client of it."""
+    crew = Crew(1, operations_at_once=AT_ONCE)
+    writer, client = crew.main.connect(), crew.readers[0].connect()
+    for _ in range(5 * COUNT):
+        writer.ask(*WRITE)
+    crew.run_main()
+    return crew, client
+
+
+def test_a_session_ends_though_its_client_leaves_before_a_reader_process_has_caught_up():
+    crew, client = behind_a_share()
+    client.send(OpCode.PING, xid=XID_PING)
+    client.send(OpCode.CLOSE_SESSION)
+    crew.readers[0].step()
+    crew.readers[0].replica.client_down(client.link, crew.main.now)
+    crew.run_main()
+    assert client.granted.session_id not in crew.main.replica.state.sessions
+
+
+def test_a_read_behind_a_refused_write_shows_the_backlog_of_a_reader_process():
+    crew, client = behind_a_share()
+    crew.relay._owners.clear()  # the main process refuses the write without an entry
+    sent = Request(1, *WRITE), Request(2, OpCode.EXISTS, ExistsRequest("/", False))
+    data = b"".join(map(client.connection.send, sent))
+    crew.readers[0].replica.receive_client(client.link, data, crew.main.now)
+    catch_up(crew)
+    assert client.reply(1).error and client.reply(2).zxid == crew.main.replica.zxid
 
 
 def test_a_client_that_comes_from_another_reader_process_waits_for_what_it_has_seen():

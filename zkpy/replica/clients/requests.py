@@ -317,8 +317,8 @@ class Requests:
         self.coming = max(self.coming, zxid)
 
     def hold_back(self, link: ClientLink) -> None:
-        """The requests that the connection sends from now on wait for `coming`, except pings.  They
-        do not wait for later entries, of which there may always be more."""
+        """The requests that the connection sends from now on wait for `coming`, except pings and
+        writes.  They do not wait for later entries, of which there may always be more."""
         if not self._shows(self.coming):
             link.hold([Request(self.coming, _WAIT, None)])
             self.resting[link.id] = link
@@ -328,7 +328,11 @@ class Requests:
         return zxid <= self._state.zxid + (not self._state.is_whole)
 
     def _wait(self, link: ClientLink, request: Request) -> None:
-        if not self._shows(request.xid):
+        """A write goes on, or it would be lost if its client left: its answer comes behind those
+        entries, and later reads wait for that.  Later bytes bring a wait of their own."""
+        opcode = link.held[0].opcode if link.held else _WAIT
+        is_write = opcode in OPS and OPS[opcode].work is _WRITE
+        if opcode != _WAIT and not is_write and not self._shows(request.xid):
             self._put_off(link, request)
 
     # --- long reads

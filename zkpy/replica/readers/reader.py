@@ -18,7 +18,7 @@ still or hears no quorum: answers wait, as they would there (C13).
 
 Long work is done in parts, as in the main process.  Frames wait in a backlog behind a long
 transaction, a long read, or a pass's share of entries.  A request that arrives meanwhile waits for
-the entries that are there by then (`Requests.hold_back`); pings are answered.
+the entries that are there by then (`Requests.hold_back`); pings and writes go on.
 """
 
 import random
