@@ -10,7 +10,7 @@ per request.
 
 System calls and other work do not alternate, because each call pushes that work out of the
 processor's caches.  The core gets the bytes of many clients in a row, and their replies are sent in
-a row.  That saves 10 % of a read, and 4 % of a write.
+a row.  That saves 3 to 5 % where each client has one request in flight.
 
 An exception of the core is a bug, and its `halt` means that it cannot go on.  Both end the server
 at once, and nothing more is sent.
