@@ -45,13 +45,13 @@ def test_connections_of_the_old_role_are_closed_in_shares_and_get_nothing_meanwh
         each.send(OpCode.PING, xid=XID_PING)
     assert max(count_closes(world)) <= LINKS_PER_PASS
     assert world.connect().get("/a").error == 0
-    assert world.closed == [each.link for each in clients]
+    assert world.closed == [each.link for each in reversed(clients)]
     assert not any(each.events for each in clients)
     assert not state.watches.count and not any(link.queue for link in links)
 
 
 def test_a_session_goes_on_before_its_old_connection_is_closed(world):
-    old = [world.connect() for _ in range(COUNT)][-1]
+    old, *_ = [world.connect() for _ in range(COUNT)]
     begin_role(world)
     new = world.connect(session_id=old.granted.session_id, password=old.granted.password)
     assert old.closed and new.create("/a").error == 0

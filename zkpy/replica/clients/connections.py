@@ -10,7 +10,6 @@ Each part has one job, and its own state:
 """
 
 import random
-from collections import deque
 from typing import Final
 
 from zkpy.limits import Limits
@@ -88,7 +87,7 @@ class Clients:
         """None without reader processes."""
         self._tidy_at = 0
         self._backend: Backend | None = None
-        self._former: deque[ClientLink] = deque()
+        self._former: list[ClientLink] = []
         """Links of earlier roles, which later passes close and free."""
 
     def add_readers(self, relay: ReaderProcesses, backend: Backend) -> None:
@@ -127,9 +126,10 @@ class Clients:
             self.relay.enter(state, backend, upstream, serving, read_only)
 
     def _close_former(self) -> None:
+        """The newest first: a health check must not wait until thousands of sessions are closed."""
         room = FREED_PER_PASS
         while self._former and room > 0:
-            link = self._former.popleft()
+            link = self._former.pop()
             room -= _LINK_WEIGHT + len(link.queue) + len(link.held)
             self.links.hang_up(link)
             self.requests.forget(link)
