@@ -84,6 +84,22 @@ def test_a_pass_takes_a_share_of_large_writes():
     assert taken == [2, 4, 6]
 
 
+def test_a_row_of_large_writes_holds_up_no_read_and_other_writes_for_one_turn():
+    world = Solo()
+    busy, writer, reader = (world.connect() for _ in range(3))
+    for _ in range(20):
+        busy.send(OpCode.SET_DATA, SetDataRequest("/", bytes(WRITE_BYTES_PER_PASS * 2 // 3), -1))
+    before = world.replica.zxid
+    writer.send(*WRITE)
+    reader.send(*READ)
+    world.step()
+    assert len(reader.replies) == 1
+    world.run()
+    world.advance(100)
+    assert writer.replies[0].zxid == before + 5
+    assert [reply.xid for reply in busy.replies] == list(range(1, 21))
+
+
 def test_slow_entries_are_applied_in_several_passes(world):
     writers = [world.connect() for _ in range(COUNT)]
     for each in writers:

@@ -51,8 +51,8 @@ REQUESTS_AT_ONCE: Final = 500
 """Requests of one connection that are served in one pass, or that wait for one write.  They take 1
 to 3 ms; a single read from a socket may bring 10,000."""
 WRITE_BYTES_PER_PASS: Final = 1024 * 1024
-"""After so many bytes of new writes, requests wait for the next pass.  A follower copies each byte
-five times on its way to the leader."""
+"""After so many bytes of new writes, further ones wait for the next pass.  A follower copies each
+byte five times on its way to the leader."""
 _BARRIERS: Final = (int(OpCode.AUTH), int(OpCode.SASL))
 """Requests that change the identities of a connection.  They wait for the connection's outstanding
 writes, and later requests wait for them, so that each is checked by the identities of its time."""
@@ -94,8 +94,8 @@ class Requests:
         self._bytes_max = limits.outstanding_bytes_max
         """While outstanding writes have more bytes than this, new requests wait."""
         self._gate_bytes = self._bytes_max
-        """The same; 0 when this pass has taken enough; -1 while a transaction is applied in parts:
-        each request is looked at."""
+        """The same; 0 when this pass has taken enough writes; -1 while a transaction is applied in
+        parts: each request is looked at."""
         self._taken_bytes = 0
         """Those of the writes since `begin_pass`."""
         self._touched: dict[str, None] = {}
@@ -254,8 +254,11 @@ class Requests:
         )
 
     def _may_pass(self, link: ClientLink, request: Request) -> bool:
-        if self._gate_bytes >= 0 or self.outstanding.bytes > self._bytes_max:
+        if self.outstanding.bytes > self._bytes_max:
             return False
+        if self._gate_bytes >= 0:
+            op = OPS.get(request.opcode)
+            return op is None or op.work is not _WRITE
         if self._is_telling:
             return not self._is_untold(link)
         return (
@@ -301,7 +304,8 @@ class Requests:
             if self._time_slice.is_up(0, 0):
                 break
             self.resting.pop(link.id, None)
-            if len(self.outstanding) < self._outstanding_max:
+            is_open = self._gate_bytes != 0 and self.outstanding.bytes <= self._bytes_max
+            if is_open and len(self.outstanding) < self._outstanding_max:
                 had_room.append(link.id)
             if link.choked:
                 self.resting[link.id] = link
