@@ -10,7 +10,7 @@ from zkpy.replica.leader.prepare import Rules
 from zkpy.replica.time_slice import BYTES_OF_WORK, STEP_NS, WORK_BETWEEN_LOOKS
 from zkpy.simulator.single_server import Solo
 from zkpy.wire.client import Request
-from zkpy.wire.codes import ErrorCode, EventType, OpCode
+from zkpy.wire.codes import CreateMode, ErrorCode, EventType, OpCode
 from zkpy.wire.operations import MultiRequest
 from zkpy.wire.records import (
     OPEN_ACL,
@@ -135,6 +135,38 @@ def test_short_multis_of_one_pass_count_as_a_long_one():
     world.run()
     world.advance(10)
     assert [each.replies[0].zxid for each in clients] == list(range(before + 1, before + 6))
+
+
+def test_a_session_with_many_ephemerals_ends_while_short_multis_keep_coming():
+    world = Solo(operations_at_once=10, ephemerals_at_once=2)
+    leaving, *busy = (world.connect() for _ in range(20))
+    for number in range(10):
+        leaving.create(f"/{number}", flags=CreateMode.EPHEMERAL)
+    leaving.send(OpCode.CLOSE_SESSION)
+    for _ in range(100):
+        for each in busy:
+            if len(each.replies) == each.xid:
+                each.send(OpCode.MULTI, MultiRequest([WRITE] * 4))
+        world.step()
+        world.now += 1
+    assert leaving.closed
+
+
+def test_multis_that_wait_are_not_handled_again_behind_each_one():
+    """That would take seconds for some thousands, and in one step when a member leaves."""
+    world = Solo(operations_at_once=10)
+    client = world.connect()
+    for _ in range(COUNT):
+        client.send(OpCode.MULTI, MultiRequest([WRITE] * 4))
+    last = world.replica.backend._behind[-1]
+    while not client.replies[5:]:
+        world.step()
+        world.now += 1
+    assert world.replica.backend._behind[-1] is last
+    world.replica.link_down(2, world.now)
+    world.run()
+    world.advance(100)
+    assert [reply.xid for reply in client.replies] == list(range(1, COUNT + 1))
 
 
 def test_a_large_parent_fires_the_same_events_as_a_small_one():

@@ -172,7 +172,7 @@ class LeaderBackend(Backend):
         """A multi that is checked in parts: see `_check_in_parts`."""
         self._operations = 0
         """Those of all multis of this pass."""
-        self._behind: list[Callable[[], None]] = []
+        self._behind: deque[Callable[[], None]] = deque()
         """Writes and syncs that came after it."""
         self._reconfigs: list[tuple[TxnHeader, object, Identities]] = []
         """Reconfigs that wait for the one before them."""
@@ -272,9 +272,10 @@ class LeaderBackend(Backend):
             return
         self._long_multi = None
         self._remove_due_znodes()  # the next long one may be behind this one
-        behind, self._behind = self._behind, []
-        for accept in behind:  # if there is another long one, the rest waits again
-            accept()
+        if self._ends.under_way:
+            self._end_more()
+        while self._behind and self._long_multi is None:
+            self._behind.popleft()()
 
     def _propose(self, header: TxnHeader, txn: Txn, data: bytes) -> int:
         self._last_size = size = len(data)
