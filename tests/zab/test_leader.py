@@ -631,6 +631,13 @@ def test_a_resigning_leader_sends_waiting_entries_first():
     assert gave_up(leader.driver)
 
 
+def test_a_resigning_leader_sends_more_than_the_share_of_a_pass():
+    driver = serving()
+    sent = [driver.zab.propose(EntryKind.TXN, bytes(BYTES_PER_PASS // 2)) for _ in range(4)]
+    driver.zab.resign("for a test", driver.now)
+    assert [each.entries[0][0] for each in driver.sent(2) if isinstance(each, Propose)] == sent
+
+
 def test_waiting_entries_are_logged_when_a_leadership_ends():
     leader = BatchingLeader()
     leader.let_wait(2)

@@ -746,7 +746,8 @@ class Leading(ActiveRole):
             snapshots, self._snapshots = self._snapshots, []
         for sid in snapshots:
             self._begin_snapshot(sid)
-        for sid in self._stream.send(self.progress, digest_zxid, digest):
+        is_last = self.voted_out or self.resigns is not None
+        for sid in self._stream.send(self.progress, digest_zxid, digest, is_last):
             self.drop(sid)
         self._stream.trim(self.progress)
         if self.full and self.window.committed == self.window.last:

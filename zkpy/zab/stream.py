@@ -107,9 +107,14 @@ class Stream:
         self._frames: dict[int, tuple[Propose, int]] = {}
         """In this pass: cursor -> frame with the entries behind it, size for the flow control."""
 
-    def send(self, learners: dict[int, Progress], digest_zxid: int, digest: int) -> list[int]:
-        """Send all what they lack.  Returns learners that are too slow: they need a SNAP."""
+    def send(
+        self, learners: dict[int, Progress], digest_zxid: int, digest: int, is_last: bool
+    ) -> list[int]:
+        """Send all what they lack.  Returns learners that are too slow: they need a SNAP.
+
+        `is_last`: the leader is about to give up, so nothing is left for another pass."""
         self._frames.clear()
+        share = self._member.options.inflight_bytes_max if is_last else BYTES_PER_PASS
         slow = []
         for sid, progress in learners.items():
             if progress.stage is not Stage.STREAMING:
@@ -117,12 +122,14 @@ class Stream:
             if progress.sent < self._window.base:
                 slow.append(sid)
             else:
-                self._feed(sid, progress, digest_zxid, digest)
+                self._feed(sid, progress, digest_zxid, digest, share)
         return slow
 
-    def _feed(self, sid: int, progress: Progress, digest_zxid: int, digest: int) -> None:
+    def _feed(
+        self, sid: int, progress: Progress, digest_zxid: int, digest: int, share: int
+    ) -> None:
         window, options = self._window, self._member.options
-        most = min(progress.inflight_bytes + BYTES_PER_PASS, options.inflight_bytes_max)
+        most = min(progress.inflight_bytes + share, options.inflight_bytes_max)
         while progress.sent < window.due and progress.inflight_bytes < most:
             self._send_entries(sid, progress, digest_zxid, digest)
         progress.caught_up |= progress.sent >= window.due
