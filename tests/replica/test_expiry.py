@@ -3,7 +3,7 @@
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from zkpy.replica.leader.expiry import SessionExpiry
+from zkpy.replica.leader.expiry import DUE_AT_ONCE, SessionExpiry
 
 TICK = 1000
 ANN, BOB = 1, 2
@@ -15,6 +15,14 @@ def heard_nothing(session):
 
 def due(expiry, now):
     return expiry.due(now, heard_nothing)
+
+
+def test_live_sessions_do_not_use_up_the_share_of_those_that_expire():
+    """A busy leader has few passes in a second, and thousands of sessions in a tick."""
+    expiry, last = SessionExpiry(TICK), 10 * DUE_AT_ONCE
+    for session in range(1, last + 1):
+        expiry.track(session, TICK, 1, 0)
+    assert expiry.due(2 * TICK, lambda session: 0 if session == last else 2 * TICK) == [last]
 
 
 def test_deadline_is_rounded_up_to_the_next_tick():

@@ -33,8 +33,10 @@ class _Tracked:
 
 
 DUE_AT_ONCE: Final = 32
-"""Sessions that one call of `due` looks at.  To close and log so many takes a leader 1 ms, and 4 ms
+"""Sessions that one call of `due` returns.  To close and log so many takes a leader 1 ms, and 4 ms
 if each has 500 ephemerals."""
+SEEN_AT_ONCE: Final = 500
+"""Sessions that it looks at.  Most are alive, and only move to a later bucket."""
 
 
 class SessionExpiry:
@@ -113,12 +115,14 @@ class SessionExpiry:
         none.  It is asked only when a bucket comes due, so that a request costs nothing here.
         """
         expired: list[int] = []
-        room = DUE_AT_ONCE
+        room = SEEN_AT_ONCE
         for at in sorted(at for at in self._buckets if at <= now):
             bucket = self._buckets[at]
             sessions = list(islice(bucket, room))
             room -= len(sessions)
             for session in sessions:
+                if len(expired) >= DUE_AT_ONCE:
+                    break
                 del bucket[session]
                 self._settle(session, now, heard(session), expired)
             if not bucket:
