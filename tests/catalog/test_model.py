@@ -12,6 +12,7 @@ from zkpy.catalog.instances import encode
 from zkpy.catalog.model import Catalog
 from zkpy.catalog.steps import finish
 from zkpy.formats.instances import DUBBO
+from zkpy.state.tree import LARGE_PARENT_BYTES
 from zkpy.wire.records import ACL
 
 PRIVATE = (ACL(31, "digest", "ann:x"),)
@@ -34,6 +35,17 @@ def test_instances_of_zookeepers_clients_are_listed_by_id():
     assert ids(catalog.entries(tree.data, "orders")) == ["a", "b"]
     assert ids(catalog.entries(tree.data, "shop/billing")) == ["c"]
     assert {"orders", "shop/billing"} <= {*finish(catalog.names(tree.data))}
+
+
+def test_a_large_instance_is_not_lost_if_it_is_noted_amid_a_multi_below_it():
+    tree, catalog, path = Tree(), Catalog("/services"), "/services/orders/a"
+    tree.create(path, instance("orders", "a", note="x" * LARGE_PARENT_BYTES))
+    tree.create(f"{path}/below")
+    assert path in tree.data.aside
+    catalog.note(tree.data, path)
+    tree.data.put_all_back(tree.changes)
+    catalog.note(tree.data, f"{path}/below")
+    assert ids(catalog.entries(tree.data, "orders")) == ["a"]
 
 
 def test_metadata_are_shown_as_tags():

@@ -177,8 +177,7 @@ class Catalog:
         return f"{self.base}/{name}", registration_paths.records_path(name)
 
     def _holds_instances(self, tree: DataTree, path: str) -> bool:
-        znode = tree.nodes.get(path)
-        return znode is not None and (path in tree.children or not zn.data_of(znode))
+        return path in tree.nodes and (path in tree.children or not tree.data_of(path))
 
     def load(self, tree: DataTree) -> Steps[None]:
         """Note all that there is."""
@@ -242,7 +241,7 @@ class Catalog:
             return None
         known = self._read.get(path)
         if known is None or known[0] != zn.mzxid(znode):
-            parsed = parse(zn.data_of(znode), paths.name(path))
+            parsed = parse(tree.data_of(path), paths.name(path))
             known = self._read[path] = zn.mzxid(znode), parsed
         return known[1]
 

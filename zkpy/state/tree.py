@@ -76,6 +76,10 @@ class DataTree:
 
     # Reads.
 
+    def data_of(self, path: str) -> bytes | None:
+        """The data of a znode, also while it has a stand-in."""
+        return zn.data_of(self.aside.get(path) or self.nodes[path])
+
     def children_of(self, path: str) -> Names:
         """The names below `path`, oldest first; not to be changed by the caller."""
         return self.children.get(path) or _NO_CHILDREN
