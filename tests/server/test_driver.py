@@ -68,6 +68,23 @@ async def test_the_core_gets_the_last_bytes_of_a_client_before_its_close():
         assert bench.core.calls[-2:] == [("receive", 1, b"last"), ("down", 1)]
 
 
+async def test_bytes_of_a_moved_client_cause_no_pass_before_the_start():
+    async with Bench() as bench:
+        await bench.connect()
+        driver, link = bench.server.driver, bench.server.clients.links[1]
+        await bench.core.until_called("ready", 1)
+        for _ in range(3):
+            await asyncio.sleep(0)
+        passes = bench.core.passes
+        driver.up(link, link.number)
+        link.data_received(b"early")
+        for _ in range(3):
+            await asyncio.sleep(0)
+        assert bench.core.passes == passes
+        driver.start()
+        await bench.core.until_called("receive", 1)
+
+
 async def test_each_loop_turn_accepts_several_connections():
     async with Bench() as bench:
         port, rounds, comers = bench.server.address.port, 0, 4 * ACCEPTORS

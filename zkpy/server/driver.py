@@ -253,7 +253,8 @@ class Driver:
     def receive(self, link: Link, data: bytes) -> None:
         if not self._inbox:
             self._inbox_ns = monotonic_ns()
-            self.request_pass()
+            if not self._due:
+                self.request_pass()
         if not link.waiting_since:
             link.waiting_since = self._inbox_ns
         self._inbox.append((link, data))
