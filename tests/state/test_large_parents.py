@@ -39,6 +39,17 @@ def test_many_creates_and_the_end_of_their_session_keep_few_copies():
     assert driver.state.digest == recounted(driver.state).digest
 
 
+def test_many_large_parents_get_their_data_back_in_parts():
+    driver, parents = Driver(), [f"/{each}" for each in range(10)]
+    for path in parents:
+        driver.create(path, LARGE)
+    state = driver.state
+    multi = MultiTxn(tuple(driver.create_txn(f"{path}/child", b"") for path in parents))
+    parts = state.apply_in_parts(state.zxid + 1, driver.header(1), multi, Applied([]), 3)
+    assert [len(state.tree.aside) for _ in parts] == [2, 5, 8, 6, 3, 0]
+    assert state.digest == recounted(state).digest
+
+
 def draw(rng, driver):
     """An operation that fits the tree."""
     tree = driver.state.tree

@@ -160,11 +160,13 @@ class ReplicatedState:
         self._digest_before = self.digest
         applied.results = []
         touched: dict[str, None] = {}
-        for start in range(0, len(txn.txns), count):
+        start = 0
+        while start < len(txn.txns) or self.tree.aside:
             known = len(applied.changes)
             _apply_some(self, zxid, header, txn.txns[start : start + count], applied)
-            if start + count >= len(txn.txns):
-                self.tree.put_all_back(applied.changes)
+            start += count
+            if start >= len(txn.txns):
+                self.tree.put_some_back(applied.changes, count)
             changes = applied.changes[known:]
             self.quota.count(changes, touched)
             self._delta += digest.delta_of(changes)

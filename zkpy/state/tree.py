@@ -208,7 +208,10 @@ class DataTree:
 
     def put_all_back(self, changes: list[Change]) -> None:
         """End a transaction that has set znodes aside."""
-        for path in list(self.aside):
+        self.put_some_back(changes, len(self.aside))
+
+    def put_some_back(self, changes: list[Change], count: int) -> None:
+        for path in list(islice(self.aside, count)):
             self._put_back(path, changes)
 
     def set_usage(self, path: str, text: bytes, changes: list[Change]) -> int:
