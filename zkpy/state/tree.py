@@ -76,6 +76,10 @@ class DataTree:
 
     # Reads.
 
+    def data_of(self, path: str) -> bytes | None:
+        """The data of a znode, also while it has a stand-in."""
+        return zn.data_of(self.aside.get(path) or self.nodes[path])
+
     def children_of(self, path: str) -> Names:
         """The names below `path`, oldest first; not to be changed by the caller."""
         return self.children.get(path) or _NO_CHILDREN
@@ -204,7 +208,10 @@ class DataTree:
 
     def put_all_back(self, changes: list[Change]) -> None:
         """End a transaction that has set znodes aside."""
-        for path in list(self.aside):
+        self.put_some_back(changes, len(self.aside))
+
+    def put_some_back(self, changes: list[Change], count: int) -> None:
+        for path in list(islice(self.aside, count)):
             self._put_back(path, changes)
 
     def set_usage(self, path: str, text: bytes, changes: list[Change]) -> int:
