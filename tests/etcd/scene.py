@@ -67,14 +67,12 @@ class Scene:
         self.run()
 
     def run(self):
-        """Until nothing is left to do."""
-        keys, before = self.solo.replica.keys, None
-        while self.api.has_more or before != (
-            before := (keys.last_number, self.solo.replica.state.zxid)
-        ):
-            for _ in range(2):
-                self.solo.run()
-                self.api.deliver(self.solo.now)
+        """Passes while the API or the core asks for them: an idle server makes no others."""
+        while True:
+            self.solo.run()
+            self.api.deliver(self.solo.now)
+            if not self.api.has_more and self.solo.replica.deadline() > self.solo.now:
+                return
 
     def advance(self, ms):
         for _ in range(ms // 500):

@@ -177,6 +177,8 @@ class Api:
         self._users_revision = 0
         """That of `users` and `alarms`."""
         self._load_users()
+        self._last_number = 0
+        """That of the last request before `deliver`.  Calls that go on there may make more."""
         self._news: WatchNews | None = None
         self._packed: dict[bool, bytes] = {}
         """The same news for many watches, packed with and without previous values."""
@@ -277,11 +279,12 @@ class Api:
     @property
     def has_more(self) -> bool:
         """Whether there is work for another pass of the core."""
-        return bool(self.passing) or self.keys.has_news
+        keys = self.keys
+        return bool(self.passing) or keys.has_news or keys.last_number != self._last_number
 
     def deliver(self, now: int) -> None:
         """Hand out answers and news."""
-        self.now = now
+        self.now, self._last_number = now, self.keys.last_number
         before, self.status = self.status.leader, self.keys.status()
         if self.status.leader not in (0, before):
             self.leader_changes += 1
