@@ -64,11 +64,13 @@ class Scene:
             fail,
         )
         self.token = ""
+        self.passes = 0
         self.run()
 
     def run(self):
         """Passes while the API or the core asks for them: an idle server makes no others."""
         while True:
+            self.passes += 1
             self.solo.run()
             self.api.deliver(self.solo.now)
             if not self.api.has_more and self.solo.replica.deadline() > self.solo.now:

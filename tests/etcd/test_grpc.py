@@ -12,14 +12,13 @@ from zkpy.etcd.grpc import (
     RESOURCE_EXHAUSTED,
     GrpcConnection,
 )
-from zkpy.state.keys.row import key_of
+from zkpy.etcd.kv import ROW_BYTES
 from zkpy.wire.etcd import (
     LeaseKeepAliveRequest,
     PutRequest,
     RangeRequest,
     RequestOp,
     TxnRequest,
-    TxnResponse,
 )
 
 MIB = 1024 * 1024
@@ -97,17 +96,32 @@ def test_a_second_request_ends_its_call_alone(scene):
 
 
 @pytest.mark.patches
-def test_a_long_answer_is_sent_in_parts(scene, monkeypatch):
-    for module in ("zkpy.etcd.grpc", "zkpy.wire.protobuf"):
-        monkeypatch.setattr(f"{module}.ITEMS_A_PART", 2)
+@pytest.mark.parametrize("value", [b"", b"v" * 1000], ids=["many", "large"])
+def test_a_long_answer_is_encoded_in_several_passes(scene, monkeypatch, value):
+    for module in ("grpc", "kv"):
+        monkeypatch.setattr(f"zkpy.etcd.{module}.PART_BYTES", 2 * (ROW_BYTES + len(value)))
     client = Client(scene)
     for number in range(7):
-        scene.ask("Put", PutRequest(key=b"%d" % number))
-    read = RangeRequest(key=b"0", range_end=b"\0")
-    stream = client.open("/etcdserverpb.KV/Txn")
-    client.send(stream, TxnRequest(success=[RequestOp(request_range=read)]), ends=True)
-    assert client.statuses[stream] == b"0"
-    assert int.from_bytes(client.data[1:5], "big") == len(client.data) - 5
-    (inner,) = TxnResponse.decode(client.data[5:]).responses
-    rows = inner.response_range.kvs
-    assert [key_of(row) for row in rows] == [b"%d" % number for number in range(7)]
+        scene.ask("Put", PutRequest(key=b"%d" % number, value=value))
+    read = RequestOp(request_range=RangeRequest(key=b"0", range_end=b"\0"))
+    none = RequestOp(request_range=RangeRequest(key=b"none"))
+    request = TxnRequest(success=[read, none, RequestOp(request_txn=TxnRequest(success=[read]))])
+    whole = scene.ask("Txn", request).encode()
+    stream, passes = client.open("/etcdserverpb.KV/Txn"), scene.passes
+    client.send(stream, request, ends=True)
+    assert scene.passes - passes >= 8 and client.statuses[stream] == b"0"
+    assert client.data == b"\0" + len(whole).to_bytes(4, "big") + whole
+
+
+def test_answers_that_are_being_encoded_count_as_unread(scene, monkeypatch):
+    monkeypatch.setattr("zkpy.etcd.grpc.QUEUED_BYTES_MAX", MIB)
+    scene.ask("Put", PutRequest(key=b"a", value=bytes(MIB)))
+    client, request = Client(scene), RangeRequest(key=b"a").encode()
+    streams = [client.open("/etcdserverpb.KV/Range") for _ in range(2)]
+    for each in streams:
+        client.h2.send_data(each, len(request).to_bytes(5, "big") + request, end_stream=True)
+    client.pass_on()
+    scene.run()
+    client.pass_on()
+    assert [client.statuses[each] for each in streams] == [None, b"%d" % RESOURCE_EXHAUSTED]
+    assert client.server.encoding_bytes == 0

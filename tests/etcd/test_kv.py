@@ -98,6 +98,14 @@ def test_hashes_are_those_of_the_revision(scene):
     assert (again.hash, again.hash_revision) == (first.hash, 2)
 
 
+def test_large_values_are_hashed_in_several_passes(scene, monkeypatch):
+    for number in range(10):
+        scene.ask("Put", PutRequest(key=b"%d" % number, value=bytes(1000)))
+    whole, passes = scene.ask("HashKV"), scene.passes
+    monkeypatch.setattr("zkpy.etcd.kv.PART_BYTES", 1000)
+    assert scene.ask("HashKV") == whole and scene.passes - passes >= 10
+
+
 def test_status(scene):
     assert scene.ask("Status").dbSize > 0  # etcdctl divides by it
     scene.ask("Put", PutRequest(key=b"a", value=b"1"))

@@ -9,7 +9,8 @@ from zlib import crc32
 
 from zkpy.etcd.alarms import ALARMS
 from zkpy.etcd.api import Api
-from zkpy.etcd.calls import Call, Part, Steps, Tick
+from zkpy.etcd.calls import Call, Part, Pass, Steps, Tick
+from zkpy.etcd.kv import in_parts
 from zkpy.state.keys.keyspaces import ETCD_AUTH
 from zkpy.state.keys.refusals import Refusal
 from zkpy.state.keys.row import key_of
@@ -150,8 +151,10 @@ def _hash(api: Api, revision: int) -> Part:
         part: RangeResponse = yield api.read(wanted)
         assert part.header is not None
         wanted.revision = wanted.revision or part.header.revision
-        for row in part.kvs:
-            checksum = crc32(row, checksum)
+        for rows in in_parts(part.kvs):
+            for row in rows:
+                checksum = crc32(row, checksum)
+            yield Pass()
         if not part.more:
             return wanted.revision, checksum
         wanted.key = key_of(part.kvs[-1]) + b"\0"

@@ -6,20 +6,21 @@ messages, and trailers with the status.
 """
 
 import zlib
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Final
 
 from librt.strings import read_i32_be
 from mypy_extensions import i64
 
 from zkpy.etcd.api import Api
-from zkpy.etcd.calls import Call, Pass, Steps, Stream
+from zkpy.etcd.calls import Call, Part, Pass, Steps, Stream
 from zkpy.etcd.hpack import HeaderField, literal
 from zkpy.etcd.http2 import Connection, Event
+from zkpy.etcd.kv import PART_BYTES, ROW_BYTES, in_parts
 from zkpy.etcd.methods import BY_PATH, Method
 from zkpy.wire.errors import RemoteProtocolError
 from zkpy.wire.etcd import DeleteRangeResponse, RangeResponse, TxnResponse
-from zkpy.wire.protobuf import ITEMS_A_PART, encode_in_parts
+from zkpy.wire.protobuf import MESSAGE, encode_varint
 from zkpy.wire.protobuf_message import Message, layout_of
 
 MESSAGE_BYTES_MAX: Final = 2 * 1024 * 1024
@@ -30,6 +31,8 @@ PARTIAL_BYTES_MAX: Final = 64 * 1024 * 1024
 """Requests of a connection that are not complete."""
 QUEUED_BYTES_MAX: Final = 64 * 1024 * 1024
 """Answers that a client has not read, at which it gets no others.  One may be longer."""
+COUNTED_ROWS: Final = 10_000
+"""So many are more than one part, however short they are."""
 
 INVALID_ARGUMENT: Final = 3
 RESOURCE_EXHAUSTED: Final = 8
@@ -110,11 +113,12 @@ class GrpcCall(Call):
         self.connection.on_output()
 
     def reply(self, message: Message) -> None:
-        if self.connection.http2.queued > QUEUED_BYTES_MAX:
+        if self.connection.http2.queued + self.connection.encoding_bytes > QUEUED_BYTES_MAX:
             self.finish(RESOURCE_EXHAUSTED, UNREAD)
             return
-        if _has_many_keys(message):
-            self.connection.api.walk(self, _reply_in_parts(self, message))
+        size = _size_of(message)
+        if size > PART_BYTES:
+            self.connection.api.walk(self, _reply_in_parts(self, message, size))
             return
         data = message.encode()
         framed = b"\0" + len(data).to_bytes(4, "big") + data
@@ -130,25 +134,51 @@ class GrpcCall(Call):
         return True
 
 
-def _has_many_keys(response: Message) -> bool:
+def _size_of(response: Message) -> int:
+    """What its rows count for; of a long range, only the first ones."""
+    rows: Sequence[bytes] = ()
+    size = 0
     if isinstance(response, RangeResponse):
-        return len(response.kvs) > ITEMS_A_PART
-    if isinstance(response, DeleteRangeResponse):
-        return len(response.prev_kvs) > ITEMS_A_PART
-    if isinstance(response, TxnResponse):
+        rows = response.kvs
+    elif isinstance(response, DeleteRangeResponse):
+        rows = response.prev_kvs
+    elif isinstance(response, TxnResponse):
         for each in response.responses:
             inner = each.response_range or each.response_delete_range or each.response_txn
-            if inner is not None and _has_many_keys(inner):
-                return True
-    return False
+            if inner is not None:
+                size += _size_of(inner)
+    for row in rows if len(rows) < COUNTED_ROWS else rows[:COUNTED_ROWS]:
+        size += len(row) + ROW_BYTES
+    return size
 
 
-def _reply_in_parts(call: GrpcCall, response: Message) -> Steps:
+def _reply_in_parts(call: GrpcCall, response: Message, size: int) -> Steps:
     parts: list[bytes] = []
-    for _ in encode_in_parts(layout_of(type(response)), response, parts):
-        yield Pass()
+    call.connection.encoding_bytes += size
+    try:
+        yield from _encode_in_parts(response, parts)
+    finally:
+        call.connection.encoding_bytes -= size
     call.send_parts(type(response), parts)
     return None
+
+
+def _encode_in_parts(message: Message, parts: list[bytes]) -> Part:
+    """Add its bytes to `parts`: those of messages with one field each, or some of its rows."""
+    kind = type(message)
+    for field in layout_of(kind).fields:
+        value = getattr(message, field.name)
+        if field.kind == MESSAGE and value is not None:
+            for item in value if field.is_repeated else [value]:
+                inner: list[bytes] = []
+                yield from _encode_in_parts(item, inner)
+                parts += [field.tag + encode_varint(sum(map(len, inner))), *inner]
+        elif field.is_repeated:
+            for rows in in_parts(value):
+                parts.append(kind(**{field.name: rows}).encode())
+                yield Pass()
+        else:
+            parts.append(kind(**{field.name: value}).encode())
 
 
 class GrpcConnection:
@@ -163,6 +193,8 @@ class GrpcConnection:
         self.http2 = Connection(CALLS_MAX)
         self.calls: dict[int, GrpcCall] = {}
         self.partial_bytes: i64 = 0
+        self.encoding_bytes = 0
+        """Long answers that are being encoded.  They count as unread."""
         self.slow: dict[GrpcCall, None] = {}
         """Calls that found no room for their next message."""
 

@@ -1,5 +1,6 @@
 """KV: reads, writes, transactions, compactions."""
 
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 from zkpy.etcd.api import Api
@@ -20,7 +21,21 @@ from zkpy.wire.etcd import (
 
 STREAM_KEYS: Final = 1000
 """Keys in one part of a streamed range."""
+PART_BYTES: Final = 512 * 1024
+"""Rows of this size together are encoded or hashed in one pass, in some 2 ms."""
+ROW_BYTES: Final = 50
+"""What a row counts for besides its bytes."""
 UNIMPLEMENTED: Final = 12
+
+
+def in_parts(rows: Sequence[bytes]) -> Iterator[Sequence[bytes]]:
+    """The rows in parts that are the work of one pass each."""
+    start = size = 0
+    for end, row in enumerate(rows, 1):
+        size += len(row) + ROW_BYTES
+        if size >= PART_BYTES or end == len(rows):
+            yield rows[start:end]
+            start, size = end, 0
 
 
 def read_range(api: Api, call: Call, request: RangeRequest) -> int:
