@@ -33,14 +33,15 @@ def keys(scene):
 
 def test_a_lease_lives_as_long_as_it_is_renewed(scene):
     lease = grant(scene)
-    scene.ask("Put", PutRequest(key=b"a", lease=lease))
+    for key in (b"b", b"a"):
+        scene.ask("Put", PutRequest(key=key, lease=lease))
     stream = scene.start("LeaseKeepAlive")
     for _ in range(4):
         scene.advance(6000)
         (alive,) = stream.request(LeaseKeepAliveRequest(ID=lease))
         assert (lease, 10) == (alive.ID, alive.TTL)
     left = scene.ask("LeaseTimeToLive", LeaseTimeToLiveRequest(ID=lease, keys=True))
-    assert (left.grantedTTL, left.keys) == (10, [b"a"]) and 9 <= left.TTL <= 10
+    assert (left.grantedTTL, left.keys) == (10, [b"a", b"b"]) and 9 <= left.TTL <= 10
     scene.advance(12000)
     assert keys(scene) == []
     assert stream.request(LeaseKeepAliveRequest(ID=lease))[0].TTL == 0

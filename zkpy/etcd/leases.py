@@ -39,7 +39,7 @@ def time_to_live(api: Api, call: Call, request: LeaseTimeToLiveRequest) -> Steps
     time: LeaseTime = yield api.keys.time_to_live(request.ID, api.now)
     response = LeaseTimeToLiveResponse(ID=request.ID, TTL=time.ttl, grantedTTL=time.granted)
     if request.keys:
-        response.keys = time.keys
+        response.keys = sorted(time.keys)
     return response
 
 

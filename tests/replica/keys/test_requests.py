@@ -178,7 +178,7 @@ def test_a_lease_ends_with_its_keys_unless_it_is_renewed(world, keys):
         assert keys.renew(5).ttl == 10
     world.advance(4000)
     found = keys.time_to_live(5)
-    assert (found.ttl, found.granted, found.keys) == (6, 10, [b"a", b"b"])
+    assert (found.ttl, found.granted, sorted(found.keys)) == (6, 10, [b"a", b"b"])
     revision = keys.keys.status().revision
     world.advance(5000)
     assert len(keys.get(b"a", range_end=b"c")) == 2

@@ -59,7 +59,7 @@ _Sent: TypeAlias = tuple[int, int, KeysTxn]
 
 class LeaseTime:
     """Seconds: `ttl` are left of `granted`.  Without such a lease, `ttl` is -1, or 0 if it was to
-    be renewed."""
+    be renewed.  `keys` are in any order."""
 
     __slots__ = ("granted", "keys", "lease", "revision", "ttl")
 
@@ -462,7 +462,7 @@ class KeyRequests(KeysListener):
         if question.renew:
             return LeaseTime(question.lease, lease.ttl, lease.ttl, [], keys.revision)
         ttl = lease.ttl if left is None else left // 1000
-        return LeaseTime(question.lease, ttl, lease.ttl, sorted(lease.keys), keys.revision)
+        return LeaseTime(question.lease, ttl, lease.ttl, list(lease.keys), keys.revision)
 
     # --- from the role
 
