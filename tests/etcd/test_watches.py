@@ -127,6 +127,7 @@ def test_quiet_watches_say_how_far_they_are(scene, stream):
     scene.advance(6000)
     told = stream.news()
     assert told and {each.watch_id for each in told} == {0} and not events(told)
+    assert told[0].header == scene.ask("Range", RangeRequest(key=b"a")).header
 
 
 def test_a_watch_tells_where_it_begins(scene, stream):

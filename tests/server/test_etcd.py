@@ -8,6 +8,7 @@ import socket
 import subprocess
 import time
 import urllib.request
+from unittest.mock import Mock
 
 import grpc
 import pytest
@@ -15,6 +16,7 @@ import pytest
 from tests.etcd.client import calls_of, watch_call
 from tests.real_ensemble import RealEnsemble
 from tests.server.authority import Authority, lines_of
+from zkpy.server.etcd.port import WRITES_AT_ONCE, EtcdConnection
 from zkpy.testing.realserver import HOST, RealServer, free_ports
 from zkpy.wire.etcd import (
     Event,
@@ -252,3 +254,17 @@ def test_leases_and_watches_survive_the_leader(tmp_path):
         with pytest.raises(grpc.RpcError, match="etcdserver: no leader"):
             next(impatient)
         client.close()
+
+
+def test_a_long_answer_leaves_in_several_passes():
+    """Even if its client reads as fast as the server writes."""
+    port, transport = Mock(), Mock()
+    connection = EtcdConnection(port)
+    connection._transport = transport
+    connection._grpc = Mock(
+        slow={}, http2=Mock(broken="", take=Mock(side_effect=[b"a"] * 3 + [b""]))
+    )
+    for writes in (WRITES_AT_ONCE, 3):
+        connection.flush()
+        assert transport.write.call_count == writes
+        port.come_back.assert_called_once_with(connection)

@@ -246,9 +246,10 @@ class WatchStream(Stream, Waiter, WatchReader, ProgressTeller):
         """Say it for each watch that wants to hear of it, and has had no event since."""
         if not self._call.has_room:
             return
+        header = self._api.pack_events(self._api.status.revision, []) if self._notified else b""
         for watch in list(self._notified.values()):
             if watch.is_quiet and watch.number not in self._behind and self._has_begun(watch):
-                self._send(WatchResponse(watch_id=watch.id))
+                self._call.send_encoded(WatchResponse, header + watch.packed_id)
             watch.is_quiet = True
 
     def _send(self, response: WatchResponse) -> None:

@@ -21,8 +21,8 @@ KEPT_MAX: Final = 100_000
 """Compacted changes up to which those of several compactions are kept."""
 SEARCHED_MAX: Final = 200_000
 """Revisions that the watches of one `take` look through, more or less: some 10 ms."""
-TAKEN_MAX: Final = 1500
-"""Watches of one `take`: to tell them takes some 10 ms."""
+TAKEN_MAX: Final = 300
+"""Watches of one `take`: to tell them takes some 5 ms, if each has a connection of its own."""
 _UP_TO_DATE: Final = 1 << 62
 _GONE: Final = -1
 """As the first unread revision: it was compacted before the watch began."""

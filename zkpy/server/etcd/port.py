@@ -35,6 +35,8 @@ if TYPE_CHECKING:
 log = logging.getLogger("zkpy.server")
 
 TICK_S: Final = 1.0
+WRITES_AT_ONCE: Final = 2
+"""Of one connection, with up to `http2.OUTPUT_BYTES_MAX` each."""
 SURE: Final = 4
 """Bytes that tell HTTP/2 (`PRI `) from any method of HTTP/1.1."""
 
@@ -100,6 +102,11 @@ class EtcdPort:
         if self.api.keys.overloaded:
             self._held[connection] = None
             connection.read(False)
+
+    def come_back(self, connection: "EtcdConnection") -> None:
+        """Have it send after the next pass."""
+        self.due[connection] = None
+        self._driver.request_pass()
 
     def _deliver(self) -> None:
         self.api.deliver(monotonic_ms())
@@ -236,17 +243,21 @@ class EtcdConnection(asyncio.Protocol):
         self._port.due[self] = None
 
     def flush(self) -> None:
-        """Send what there is, as long as the client reads."""
+        """Send what there is, if the client reads; much takes several passes."""
         transport, grpc = self._transport, self._grpc
         if transport is None:
             return
-        while not self._is_choked:
+        for _ in range(WRITES_AT_ONCE):
+            if self._is_choked:
+                break
             if grpc.slow:
                 grpc.flow()
             data = grpc.http2.take()
             if not data:
                 break
             transport.write(data)
+        else:
+            self._port.come_back(self)
         if grpc.http2.broken:
             transport.close()
 
