@@ -451,12 +451,13 @@ def test_the_pump_rests_as_long_as_it_worked(monkeypatch):
 async def test_long_work_lets_others_in(monkeypatch):
     """Each step takes a quarter of a millisecond."""
     now_ns = 0
-    monkeypatch.setattr(pump_module, "thread_time_ns", lambda: now_ns)
+    for clock in ("thread_time_ns", "monotonic_ns"):
+        monkeypatch.setattr(pump_module, clock, lambda: now_ns)
     turns = []
 
     def work(name):
         nonlocal now_ns
-        for _ in range(2 * pump_module.STEPS_AT_ONCE - 1):  # the last one returns
+        for _ in range(8):
             now_ns += 250_000
             yield
             if turns[-1:] != [name]:
@@ -468,7 +469,33 @@ async def test_long_work_lets_others_in(monkeypatch):
         "a",
         "b",
     ]
-    assert turns == ["a", "b", "a", "b"]
+    assert turns[:4] == ["a", "b", "a", "b"]
+
+
+@pytest.mark.parametrize("way", ["finish", "pace"])
+async def test_coroutines_that_wake_together_share_one_slice(monkeypatch, way):
+    """Each of them has less than a slice of work."""
+    now_ns = 0
+    for clock in ("thread_time_ns", "monotonic_ns"):
+        monkeypatch.setattr(pump_module, clock, lambda: now_ns)
+    step_runner = StepRunner(asyncio.get_running_loop())
+
+    def work():
+        nonlocal now_ns
+        yield
+        now_ns += pump_module.SLICE_NS // 2
+
+    async def paced():
+        await step_runner.pace()
+        list(work())
+
+    works = (step_runner.finish(work()) if way == "finish" else paced() for _ in range(50))
+    done, longest_ns = asyncio.gather(*works), 0
+    while not done.done():
+        begun_ns = now_ns
+        await asyncio.sleep(0)
+        longest_ns = max(longest_ns, now_ns - begun_ns)
+    assert longest_ns <= 2 * pump_module.SLICE_NS
 
 
 # --- one connection, in virtual time --------------------------------------------------

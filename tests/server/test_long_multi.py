@@ -67,7 +67,7 @@ async def test_long_work_takes_no_step_while_it_must_wait(monkeypatch):
         return seen[-1]
 
     def work():
-        for _ in range(8 * step_runner_module.STEPS_AT_ONCE):
+        for _ in range(8):
             assert seen[-1:] == [False]
             yield
         return "done"

@@ -22,6 +22,7 @@ from zkpy.etcd.grpc import MESSAGE_BYTES_MAX
 from zkpy.etcd.json_codec import JsonError, read_json, to_pieces
 from zkpy.etcd.methods import BY_ROUTE, Method
 from zkpy.server.etcd import metrics
+from zkpy.server.http.step_runner import StepRunner
 from zkpy.web import JSON, Request, Response, is_own_host, say
 from zkpy.wire.protobuf_message import Message
 
@@ -79,8 +80,11 @@ class JsonCall(Call):
 class GatewaySite:
     """A `zkpy.web.Site`.  `on_input` is called when the core has something to do."""
 
-    def __init__(self, api: Api, host: str, connections_max: int, on_input: Any) -> None:
+    def __init__(
+        self, api: Api, host: str, connections_max: int, on_input: Any, step_runner: StepRunner
+    ) -> None:
         self._api = api
+        self._step_runner = step_runner
         self._host = host
         self._on_input = on_input
         self.connections_max = connections_max
@@ -142,6 +146,7 @@ class GatewaySite:
         code, text = call.status
         if code:
             return _show_error(code, text)
+        await self._step_runner.pace()
         first, *more = islice(pieces := to_pieces(call.messages[0]), 2)
         return Response(200, JSON, chain([first, *more], pieces) if more else first)
 
@@ -151,6 +156,7 @@ class GatewaySite:
                 await call.wait()
                 if not call.messages:
                     break
+                await self._step_runner.pace()
                 message = call.messages.pop(0)
                 self._api.resume(call)
                 for piece in to_pieces(message, '{"result":', "}\n"):

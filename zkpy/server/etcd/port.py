@@ -68,7 +68,7 @@ class EtcdPort:
         """Connections that are not read while too many writes are on their way."""
         self._hub = hub
         self._gateway = GatewaySite(
-            self.api, address.host, self.connections_max, driver.request_pass
+            self.api, address.host, self.connections_max, driver.request_pass, hub.step_runner
         )
         self._complaints = Complaints()
         self._timer = self._loop.call_later(TICK_S, self._tick)

@@ -34,10 +34,9 @@ from zkpy.console.samples import History
 from zkpy.console.sessions import list_sessions
 from zkpy.console.tree import Reader, Refused, check_path, refusal_of
 from zkpy.errors import ZkError
-from zkpy.server.clock import monotonic_ns
 from zkpy.server.driver import Driver
 from zkpy.server.http.member_poll import MemberPoll
-from zkpy.server.http.step_runner import SLICE_NS, StepRunner
+from zkpy.server.http.step_runner import StepRunner
 from zkpy.server.in_process_client import InProcessClient, Pool
 from zkpy.server.loading import load
 from zkpy.state.keys.keyspaces import CONSUL, ETCD
@@ -199,7 +198,7 @@ class Console:
     ) -> Response:
         user = _read_user(question)
         with self._use(user) as client:
-            reader = Reader(client, self._tables, Pace(self._step_runner))
+            reader = Reader(client, self._tables, self._step_runner.pace)
             return _encode(await act(reader, question))
 
     @contextmanager
@@ -389,20 +388,6 @@ class Console:
                 for page, _ in self._watchers.pop(key):
                     page.all_changed = True
                     page.wakes.set()
-
-
-class Pace:
-    """Called between steps of a long answer: rests when a millisecond has passed."""
-
-    def __init__(self, step_runner: StepRunner) -> None:
-        self._step_runner = step_runner
-        self._since_ns = monotonic_ns()
-
-    async def __call__(self) -> None:
-        if monotonic_ns() - self._since_ns < SLICE_NS and not self._step_runner.must_wait():
-            return
-        await self._step_runner.turn()
-        self._since_ns = monotonic_ns()
 
 
 def _read_question(body: bytes) -> Question:

@@ -5,7 +5,7 @@ import asyncio
 from collections import deque
 from collections.abc import Callable, Generator
 from functools import partial
-from time import thread_time_ns
+from time import monotonic_ns, thread_time_ns
 from typing import Final, TypeVar
 
 _T = TypeVar("_T")
@@ -14,8 +14,6 @@ SLICE_NS: Final = 1_000_000
 AT_ONCE_MAX: Final = 32
 """Steps in a slice.  The coroutines that they wake may take longer than those before."""
 REST_S_MIN: Final = 0.001
-STEPS_AT_ONCE: Final = 16
-"""Short steps of long work, between two looks at the clock."""
 
 
 class StepRunner:
@@ -38,6 +36,8 @@ class StepRunner:
         """Steps that are likely to take less than a slice together."""
         self._count = self._took_ns = self._woken_ns = 0
         """The steps of this slice, their time, and when the coroutines that they woke began."""
+        self._until_ns = 0
+        """The end of the slice that coroutines share in this round of the event loop, or 0."""
 
     def add(self, step: Callable[[], None]) -> None:
         """Call `step` once, when its turn comes."""
@@ -60,20 +60,34 @@ class StepRunner:
         self.add(partial(_wake, turn))
         return turn
 
+    async def pace(self) -> None:
+        """Wait for a turn if this round's slice is used up.  One pass of the core may wake hundreds
+        of coroutines, so all share one slice."""
+        if monotonic_ns() >= self._join_slice() or self.must_wait():
+            await self.turn()
+
     async def finish(self, work: Generator[None, None, _T]) -> _T:
         """Do long work, which yields after each short step, and return its result."""
         await self.until_free()
-        until_ns = thread_time_ns() + SLICE_NS
+        until_ns = self._join_slice()
         while True:
-            for _ in range(STEPS_AT_ONCE):
-                try:
-                    next(work)
-                except StopIteration as end:
-                    result: _T = end.value
-                    return result
-            if thread_time_ns() >= until_ns:
+            try:
+                next(work)
+            except StopIteration as end:
+                result: _T = end.value
+                return result
+            if monotonic_ns() >= until_ns:  # to ask for processor time takes longer than a step
                 await self.turn()
-                until_ns = thread_time_ns() + SLICE_NS
+                until_ns = self._join_slice()
+
+    def _join_slice(self) -> int:
+        if not self._until_ns:
+            self._until_ns = monotonic_ns() + SLICE_NS
+            self._loop.call_soon(self._end_slice)
+        return self._until_ns
+
+    def _end_slice(self) -> None:
+        self._until_ns = 0
 
     def stop(self) -> None:
         self._steps.clear()
