@@ -215,3 +215,16 @@ def change(rng, tree, catalog):
 
 
 TTL_CHECK = Check("beat", "beat", "ttl", ttl_ms=1000, status="passing")
+
+
+def test_a_change_of_one_instance_leaves_the_entries_of_the_others():
+    tree, catalog = Tree(), Catalog("/services")
+    for id in "abc":
+        tree.create(f"/services/web/{id}", instance("web", id))
+    before = catalog.entries(tree.data, "web")
+    tree.set("/services/web/b", instance("web", "b", 81))  # of which it has not heard yet
+    tree.delete("/services/web/c")
+    catalog.note(tree.data, "/services/web/c")
+    same, changed = catalog.entries(tree.data, "web")
+    assert same is before[0] and changed.service.port == 81
+    assert "/services/web/c" not in catalog._entries

@@ -153,6 +153,25 @@ def test_a_long_answer_is_made_in_short_steps(site, target):
     assert sum(1 for _ in queries.respond(query, view, *queries.find_route(query))) >= 300
 
 
+def test_a_step_shows_one_instance_of_the_agent_at_most(site, monkeypatch):
+    for number in range(5):
+        site.change(None, attrs.evolve(site.service, id=f"a{number}", checks=()))
+    shown = []
+    monkeypatch.setattr(queries.consul_json, "show_agents_service", shown.append)
+    query = queries.parse_query("/v1/agent/health/service/name/web")
+    view = View(site.catalog, site.tree.data, (), ENSEMBLE, ("10.0.0.5",))
+    counts = {len(shown) for _ in queries.respond(query, view, *queries.find_route(query))}
+    assert counts == set(range(7))
+
+
+def test_nodes_are_in_order_behind_the_servers(site):
+    for last in "739":
+        data = instance("db", f"d{9 - int(last)}").replace(b"0.0.5", b"0.0." + last.encode())
+        site.tree.create(f"/services/db/d{9 - int(last)}", data)
+    nodes = [each["Node"] for each in site.get("catalog/nodes").content]
+    assert nodes == ["zkpy", "10.0.0.3", "10.0.0.5", "10.0.0.7", "10.0.0.9"]
+
+
 def test_secrets_of_a_check_are_not_shown():
     call = attrs.evolve(CALL, header={"Authorization": ["secret"]}, body="secret")
     assert "secret" not in str(Site(call).get("health/service/web").content)

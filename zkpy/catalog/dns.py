@@ -23,7 +23,7 @@ milliseconds.
 import ipaddress
 import random
 import struct
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import lru_cache
 from typing import Final, TypeVar
 
@@ -262,7 +262,7 @@ def _read_hex(labels: Sequence[str]) -> str:
 def _show(entries: Iterable[Entry], kind: RdataType, datacenter: str) -> Steps[Iterable[Record]]:
     """Records are made when they are taken: only a few of thousands may fit."""
     if kind != RdataType.SRV:
-        return (yield from _show_addresses([each.service.address for each in entries], kind))
+        return (yield from _show_addresses((each.service.address for each in entries), kind))
     found = {}
     for each in entries:
         if _name_of(each.service.address, datacenter):
@@ -281,16 +281,19 @@ def _point_to(entry: Entry) -> Record:
 def _show_addresses(hosts: Iterable[str], kind: RdataType) -> Steps[Iterable[Record]]:
     """A host name is shown as an alias if there is no address: a name may have one alias, and
     nothing beside it."""
-    addresses, names = [], []
-    for each in dict.fromkeys(hosts):
+    wanted: dict[str, None] = {}
+    names: dict[str, None] = {}
+    has_address = False
+    for each in hosts:
         if is_address(each):
-            addresses.append(each)
+            has_address = True
+            if kind in (RdataType.ANY, _kind_of(each)):
+                wanted[each] = None
         elif _name_of(each):
-            names.append(_name_of(each))
+            names[_name_of(each)] = None
         yield
-    if names and not addresses:
-        return [_record(RdataType.CNAME, random.choice(names))]
-    wanted = (each for each in addresses if kind in (RdataType.ANY, _kind_of(each)))
+    if names and not has_address:
+        return [_record(RdataType.CNAME, random.choice([*names]))]
     return map(_address, _shuffle(wanted))
 
 
@@ -298,10 +301,11 @@ def _kind_of(address: str) -> RdataType:
     return RdataType.AAAA if ":" in address else RdataType.A
 
 
-def _shuffle(items: Iterable[_T]) -> list[_T]:
-    found = [*items]
-    random.shuffle(found)
-    return found
+def _shuffle(items: Iterable[_T]) -> Iterator[_T]:
+    """Each is drawn when it is asked for."""
+    left = [*items]
+    while left:
+        yield left.pop(random.randrange(len(left)))
 
 
 @lru_cache(RECORDS_KEPT)

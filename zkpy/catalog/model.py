@@ -20,6 +20,7 @@ may change in between.  An answer must not have the index of a change that it do
 client that waits for the next index would never see that change.  So the index is found first.
 """
 
+from bisect import insort
 from collections.abc import Callable, Iterator, Sequence
 from operator import itemgetter
 from typing import Any, Final
@@ -48,8 +49,8 @@ SESSION: Final = "serfHealth"
 DATACENTER: Final = "dc1"
 """The name of a data centre that has none."""
 _SERVICE, _CHECK = "service", "check"
-_Key = tuple[str, str, str]
-"""What has an id: _SERVICE or _CHECK; where the id is unique; and the id."""
+_Scope = tuple[str, str]
+"""What has an id, _SERVICE or _CHECK, and where the id is unique."""
 
 
 @attrs.frozen
@@ -113,12 +114,15 @@ class Catalog:
         """Path -> mzxid, and what the data say: parsing takes longer than all the rest."""
         self._shown: dict[str, tuple[object, list[tuple[str, str, Entry]]]] = {}
         """Service -> its entries, and what they were made from."""
+        self._entries: dict[str, Entry] = {}
+        """Path -> the last entry that was made from it.  While that is right, it is used again: to
+        free all entries of a service at each change takes long."""
         self._forms: dict[str, str] = {}
         """Service -> what `form_of` has found: each heartbeat asks for it."""
         self._machines_at = 0
         """Grows with each change of a machine, whose description is a part of entries."""
-        self._places: dict[_Key, tuple[str, str]] = {}
-        """Service or check that was registered over HTTP -> the service's name and key."""
+        self._places: dict[_Scope, dict[str, tuple[str, str]]] = {}
+        """Id of a service or check that was registered over HTTP -> the service's name and key."""
         self._spellings: dict[str, dict[str, None]] = {}
         """Name of a service in lower case -> the names that its znodes have."""
 
@@ -128,6 +132,7 @@ class Catalog:
         """A znode below `base` or RECORDS was created, changed or deleted.  Returns the service
         whose answers that may change."""
         known = self._read.pop(path, None)
+        self._entries.pop(path, None)
         self._advance(tree, path)
         self._spell(tree, path)
         if not path.startswith(registration_paths.RECORDS + "/"):
@@ -146,7 +151,8 @@ class Catalog:
             self._forget(known[1])
         service = self.record(tree, path)
         if service is not None:
-            self._places |= dict.fromkeys(_keys_of(service), (service.name, service.key))
+            for scope, id in _keys_of(service):
+                self._places.setdefault(scope, {})[id] = service.name, service.key
         return name
 
     def _advance(self, tree: DataTree, path: str) -> None:
@@ -194,9 +200,12 @@ class Catalog:
 
     def _forget(self, service: Service) -> None:
         place = service.name, service.key
-        for key in _keys_of(service):
-            if self._places.get(key) == place:
-                del self._places[key]
+        for scope, id in _keys_of(service):
+            places = self._places.get(scope, {})
+            if places.get(id) == place:
+                del places[id]
+                if not places:
+                    del self._places[scope]
 
     # --- registrations over HTTP
 
@@ -204,8 +213,8 @@ class Catalog:
         """A machine that `catalog/register` has described, and all services there."""
         places_there = {
             place: None
-            for (kind, where, _), place in self._places.items()
-            if kind == _SERVICE and where in (f"node {node}", f"address {node}")
+            for where in (f"node {node}", f"address {node}")
+            for place in self._places.get((_SERVICE, where), {}).values()
         }
         found = [self.record(tree, registration_paths.record_path(*each)) for each in places_there]
         return [each for each in found if each is not None]
@@ -224,7 +233,7 @@ class Catalog:
         owners = [f"owner {each}" for each in machines]
         addresses = [f"address {each}" for each in machines if not is_loopback(each)]  # all have it
         for where in (*owners, *addresses, _ANYWHERE):
-            place = self._places.get((kind, where, id))
+            place = self._places.get((kind, where), {}).get(id)
             if place is not None:
                 return self.record(tree, registration_paths.record_path(*place))
         return None
@@ -296,11 +305,11 @@ class Catalog:
         state = index, self._machines_at
         known = self._shown.get(name)
         if known is None or known[0] != state:
-            found = []
-            for each in self._find_entries(tree, name):
-                found.append(each)
+            found: list[tuple[str, str, Entry]] = []
+            for node, path, entry in self._find_entries(tree, name):
+                insort(found, (node, path, self._reuse(path, entry)), key=itemgetter(0))
                 yield
-            known = state, sorted(found, key=itemgetter(0))
+            known = state, found
             if found:
                 self._shown[name] = known
         shown = {}
@@ -309,6 +318,13 @@ class Catalog:
                 shown[node] = entry
             yield
         return index, [*shown.values()]
+
+    def _reuse(self, path: str, entry: Entry) -> Entry:
+        """Equal machines may have their metadata in another order."""
+        last = self._entries.get(path)
+        if last is None or last != entry or last.machine is not entry.machine:
+            self._entries[path] = last = entry
+        return last
 
     def entries(self, tree: DataTree, name: str, who: tuple[Identity, ...] = ()) -> list[Entry]:
         """The instances alone, at once."""
@@ -391,7 +407,7 @@ class Catalog:
 _ANYWHERE: Final = ""
 
 
-def _keys_of(service: Service) -> list[_Key]:
+def _keys_of(service: Service) -> list[tuple[_Scope, str]]:
     """How requests may name a registration and its checks."""
     if not service.has_agent:
         wheres = [f"node {service.node}"]
@@ -399,7 +415,7 @@ def _keys_of(service: Service) -> list[_Key]:
         owner = f"owner {service.owner}" if service.owner else _ANYWHERE
         wheres = [owner, f"address {service.address}"]
     ids = [(_SERVICE, service.id), *((_CHECK, check.id) for check in service.checks)]
-    return [(kind, where, id) for kind, id in ids for where in wheres]
+    return [((kind, where), id) for kind, id in ids for where in wheres]
 
 
 def find_pzxid(tree: DataTree, path: str) -> int:

@@ -5,6 +5,7 @@ changes can give a query a new answer, so that a long poll sleeps through all ot
 services may be long, and are made in steps.
 """
 
+from bisect import insort
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final, TypeVar
 from urllib.parse import parse_qsl, unquote
@@ -17,7 +18,7 @@ from zkpy.catalog.durations import parse_ms
 from zkpy.catalog.errors import Refusal, bad_request
 from zkpy.catalog.filters import compile_filter
 from zkpy.catalog.model import DATACENTER, SESSION, Catalog, Entry, Health
-from zkpy.catalog.steps import Steps, encode, finish
+from zkpy.catalog.steps import Steps, collect, encode, finish
 from zkpy.hosts import join_address
 from zkpy.state.acl import Identity
 from zkpy.state.tree import DataTree
@@ -235,13 +236,18 @@ def _nothing(query: Query, view: View, name: str) -> Steps[Answer]:
 def _by_node(view: View) -> Steps[dict[str, list[Entry]]]:
     """Node -> its instances; the servers first."""
     machines = yield from view.catalog.machines(view.tree, view.identities)
-    servers = {each.node: [each] for each in view.servers()}
-    others: dict[str, list[Entry]] = {}
+    nodes = {each.node: [each] for each in view.servers()}
+    others: list[str] = []
     for entry in (*machines, *(yield from view.everything())):
         if not entry.server:
-            (servers if entry.node in servers else others).setdefault(entry.node, []).append(entry)
+            if entry.node not in nodes:
+                insort(others, entry.node)
+            nodes.setdefault(entry.node, []).append(entry)
         yield
-    return servers | {node: others[node] for node in sorted(others)}
+    for node in others:
+        nodes[node] = nodes.pop(node)  # to the end
+        yield
+    return nodes
 
 
 def _keyed(entries: Iterable[Entry]) -> dict[str, Entry]:
@@ -309,7 +315,8 @@ def _registered(view: View, service: str = "") -> Steps[list[Entry]]:
         _, found = yield from view.read(service)
     else:
         found = yield from view.everything()
-    return [each for each in found if each.is_ours and each.service.is_on(view.machines)]
+    own = (each if each.is_ours and each.service.is_on(view.machines) else None for each in found)
+    return (yield from collect(own))
 
 
 def _with_id(view: View, id: str) -> Steps[list[Entry]]:
@@ -345,15 +352,16 @@ def _agents_health(query: Query, view: View, rest: str) -> Steps[Answer]:
     found = yield from (_with_id if by == "id" else _registered)(view, wanted)
     if not found:
         return Answer({"AggregatedStatus": CRITICAL} if by == "id" else [], status=404)
-    worst = max((each.status for each in found), key=(PASSING, WARNING, CRITICAL).index)
-    shown = [
+    statuses = yield from collect(each.status for each in found)
+    worst = max(set(statuses), key=(PASSING, WARNING, CRITICAL).index)
+    shown = yield from collect(
         {
             "AggregatedStatus": each.shown_status,
             "Service": consul_json.show_agents_service(each),
             "Checks": [consul_json.show_check(each, check) for check in each.checks],
         }
         for each in found
-    ]
+    )
     return Answer(shown[0] if by == "id" else shown, status=NOT_PASSING[worst])
 
 
