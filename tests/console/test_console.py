@@ -4,6 +4,7 @@ import asyncio
 import base64
 import json
 from contextlib import asynccontextmanager
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -167,6 +168,15 @@ async def test_a_long_list_of_children_comes_in_pages(tmp_path, monkeypatch):
         assert [name for name in seen if name != "zookeeper"] == names
         _, found = await scene.page.ask("children", path="/", size=30, find="n9")
         assert [row["name"] for row in found["rows"]] == [n for n in names if "n9" in n]
+
+
+async def test_very_many_children_are_read_with_rests(monkeypatch):
+    monkeypatch.setattr(console.tree, "AT_ONCE", 3)
+    names, left = list("abcdefghij"), []
+    tables = Mock(children=lambda path: (names.pop(0) for _ in range(10)))
+    rest = AsyncMock(side_effect=lambda: left.append(len(names)))
+    assert await console.tree.Reader(AsyncMock(), tables, rest).read_names("/") == [*"abcdefghij"]
+    assert left == [4, 1, 0]
 
 
 async def test_a_search_finds_names_below_a_path_and_leaves_out_what_is_hidden(tmp_path):

@@ -28,14 +28,12 @@ async def list_sessions(view: ServerView, reader: Reader, find: str, size: int) 
         if at % AT_ONCE == AT_ONCE - 1:
             await reader.rest()
     holding, others, found = list[dict[str, Any]](), list[dict[str, Any]](), 0
-    for at, (session, timeout_ms) in enumerate(_timeouts(view, connections)):
+    for at, (session, timeout_ms, connection) in enumerate(_take_sessions(view, connections)):
         if at % AT_ONCE == AT_ONCE - 1:
             await reader.rest()
-        connection = connections.get(session)
         address = connection.address if connection is not None else ""
-        held = await _leave_out_hidden(reader, iter(reader.tables.owned_by(session)))
-        is_named = find in show(session) or find in address
-        if is_named or any(find in path for path in held):
+        held, holds_it = await _find_held(reader, session, find)
+        if holds_it or find in show(session) or find in address:
             found += 1
             rows = holding if held else others
             if len(rows) < size:
@@ -43,26 +41,27 @@ async def list_sessions(view: ServerView, reader: Reader, find: str, size: int) 
     return {"rows": [*holding, *others][:size], "found": found}
 
 
-async def _leave_out_hidden(reader: Reader, paths: Iterator[str]) -> list[str]:
-    """Those that the user can reach."""
-    found = list[str]()
+async def _find_held(reader: Reader, session: int, find: str) -> tuple[list[str], bool]:
+    """Its ephemerals that the user can reach, and whether one has `find` in its path."""
+    paths, held, is_found = iter(reader.tables.owned_by(session)), list[str](), False
     while some := list(islice(paths, AT_ONCE)):
-        found += filter(reader.can_reach, some)
+        some = [*filter(reader.can_reach, some)]
+        is_found = is_found or any(find in path for path in some)
+        held += some
         await reader.rest()
-    return found
+    return held, is_found
 
 
-def _timeouts(
+def _take_sessions(
     view: ServerView, connections: dict[int, ConnectionView]
-) -> Iterator[tuple[int, int]]:
-    """All sessions of the ensemble, then the local ones of this server."""
-    known = set()
+) -> Iterator[tuple[int, int, ConnectionView | None]]:
+    """All sessions of the ensemble, then the local ones of this server, each with its timeout.
+    This uses up the connections: to free them all at once takes long."""
     for session, timeout_ms in tables_of(view).timeouts():
-        known.add(session)
-        yield session, timeout_ms
-    for session, connection in connections.items():
-        if session and session not in known:
-            yield session, connection.timeout_ms
+        yield session, timeout_ms, connections.pop(session, None)
+    for session in filter(None, [*connections]):
+        connection = connections.pop(session)
+        yield session, connection.timeout_ms, connection
 
 
 def _describe(

@@ -187,14 +187,19 @@ class Reader:
 
     def names(self, path: str) -> list[str]:
         """The names of the children; none if the znode is gone, or hidden from this user."""
-        return self.tables.children(path) if self.sees(path) else []
+        return [*self.tables.children(path)] if self.sees(path) else []
 
     # --- children -------------------------------------------------------------------------
 
     async def read_names(self, path: str) -> list[str]:
         """The names of the children; refused to a user who may not read the znode."""
         await self.client.request(OpCode.GET_DATA, GetDataRequest(path, False))
-        return self.tables.children(path)
+        left = iter(self.tables.children(path))
+        names = [*islice(left, AT_ONCE)]
+        while some := [*islice(left, AT_ONCE)]:
+            names += some
+            await self.rest()
+        return names
 
     async def list(self, path: str, size: int, after: str | None, find: str) -> dict[str, Any]:
         """A page of the children in order, behind the name `after`, with `find` in their names."""

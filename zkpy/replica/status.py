@@ -19,7 +19,7 @@ from zkpy.replica.leader.backend import LeaderBackend
 from zkpy.replica.membership import configuration_of, text_of, version_of
 from zkpy.state.acl import Identity, allowed
 from zkpy.state.keys.keyspace import Keyspace
-from zkpy.state.listing import Listing, as_list
+from zkpy.state.listing import Listing
 from zkpy.state.quota import Excess, Quota
 from zkpy.state.tree import DataTree
 from zkpy.summary import Summary
@@ -226,9 +226,11 @@ class Tables:
             or any(entry.id in names for acl in lists for entry in acl)
         )
 
-    def children(self, path: str) -> list[str]:
-        """The names below a znode.  The caller checks whether they may be read."""
-        return as_list(self._replica.state.tree.children_of(path))
+    def children(self, path: str) -> Iterable[str]:
+        """The names below a znode, which may change during the iteration.  The caller checks
+        whether they may be read."""
+        names = self._replica.state.tree.children_of(path)
+        return names if isinstance(names, Listing) else list(names)
 
     def count_children(self, path: str) -> int:
         return len(self._replica.state.tree.children_of(path))
