@@ -3,6 +3,8 @@
 import pytest
 
 from tests.etcd.scene import Scene
+from zkpy.etcd.api import pack_event
+from zkpy.state.keys.keyspaces import ETCD
 from zkpy.wire.etcd import (
     CompactionRequest,
     DeleteRangeRequest,
@@ -208,3 +210,16 @@ def test_the_events_of_a_revision_are_one_message_however_many_they_are(scene, s
     assert sum([len(each.events) for each in told[4]]) == 11
     assert [each.fragment for each in told[4]].count(False) == 2
     assert told[0][0].header.revision == 12
+
+
+def test_a_long_message_has_the_stored_rows_as_its_parts(scene, stream, monkeypatch):
+    for _ in range(100):
+        put(scene, b"a", bytes(10_000))
+    sent = []
+    monkeypatch.setattr(stream, "send_parts", lambda kind, parts: sent.extend(parts))
+    stream.request(create(key=b"a", start_revision=1, prev_kv=True))
+    (row,) = scene.api.keys.rows(ETCD)
+    assert any(part is row for part in sent) and max(map(len, sent)) < 300_000
+    history = scene.api.keys.keyspace(ETCD).history
+    whole = scene.api.pack_events(101, [pack_event(change, True) for change in history])
+    assert b"".join(sent) == whole

@@ -39,6 +39,9 @@ but Kubernetes has it say so every 5 seconds."""
 CHANGES_MAX: Final = 2000
 """About how many changes of a watch are read, and sent, at once.  If there are more, the message
 has the revision of the last one, not the present one as in etcd: some clients go on from it."""
+COPIED_MAX: Final = 256 * 1024
+COPIED_ROW_MAX: Final = 256
+"""Bytes from which a message of a watch is long, and a row in it."""
 
 _EVENTS: Final = 11 << 3 | 2
 """The tag of an event in `WatchResponse`."""
@@ -180,7 +183,7 @@ class Api:
         self._last_number = 0
         """That of the last request before `deliver`.  Calls that go on there may make more."""
         self._news: WatchNews | None = None
-        self._packed: dict[bool, bytes] = {}
+        self._packed: dict[bool, list[bytes]] = {}
         """The same news for many watches, packed with and without previous values."""
 
     # --- calls
@@ -321,17 +324,18 @@ class Api:
         self.users.load(rows)
         self.alarms = alarms.load(rows)
 
-    def pack_news(self, news: WatchNews, with_previous: bool) -> bytes:
-        """All of a watch's response but its id."""
+    def pack_news(self, news: WatchNews, with_previous: bool) -> list[bytes]:
+        """All of a watch's response but its id; in one part, unless it is long."""
         if news is not self._news:
             self._news = news
             self._packed.clear()
         packed = self._packed.get(with_previous)
         if packed is None:
             out = self._begin_events(news.revision)
+            packed = self._packed[with_previous] = []
             for change in news.changes:
-                _write_event(out, change, with_previous)
-            packed = self._packed[with_previous] = out.getvalue()
+                _write_event(out, change, with_previous, packed)
+            packed.append(out.getvalue())
         return packed
 
     def pack_events(self, revision: int, events: list[bytes]) -> bytes:
@@ -375,11 +379,12 @@ class Api:
 def pack_event(change: Change, with_previous: bool) -> bytes:
     """A change as a watch tells it: one of the events of a `WatchResponse`, with its tag."""
     out = BytesWriter()
-    _write_event(out, change, with_previous)
-    return out.getvalue()
+    parts: list[bytes] = []
+    _write_event(out, change, with_previous, parts)
+    return b"".join([*parts, out.getvalue()])
 
 
-def _write_event(out: BytesWriter, change: Change, with_previous: bool) -> None:
+def _write_event(out: BytesWriter, change: Change, with_previous: bool, parts: list[bytes]) -> None:
     """There may be hundreds of thousands, so this does without the class `Event`."""
     row, before = change.after, change.before
     kind = b"" if row is not None else _DELETED
@@ -394,9 +399,17 @@ def _write_event(out: BytesWriter, change: Change, with_previous: bool) -> None:
     write_varint(out, size)
     out.write(kind)
     out.append(_ROW)
-    write_varint(out, len(row))
-    out.write(row)
+    _write_row(out, row, parts)
     if before:
         out.append(_PREVIOUS)
-        write_varint(out, len(before))
-        out.write(before)
+        _write_row(out, before, parts)
+
+
+def _write_row(out: BytesWriter, row: bytes, parts: list[bytes]) -> None:
+    """`parts` come before `out`.  In a long message, a long row is a part: it is not copied."""
+    write_varint(out, len(row))
+    if len(row) > COPIED_ROW_MAX and (parts or len(out) > COPIED_MAX):
+        parts += [out.getvalue(), row]
+        out.truncate(0)
+    else:
+        out.write(row)

@@ -62,8 +62,8 @@ class _Watch:
         self.is_quiet = True
         """No event since progress was told."""
         self.parts: list[bytes] = []
-        """The beginning of a message with very many events.  Each part is a message by itself, and
-        the bytes of all together are one with all events and the last header."""
+        """The beginning of a message with very many events.  These are several messages, whose
+        bytes together are one with all events and the last header."""
         self.has_begun = False
         """Whether the client waits for the rest of such a message."""
 
@@ -203,20 +203,20 @@ class WatchStream(Stream, Waiter, WatchReader, ProgressTeller):
             events = self._events_of(request, news.changes)
             if not events and (news.begun or not watch.has_begun):
                 return
-            packed = api.pack_events(news.revision, events)
+            packed = [api.pack_events(news.revision, events)]
         else:
             packed = api.pack_news(news, request.prev_kv)
         watch.is_quiet = False
         watch.has_begun = news.begun > 0
         if request.fragment:
-            self._send_fragments(watch, news, packed)
+            self._send_fragments(watch, news, b"".join(packed))
         elif watch.has_begun:
-            watch.parts.append(packed)
-        elif watch.parts:
+            watch.parts += packed
+        elif watch.parts or len(packed) > 1:
             parts, watch.parts = watch.parts, []
-            self._call.send_parts(WatchResponse, [*parts, packed, watch.packed_id])
+            self._call.send_parts(WatchResponse, [*parts, *packed, watch.packed_id])
         else:
-            self._call.send_encoded(WatchResponse, packed + watch.packed_id)
+            self._call.send_encoded(WatchResponse, packed[0] + watch.packed_id)
 
     def _send_fragments(self, watch: _Watch, news: WatchNews, packed: bytes) -> None:
         """For a client that joins them."""
