@@ -243,3 +243,19 @@ def test_a_client_that_has_gone_gets_no_answer(world, keys):
     keys.keys.forget(number)
     world.run()
     assert keys.keys.take_answers() == [] and keys.get(b"a") == [b""] and not keys.keys.overloaded
+
+
+@pytest.mark.parametrize("is_stale", [False, True])
+def test_many_reads_of_some_hundred_keys_take_several_passes(world, keys, is_stale):
+    for number in range(500):
+        keys.keys.write(pb.PutRequest(key=b"%d" % number), world.now)
+    keys.put(b"a")
+    read = pb.RangeRequest(key=b"0", range_end=b"a")
+    numbers = [keys.keys.read(read, world.now, is_stale=is_stale) for _ in range(30)]
+    answers = []
+    while not answers or keys.keys.deadline() == 0:
+        world.step()
+        taken = keys.keys.take_answers()
+        assert len(taken) <= 2 * module.ROWS_A_PASS // 500
+        answers += [(number, len(answer.kvs)) for number, answer in taken]
+    assert answers == [(number, 500) for number in numbers]

@@ -22,6 +22,7 @@ from zkpy.replica.keys.roles import ENDED, FIRST_KEYS_NUMBER, NUMBER_BITS, KeysR
 from zkpy.replica.keys.watches import KeyWatches, WatchNews
 from zkpy.state.apply import ReplicatedState
 from zkpy.state.keys import keyspaces
+from zkpy.state.keys.consul import ENTRY_WEIGHT
 from zkpy.state.keys.keyspace import Keyspace
 from zkpy.state.keys.keyspaces import CONSUL, ETCD, KeysListener, Read, Response, Write
 from zkpy.state.keys.refusals import (
@@ -35,7 +36,8 @@ from zkpy.state.keys.refusals import (
 from zkpy.state.keys.work import ALL, ROWS_A_PASS, Later, Work
 from zkpy.wire import forwarding
 from zkpy.wire.codes import ErrorCode
-from zkpy.wire.etcd import CompactionRequest, RangeRequest, TxnRequest
+from zkpy.wire.consul import ConsulResponse
+from zkpy.wire.etcd import CompactionRequest, RangeRequest, RangeResponse, TxnRequest
 from zkpy.wire.txn import KeysTxn, TxnHeader
 from zkpy.zab.zab import Zab
 from zkpy.zxid import epoch_of
@@ -204,7 +206,9 @@ class KeyRequests(KeysListener):
         self.coming = 0
         """In a reader process: the last zxid that other readers may have shown."""
         self._behind: list[tuple[int, _Question]] = []
-        """Stale reads that wait for such a zxid."""
+        """Stale reads that wait for such a zxid; with 0, any reads that wait for another pass."""
+        self._answered_rows = 0
+        """Rows in the answers to reads since the last `flush`."""
         self._syncing: dict[int, list[_Question]] = {}
         """Number of a sync -> the reads that share it."""
         self._work = Work()
@@ -387,7 +391,8 @@ class KeyRequests(KeysListener):
     def flush(self) -> None:
         """At the end of a pass: send what has come in, and go on with long reads."""
         self._go_on()
-        while self._behind and self._behind[0][0] <= self._state.zxid:
+        self._answered_rows = 0
+        while self._behind and self._behind[0][0] <= self._state.zxid and not self._is_full:
             self._settle(self._behind.pop(0)[1])
         if self._sync is None:
             return
@@ -413,11 +418,19 @@ class KeyRequests(KeysListener):
         for (space, renew), numbers in leases.items():
             self._role.ask(space, numbers, renew)
 
+    @property
+    def _is_full(self) -> bool:
+        """Hundreds of reads may come together, each with too few rows to be a long one."""
+        return self._answered_rows >= ROWS_A_PASS
+
     def _settle(self, question: _Question) -> None:
         """Answer a read from the present state."""
         keys, request = self._state.keys.get(question.space), question.request
         if request is None:
             self._answer(question.number, self._time_of(question))
+            return
+        if self._is_full:
+            self._behind.append((0, question))
             return
         if not self._read(question.number, keys, request, self._work):
             self._long.append(_LongRead(question.number, keys.freeze(), request, self._work))
@@ -429,7 +442,12 @@ class KeyRequests(KeysListener):
         work.begin(self._room)
         keys.work = work
         try:
-            self._answer(number, keyspaces.read(keys, request))
+            response = keyspaces.read(keys, request)
+            self._answer(number, response)
+            if isinstance(response, RangeResponse):
+                self._answered_rows += len(response.kvs)
+            elif isinstance(response, ConsulResponse):
+                self._answered_rows += ENTRY_WEIGHT * len(response.entries)
         except Refusal as refusal:
             self._answer(number, refusal)
         except Later:
@@ -518,7 +536,7 @@ class KeyRequests(KeysListener):
 
     def deadline(self) -> int | None:
         """When the oldest waiting request is refused; 0 while there is more to do."""
-        if self._long or self._spent or self._frees:
+        if self._long or self._spent or self._frees or self._is_full:
             return 0
         if not self._held and not self._asked:
             return None

@@ -26,7 +26,7 @@ _DELAYS_END: Final = b"e"
 _HEAD: Final = struct.Struct(">QQB")
 _TIME: Final = struct.Struct(">Q")
 FOREVER_S: Final = 9_000_000_000
-_ENTRY_WEIGHT: Final = 10
+ENTRY_WEIGHT: Final = 10
 """To make an entry takes 2 to 4 us."""
 _LEASE_MAX: Final = (1 << 62) - 1
 
@@ -239,7 +239,7 @@ class _Work:
 
     def _list(self, start: bytes) -> str:
         rows = self.keys.read(start, after_prefix(start), ALL)
-        self.entries += self.keys.gather(rows, _add_entries, [], _ENTRY_WEIGHT)
+        self.entries += self.keys.gather(rows, _add_entries, [], ENTRY_WEIGHT)
         return ""
 
     def check_index(self, op: Operation, found: Entry | None) -> str:
