@@ -5,6 +5,7 @@ import http.client
 import json
 from contextlib import ExitStack, asynccontextmanager
 from functools import partial
+from unittest.mock import AsyncMock, Mock
 
 import attrs
 import pytest
@@ -21,7 +22,7 @@ from zkpy.offline.data import open_storage
 from zkpy.replica.status import Tables, status_of
 from zkpy.server.app import Server
 from zkpy.server.boot import bind_clients, build_replica
-from zkpy.server.catalog import short_connections
+from zkpy.server.catalog import check_runner, short_connections
 from zkpy.server.catalog.checks import Calls
 from zkpy.server.catalog.short_connections import Login, send_requests
 from zkpy.server.http.admin_ports import CATALOG, DNS, bind_http
@@ -680,3 +681,12 @@ async def test_instances_are_found_by_dns_until_they_are_critical(tmp_path):
         assert await ask() == []
         await port.put("agent/check/pass/service:a")
         assert await ask() == ["10.0.0.5"]
+
+
+async def test_each_look_at_a_service_takes_its_part_of_a_slice():
+    seen = []
+    step_runner = Mock(pace=AsyncMock(side_effect=lambda: seen.append("pace")))
+    catalog = Mock(record=lambda tree, path: seen.append("look"))
+    runner = check_runner.CheckRunner(None, Mock(), catalog, None, None, None, step_runner)
+    await runner._follow("/record", asyncio.Event(), {}, None)
+    assert seen == ["pace", "look"]

@@ -27,6 +27,7 @@ from zkpy.catalog.errors import Refusal
 from zkpy.catalog.model import Catalog, health_of
 from zkpy.server.catalog.checks import Calls
 from zkpy.server.catalog.registrations import Registrations
+from zkpy.server.http.step_runner import StepRunner
 from zkpy.server.in_process_client import InProcessClient, RequestError
 from zkpy.server.log_limits import Complaints
 from zkpy.state import paths
@@ -53,6 +54,7 @@ class CheckRunner:
     _calls: Calls
     _keep_more: Callable[[], Coroutine[None, None, None]]
     """What else the member with the lock does, until it is cancelled."""
+    _step_runner: StepRunner
     _seating: asyncio.Task[None] | None = attrs.field(default=None, init=False)
     _has_seat: bool = attrs.field(default=False, init=False)
     _changed: dict[str, asyncio.Event] = attrs.field(factory=dict, init=False)
@@ -140,6 +142,7 @@ class CheckRunner:
         since: dict[str, float] = {}
         """Check -> when it was first seen to be critical."""
         while True:
+            await self._step_runner.pace()  # hundreds of checks may expire in one pass
             changed.clear()
             service = self._catalog.record(self._tree(), record)
             if service is None or not needs_care(service):

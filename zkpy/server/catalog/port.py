@@ -144,6 +144,7 @@ class CatalogSite:
             self._registrations,
             calls,
             self._keys.keep,
+            step_runner,
         )
 
     def close(self) -> None:
