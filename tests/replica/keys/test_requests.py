@@ -246,9 +246,10 @@ def test_a_client_that_has_gone_gets_no_answer(world, keys):
 
 
 @pytest.mark.parametrize("is_stale", [False, True])
-def test_many_reads_of_some_hundred_keys_take_several_passes(world, keys, is_stale):
-    for number in range(500):
-        keys.keys.write(pb.PutRequest(key=b"%d" % number), world.now)
+@pytest.mark.parametrize(("count", "size"), [(500, 0), (1, 500 * module.ROW_BYTES)])
+def test_many_reads_that_are_not_long_take_several_passes(world, keys, is_stale, count, size):
+    for number in range(count):
+        keys.keys.write(pb.PutRequest(key=b"%d" % number, value=bytes(size)), world.now)
     keys.put(b"a")
     read = pb.RangeRequest(key=b"0", range_end=b"a")
     numbers = [keys.keys.read(read, world.now, is_stale=is_stale) for _ in range(30)]
@@ -258,4 +259,4 @@ def test_many_reads_of_some_hundred_keys_take_several_passes(world, keys, is_sta
         taken = keys.keys.take_answers()
         assert len(taken) <= 2 * module.ROWS_A_PASS // 500
         answers += [(number, len(answer.kvs)) for number, answer in taken]
-    assert answers == [(number, 500) for number in numbers]
+    assert answers == [(number, count) for number in numbers]

@@ -48,6 +48,8 @@ REQUEST_BYTES_MAX: Final = 1536 * 1024
 """As in etcd."""
 REQUEST_BYTES_MIN: Final = 200
 """What a request counts for at least."""
+ROW_BYTES: Final = 256
+"""To send so many bytes takes the time of one more row.  A range's first row stands for all."""
 OVERLOAD: Final = 8
 """So many times `outstanding_bytes_max` are refused."""
 _REFUSALS: Final = {
@@ -444,8 +446,8 @@ class KeyRequests(KeysListener):
         try:
             response = keyspaces.read(keys, request)
             self._answer(number, response)
-            if isinstance(response, RangeResponse):
-                self._answered_rows += len(response.kvs)
+            if isinstance(response, RangeResponse) and response.kvs:
+                self._answered_rows += len(response.kvs) * (1 + len(response.kvs[0]) // ROW_BYTES)
             elif isinstance(response, ConsulResponse):
                 self._answered_rows += ENTRY_WEIGHT * len(response.entries)
         except Refusal as refusal:
