@@ -6,6 +6,7 @@ import gc
 import logging
 import socket
 import struct
+from itertools import pairwise
 from types import SimpleNamespace
 
 import attrs
@@ -18,7 +19,8 @@ from zkpy.limits import Limits
 from zkpy.server.app import EXIT_HALTED, EXIT_STOPPED
 from zkpy.server.clock import monotonic_ms, monotonic_ns
 from zkpy.server.disk.housekeeping import SNAPSHOT_BACKLOG_MAX
-from zkpy.server.driver import CLOSES_PER_PASS, INBOX_BYTES
+from zkpy.server.driver import CLOSES_PER_PASS, INBOX_BYTES, RELEASES_PER_PASS
+from zkpy.server.in_process_link import InProcessLink
 from zkpy.server.log_limits import LOG_BURST
 from zkpy.server.serving.tcp import ACCEPTORS
 
@@ -208,6 +210,25 @@ async def test_reading_stops_while_the_core_is_overloaded():
         writer.write(b"two")
         assert await reader.readexactly(3) == b"two"
         assert bench.server.clients.links[1].reading
+
+
+async def test_many_held_connections_are_released_in_several_steps():
+    async with Bench() as bench:
+        driver, counts = bench.server.driver, [0]
+        bench.core.is_overloaded = True
+        links = [
+            InProcessLink(driver, "here", lambda data: None, lambda: None)
+            for _ in range(2 * RELEASES_PER_PASS + 1)
+        ]
+        for link in links:
+            link.say(b"one")
+        await bench.core.until_called("ready", bench.core.passes + 1)
+        bench.core.is_overloaded = False  # some were checked before this
+        driver.request_pass()
+        while counts[-1] < len(links):
+            await asyncio.sleep(0)
+            counts.append(sum(link.reading for link in links))
+        assert max(after - before for before, after in pairwise(counts)) == RELEASES_PER_PASS
 
 
 async def test_connections_per_address_are_bounded():

@@ -53,6 +53,7 @@ from zkpy.replica.long_txns import LongTxns
 from zkpy.replica.membership import MembershipRules, shown, version_of
 from zkpy.replica.read_only import ReadOnlyBackend
 from zkpy.replica.snapshots import OwnSnapshots, ReceivedSnapshot, SentSnapshots, load_state
+from zkpy.replica.time_slice import TimeSlice, standing_clock
 from zkpy.state.apply import ReplicatedState
 from zkpy.state.keys.work import ALL, ROWS_A_PASS, Later
 from zkpy.wire import forwarding
@@ -112,6 +113,8 @@ class ReplicaOptions:
     """`audit.enable`: see `take_audit`."""
     return_ms: int = 0
     """How long sessions may take to come back after the start; 0: their own timeouts."""
+    clock_ns: Callable[[], int] = standing_clock
+    """Read during a step, only to decide where work pauses: see `TimeSlice`."""
 
 
 class Replica(ClientServer):
@@ -150,6 +153,8 @@ class Replica(ClientServer):
         """A batch was saved, and its entries are not applied yet."""
         self._behind = False
         """More entries are committed than one pass may apply: the next one continues."""
+        self._applying = False
+        """The inputs of this pass have applied entries: they share one time slice."""
         self._state = load_state(recovered)
         self._long: Iterator[None] | None = None
         """A transaction that is applied in parts."""
@@ -173,6 +178,7 @@ class Replica(ClientServer):
             suspect=recovered.suspect is not None,
         )
         self.incarnation = rng.getrandbits(62)  # mypyc keeps a larger number as an object
+        self._time_slice = TimeSlice(options.clock_ns)
         self.clients = Clients(
             options.server_id,
             self.incarnation,
@@ -183,6 +189,7 @@ class Replica(ClientServer):
             rng,
             Audit() if options.audited else None,
             options.local_sessions,
+            self._time_slice,
         )
         self._welcome = False
         """Whether the present role serves clients."""
@@ -225,6 +232,12 @@ class Replica(ClientServer):
         clients.  A caller that can wait does so while `amid_multi`."""
         if not self._state.is_whole:
             self._finish_long()
+        return self._state
+
+    @property
+    def state_as_is(self) -> ReplicatedState:
+        """The state, maybe with half of a multi: for a caller that shows no client what it reads,
+        or reads one znode that multis leave alone."""
         return self._state
 
     @property
@@ -554,7 +567,7 @@ class Replica(ClientServer):
     # --- the state ---
 
     def _apply_committed(self, changes_max: int = _NEVER) -> None:
-        """Apply committed entries until they have made so many changes.
+        """Apply committed entries until they have made so many changes, or taken their time.
 
         A new backend needs all of them at once: a leader checks writes against the state and its
         own later proposals, and would miss the entries between."""
@@ -573,19 +586,24 @@ class Replica(ClientServer):
         self._state.keys.room = ROWS_A_PASS if may_pause else ALL
         while changes < changes_max:
             entries = self.zab.take_committed(count)
+            if entries and not self._applying:
+                self._applying = True
+                self._time_slice.start()
             done = 0
             try:
                 for entry in entries:
                     if self._diverged:
                         return
-                    changes += self._apply(entry, may_pause)
+                    work = self._apply(entry, may_pause)
+                    changes += work
                     done += 1
                     if self._long is not None:
                         if may_pause:
                             self._behind = True
                             break
                         self._finish_long()
-                    if changes >= changes_max:
+                    is_late = may_pause and self._time_slice.is_up(work, len(entry.data))
+                    if is_late or changes >= changes_max:
                         self._behind = True
                         break
             except Later:  # it has changed nothing
@@ -626,6 +644,8 @@ class Replica(ClientServer):
         elif entry.kind != _CONFIG or not self._apply_voters(entry):
             self._state.apply_other(zxid)
             self.clients.requests.finish_syncs()
+        elif self._long is not None:
+            return count
         self._note_digest(zxid)
         return count
 
@@ -676,14 +696,26 @@ class Replica(ClientServer):
         voters = VoterSet.decode(entry.data).at(entry.zxid)
         change = shown(voters)
         if change is not None:
+            parts = self._long_txns.begin(entry.zxid, *change)
+            if parts is not None:
+                self._long = self._show_voters(parts, voters)
+                return True
             self._apply_txn(entry.zxid, *change)
+        self._note_voters(voters)
+        return change is not None
+
+    def _show_voters(self, parts: Iterator[None], voters: VoterSet) -> Iterator[None]:
+        """Many clients watch the configuration: each of Curator's does."""
+        yield from parts
+        self._note_voters(voters)
+
+    def _note_voters(self, voters: VoterSet) -> None:
         if not voters.joint and not self.options.standalone:
             self.clients.notices.append(
                 f"configuration changed: version {_describe_voters(voters)}"
             )
             self._tell_role()
         self._judge_welcome()
-        return change is not None
 
     def _check_digest(self, zxid: int, expected: int | None) -> None:
         """Compare the digest at a zxid with the one of the log or the leader (A12)."""
@@ -745,7 +777,9 @@ class Replica(ClientServer):
     def ready(self) -> Ready:
         """The output of this pass.  Call it once per pass, after its inputs."""
         if self._unsettled or self._behind:
+            self._applying = False
             self._after_zab(ends_pass=True)
+        self._applying = False
         self.clients.begin_pass()
         self.keys.flush()
         self.backend.flush()
@@ -767,9 +801,9 @@ class Replica(ClientServer):
             self.snapshots.advance(self._state, self.zab.member.window, generation, self._now)
         if is_whole:
             self._sent.advance()
-        elif self.zab.active.begins_snapshot:
-            self._finish_long()
         out = self.zab.ready(*self._vouched_digest(), self._now)
+        if not is_whole and self.zab.active.begins_snapshot:
+            self.zab.stirred = True  # the next pass tries again
         for sid in out.snapshots:
             self._sent.begin(sid, self._state)
         steps = self.snapshots.take_steps()

@@ -10,13 +10,14 @@ Each part has one job, and its own state:
 """
 
 import random
+from collections import deque
 from typing import Final
 
 from zkpy.limits import Limits
 from zkpy.replica.backend import Backend, ReaderProcesses, Upstream
 from zkpy.replica.clients.audit import Audit
 from zkpy.replica.clients.authentication import Authentication
-from zkpy.replica.clients.events import Events
+from zkpy.replica.clients.events import WATCHES_AT_ONCE, Events
 from zkpy.replica.clients.handshake import Handshakes
 from zkpy.replica.clients.identities import Authenticator
 from zkpy.replica.clients.links import Body, ClientLink, LinkTable
@@ -24,6 +25,7 @@ from zkpy.replica.clients.local import LocalSessionRules, LocalSessions
 from zkpy.replica.clients.outstanding import Outstanding, Waiting
 from zkpy.replica.clients.requests import Requests
 from zkpy.replica.clients.watches import Firing
+from zkpy.replica.time_slice import TimeSlice
 from zkpy.state.apply import Applied, ReplicatedState
 from zkpy.state.digest import Change
 from zkpy.wire.codes import OpCode
@@ -34,6 +36,10 @@ _CREATE_SESSION: Final = int(OpCode.CREATE_SESSION)
 TIDY_MS: Final = 1000
 """How long a long list of children is kept for other clients, and how long clients that do not read
 may hold up the large replies of others."""
+FREED_PER_PASS: Final = 4000
+"""Requests of an earlier role that one pass frees, in about 1 ms."""
+_LINK_WEIGHT: Final = 10
+"""A link counts as so many requests."""
 
 
 class Clients:
@@ -50,6 +56,7 @@ class Clients:
         rng: random.Random,
         audit: Audit | None,
         local_sessions: LocalSessionRules | None,
+        time_slice: TimeSlice,
     ) -> None:
         self._state = state
         self.audit = audit
@@ -58,6 +65,7 @@ class Clients:
         self.links = links = LinkTable(limits.frame_bytes_max, self._forget)
         self.failures, self.counts = links.failures, links.counts
         self._authentication = Authentication(authenticator, limits, rng, links)
+        self._refusals = self._authentication.refusals
         self._events = Events(links)
         self.watches = self._events.watches
         self.requests = requests = Requests(
@@ -67,6 +75,7 @@ class Clients:
             self._authentication,
             self._events,
             audit,
+            time_slice,
         )
         self.handshakes = Handshakes(server_id, wall_ms, limits, links, requests)
         self.local: LocalSessions | None = None
@@ -78,6 +87,9 @@ class Clients:
         self.relay: ReaderProcesses | None = None
         """None without reader processes."""
         self._tidy_at = 0
+        self._backend: Backend | None = None
+        self._former: deque[ClientLink] = deque()
+        """Links of earlier roles, which later passes close and free."""
 
     def add_readers(self, relay: ReaderProcesses, backend: Backend) -> None:
         """From now on, reader processes serve clients, too."""
@@ -90,12 +102,16 @@ class Clients:
         self._state = state
 
     def enter(self, backend: Backend, serving: bool, read_only: bool = False) -> None:
-        """Begin a role: close the connections of the one before, with all their requests.
+        """Begin a role.  The connections of the one before get nothing of it; the next passes close
+        them, and forget their requests.
 
         `serving`: all clients are served; `read_only`: only clients that accept reads alone.
         """
-        for link in list(self.links.by_id.values()):
-            self.links.close(link)
+        if backend is self._backend:  # it goes on expiring their sessions
+            for link in self.links.by_session.values():
+                self._upstream.left(link)
+        self._backend = backend
+        self._former.extend(self.links.drop_all())
         if self.audit is not None:
             self.audit.lose()
         state = self._state
@@ -106,9 +122,18 @@ class Clients:
         self._events.enter(state)
         self.requests.enter(state, upstream)
         self.handshakes.enter(state, upstream, serving, read_only)
-        self._upstream = upstream
+        self._upstream: Upstream = upstream
         if self.relay is not None:
             self.relay.enter(state, backend, upstream, serving, read_only)
+
+    def _close_former(self) -> None:
+        room = FREED_PER_PASS
+        while self._former and room > 0:
+            link = self._former.popleft()
+            room -= _LINK_WEIGHT + len(link.queue) + len(link.held)
+            self.links.hang_up(link)
+            self.requests.forget(link)
+            self._events.forget(link)
 
     # --- connections ---
 
@@ -150,6 +175,7 @@ class Clients:
         """Forget a closed connection.  Its session continues until it is closed or expires."""
         link = self.links.by_id.get(link_id)
         if link is not None:
+            self.watches.forget(link_id, WATCHES_AT_ONCE)  # this step has no other work
             self.links.drop(link)
 
     def _forget(self, link: ClientLink) -> None:
@@ -165,7 +191,8 @@ class Clients:
     @property
     def has_work(self) -> bool:
         """Whether `begin_pass` has something to do."""
-        return bool(self._events.leaving or self.handshakes.ahead) or self.requests.has_work
+        left = len(self._former) + len(self._events.leaving) + len(self.handshakes.ahead)
+        return left > 0 or self.requests.has_work
 
     def deadline(self) -> int | None:
         """When `handle_timer` is due; 0: work waits for the next pass."""
@@ -175,6 +202,8 @@ class Clients:
         due = handshakes.deadline() if handshakes.silent else None
         if self.links.blocked and (due is None or self._tidy_at < due):
             due = self._tidy_at
+        if self._refusals and (due is None or self._refusals[0][0] < due):
+            due = self._refusals[0][0]
         if self.local is not None:
             expiry = self.local.deadline()
             if due is None or (expiry is not None and expiry < due):
@@ -187,17 +216,20 @@ class Clients:
             self.requests.forget_lists()
             self.links.forgive_unread()
         self.handshakes.close_silent(now)
+        if self._refusals:
+            self._authentication.send_refusals(now)
         if self.local is not None:
             self.local.handle_timer(now)
 
     def begin_pass(self) -> None:
         """Continue work that earlier passes left."""
+        if self._former:
+            self._close_former()
         if self._events.leaving:
             self._events.forget_more()
         if self.handshakes.ahead:
             self.handshakes.go_on()
-        if self.requests.resting:
-            self.requests.serve_resting()
+        self.requests.begin_pass()
         if self.requests.long_reads.waiting:
             self.requests.read_more()
 

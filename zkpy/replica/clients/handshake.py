@@ -54,6 +54,7 @@ class Handshakes:
         """Begin a role, when all connections of the one before are closed."""
         self._state = state
         self._upstream = upstream
+        self.silent, self.ahead = {}, {}
         self.serving = serving
         """All clients are served."""
         self.read_only = read_only
@@ -86,11 +87,13 @@ class Handshakes:
         return words
 
     def close_silent(self, now: int) -> None:
+        """If many are due, `deadline` stays in the past."""
         late = now - self._limits.handshake_ms
-        while self.silent and next(iter(self.silent.values())).opened_ms <= late:
+        for link in list(islice(self.silent.values(), LINKS_PER_PASS)):
+            if link.opened_ms > late:
+                return
             self._links.counts.handshakes_expired += 1
             patience_s = self._limits.handshake_ms / 1000
-            link = next(iter(self.silent.values()))
             self._links.refuse(link, f"no handshake within {patience_s:g} s")
 
     def receive(self, link: ClientLink, data: bytes) -> None:

@@ -47,6 +47,7 @@ class LongReads:
         self._state = state
         self._reads = reads
         reads.room = self._room
+        self.waiting, self.begun = {}, None
 
     def forget(self, link: ClientLink) -> None:
         if link.id in self.waiting:
