@@ -178,7 +178,7 @@ def test_a_lease_ends_with_its_keys_unless_it_is_renewed(world, keys):
         assert keys.renew(5).ttl == 10
     world.advance(4000)
     found = keys.time_to_live(5)
-    assert (found.ttl, found.granted, found.keys) == (6, 10, [b"a", b"b"])
+    assert (found.ttl, found.granted, sorted(found.keys)) == (6, 10, [b"a", b"b"])
     revision = keys.keys.status().revision
     world.advance(5000)
     assert len(keys.get(b"a", range_end=b"c")) == 2
@@ -243,3 +243,20 @@ def test_a_client_that_has_gone_gets_no_answer(world, keys):
     keys.keys.forget(number)
     world.run()
     assert keys.keys.take_answers() == [] and keys.get(b"a") == [b""] and not keys.keys.overloaded
+
+
+@pytest.mark.parametrize("is_stale", [False, True])
+@pytest.mark.parametrize(("count", "size"), [(500, 0), (1, 500 * module.ROW_BYTES)])
+def test_many_reads_that_are_not_long_take_several_passes(world, keys, is_stale, count, size):
+    for number in range(count):
+        keys.keys.write(pb.PutRequest(key=b"%d" % number, value=bytes(size)), world.now)
+    keys.put(b"a")
+    read = pb.RangeRequest(key=b"0", range_end=b"a")
+    numbers = [keys.keys.read(read, world.now, is_stale=is_stale) for _ in range(30)]
+    answers = []
+    while not answers or keys.keys.deadline() == 0:
+        world.step()
+        taken = keys.keys.take_answers()
+        assert len(taken) <= 2 * module.ROWS_A_PASS // 500
+        answers += [(number, len(answer.kvs)) for number, answer in taken]
+    assert answers == [(number, count) for number in numbers]

@@ -140,7 +140,7 @@ class CatalogSite:
         self._check_runner = CheckRunner(
             self._client,
             lambda: replica.state.tree,
-            step_runner.until_free,
+            step_runner.pace,  # hundreds of checks may expire in one pass
             self._catalog,
             self._registrations,
             calls,
