@@ -14,7 +14,6 @@ fields.  These functions read that declaration from a `Layout`, one for each cla
 length:  each is compared with the bytes left.
 """
 
-from collections.abc import Generator
 from typing import Any, Final
 
 from librt.strings import BytesWriter
@@ -32,8 +31,6 @@ MESSAGE: Final = 6
 PACKED: Final = 7
 """A message that stays as its bytes: `KeyValue` is stored, sent and compared that way."""
 
-ITEMS_A_PART: Final = 10_000
-"""Items of a repeated field that are written at once where a message is encoded in parts."""
 DEPTH_MAX: Final = 64
 """Messages within messages; a transaction takes two for each transaction within it."""
 
@@ -114,36 +111,6 @@ def encode(layout: Layout, message: object) -> bytes:
         else:
             _write_items(out, field, value)
     return out.getvalue()
-
-
-def encode_in_parts(
-    layout: Layout, message: object, parts: list[bytes]
-) -> Generator[None, None, None]:
-    """Add the message's bytes to `parts`, in steps of some ms where it holds very many others."""
-    out = BytesWriter()
-    for field in layout.fields:
-        value: Any = getattr(message, field.name)
-        if value is field.default or value == field.default:
-            continue
-        if field.kind == MESSAGE:
-            assert field.message is not None
-            for item in value if field.is_repeated else [value]:
-                inner: list[bytes] = []
-                yield from encode_in_parts(field.message, item, inner)
-                out.write(field.tag)
-                write_varint(out, sum([len(part) for part in inner]))
-                parts.append(out.getvalue())
-                parts += inner
-                out = BytesWriter()
-        elif not field.is_repeated:
-            _write_field(out, field, value)
-        else:
-            for start in range(0, len(value), ITEMS_A_PART):
-                _write_items(out, field, value[start : start + ITEMS_A_PART])
-                parts.append(out.getvalue())
-                out = BytesWriter()
-                yield
-    parts.append(out.getvalue())
 
 
 def _write_items(out: BytesWriter, field: FieldLayout, values: Any) -> None:

@@ -46,7 +46,6 @@ def test_a_listing_holds_the_names_in_order_of_creation(seed, alphabet):
             names[name] = None
     assert joined(made) == encode_ustrings(list(names))
     assert list(made) == list(names) and len(made) == len(names)
-    assert sorted(listing.as_list(made)) == sorted(names)
     for prefix in ("a", alphabet[:2], "none"):
         some = [name for name in names if name.startswith(prefix)]
         found = [listing.select(block, prefix.encode()) for block in made.blocks()]

@@ -8,7 +8,6 @@ This costs 4 bytes and the text for each name; a znode takes some 400.
 """
 
 from collections.abc import Iterable, Iterator
-from itertools import chain
 from struct import Struct
 from typing import TYPE_CHECKING, Final
 
@@ -73,10 +72,6 @@ class Listing:
         for block in list(self._blocks.values()):
             yield from _decode_names(block)
         yield from fresh
-
-    def as_list(self) -> list[str]:
-        """In any order, but ten times as fast as an iteration, which decodes the names."""
-        return list(chain.from_iterable([part.rows for part in self._numbers.parts()]))
 
     def add(self, name: str) -> None:
         self._numbers[name] = self._number
@@ -160,11 +155,6 @@ def remove_name(names: Names, name: str) -> Names:
         return names if len(names) >= NARROW else dict.fromkeys(names)
     del names[name]
     return names
-
-
-def as_list(names: Names) -> list[str]:
-    """The names, in any order where there are many."""
-    return names.as_list() if isinstance(names, Listing) else list(names)
 
 
 def blocks_of(names: Names) -> list[bytes]:
