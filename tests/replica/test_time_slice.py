@@ -107,7 +107,8 @@ def test_slow_entries_are_applied_in_several_passes(world):
     zxids = [world.replica.zxid]
     while world.step():
         zxids.append(world.replica.zxid)
-    assert [b - a for a, b in itertools.pairwise(zxids) if b > a] == [COUNT // 10] * 10
+    counts = [b - a for a, b in itertools.pairwise(zxids) if b > a]
+    assert counts == [4, 8, 8, 8, 8, 4], "once it is behind, a pass has twice the time"
     assert all(each.replies for each in writers)
 
 

@@ -579,6 +579,7 @@ class Replica(ClientServer):
         elif self._long is not None:
             self._apply_more()
             return  # also behind the last part: snapshots go on between two of them
+        steps = 2 if self._behind else 1  # a follower with many readers must keep up
         self._behind = False
         applied = changes = 0
         count = APPLY_ENTRIES
@@ -588,7 +589,7 @@ class Replica(ClientServer):
             entries = self.zab.take_committed(count)
             if entries and not self._applying:
                 self._applying = True
-                self._time_slice.start()
+                self._time_slice.start(steps)
             done = 0
             try:
                 for entry in entries:

@@ -28,8 +28,8 @@ class TimeSlice:
         self._until = 0
         self._work = 0
 
-    def start(self) -> None:
-        self._until = self._clock_ns() + STEP_NS
+    def start(self, steps: int = 1) -> None:
+        self._until = self._clock_ns() + steps * STEP_NS
         self._work = 0
 
     def is_up(self, work: int, size: int) -> bool:
