@@ -48,6 +48,16 @@ def test_a_large_instance_is_not_lost_if_it_is_noted_amid_a_multi_below_it():
     assert ids(catalog.entries(tree.data, "orders")) == ["a"]
 
 
+def test_an_instance_that_went_without_an_event_is_freed():
+    """There are no events while a member is without a leader."""
+    tree, catalog = Tree(), Catalog("/services")
+    tree.create("/services/orders/a", instance("orders", "a"))
+    assert ids(catalog.entries(tree.data, "orders")) == ["a"]
+    tree.delete("/services/orders/a")
+    finish(catalog.load(tree.data))
+    assert not (catalog._entries or catalog._read or catalog._shown)
+
+
 def test_metadata_are_shown_as_tags():
     tree, catalog = Tree(), Catalog("/services")
     data = instance("web", "a", **{"traefik.enable": "true", "tags": "v2, eu", "weight": "7"})

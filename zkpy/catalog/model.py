@@ -186,7 +186,11 @@ class Catalog:
         return path in tree.nodes and (path in tree.children or not tree.data_of(path))
 
     def load(self, tree: DataTree) -> Steps[None]:
-        """Note all that there is."""
+        """Note all that there is, and what has gone without a `note`."""
+        for path in [*self._read]:
+            if path not in tree.nodes:
+                self.note(tree, path)
+            yield
         for top in (self.base, registration_paths.RECORDS):
             self._advance(tree, top)
         for path in tree.walk(self.base):
