@@ -1,5 +1,6 @@
 """The port for etcd's clients: real connections, TLS, and a change of leader."""
 
+import asyncio
 import http.client
 import json
 import queue
@@ -8,7 +9,7 @@ import socket
 import subprocess
 import time
 import urllib.request
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import grpc
 import pytest
@@ -16,6 +17,7 @@ import pytest
 from tests.etcd.client import calls_of, watch_call
 from tests.real_ensemble import RealEnsemble
 from tests.server.authority import Authority, lines_of
+from zkpy.server.etcd.gateway import GatewaySite, JsonCall
 from zkpy.server.etcd.port import WRITES_AT_ONCE, EtcdConnection
 from zkpy.testing.realserver import HOST, RealServer, free_ports
 from zkpy.wire.etcd import (
@@ -268,3 +270,16 @@ def test_a_long_answer_leaves_in_several_passes():
         connection.flush()
         assert transport.write.call_count == writes
         port.come_back.assert_called_once_with(connection)
+
+
+def test_a_stream_of_json_that_goes_on_asks_for_a_pass():
+    """Else a watch that is far behind would wait for a tick after each few messages."""
+    api, on_input, call = Mock(has_more=False), Mock(), JsonCall(Mock(headers={}))
+    api.resume.side_effect = lambda _: setattr(api, "has_more", True)
+    call.reply(PutRequest())
+
+    async def read():
+        site = GatewaySite(api, HOST, 1, on_input, AsyncMock())
+        return [piece async for piece in site._stream(call)]
+
+    assert asyncio.run(read()) == [b'{"result":{}}\n'] and on_input.called

@@ -159,6 +159,8 @@ class GatewaySite:
                 await self._step_runner.pace()
                 message = call.messages.pop(0)
                 self._api.resume(call)
+                if self._api.has_more:
+                    self._on_input()
                 for piece in to_pieces(message, '{"result":', "}\n"):
                     yield piece
             assert call.status is not None
