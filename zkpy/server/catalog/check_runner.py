@@ -40,6 +40,8 @@ log = logging.getLogger("zkpy.server")
 LOCK: Final = f"{registration_paths.RECORDS}/:keeper"
 """No service has a name with a colon there."""
 RETRY_S: Final = 1.0
+CANCELLED_AT_ONCE: Final = 100
+"""Tasks in one round of the event loop: to end them takes some 2 ms."""
 CALLED: Final = (HTTP, TCP)
 """The kinds of checks that call the service."""
 
@@ -71,9 +73,9 @@ class CheckRunner:
     def stop(self) -> None:
         """The connection is lost: another member may take over."""
         self._has_seat = False
-        for task in (self._seating, *self._tasks.values()):
-            if task is not None:
-                task.cancel()
+        if self._seating is not None:
+            self._seating.cancel()
+        _cancel([*self._tasks.values()])
         self._seating = None
         self._tasks, self._changed = {}, {}
 
@@ -113,14 +115,13 @@ class CheckRunner:
         if record in self._changed:
             self._changed[record].set()
         elif (service := self._catalog.record(tree, record)) and needs_care(service):
-            self._changed[record] = asyncio.Event()
-            self._tasks[record] = asyncio.create_task(guarded(self._look_after, record))
+            self._changed[record] = changed = asyncio.Event()
+            self._tasks[record] = asyncio.create_task(guarded(self._look_after, record, changed))
 
     # --- one service
 
-    async def _look_after(self, record: str) -> None:
+    async def _look_after(self, record: str, changed: asyncio.Event) -> None:
         """Run until the service is gone, or needs no care."""
-        changed = self._changed[record]
         try:
             async with asyncio.TaskGroup() as group:
                 running: dict[str, _Running] = {}
@@ -237,6 +238,14 @@ class _Running:
     check: Check
     """Its definition, without its state."""
     task: asyncio.Task[None]
+
+
+def _cancel(tasks: list[asyncio.Task[None]]) -> None:
+    """Thousands take several rounds of the event loop."""
+    for _ in range(min(len(tasks), CANCELLED_AT_ONCE)):
+        tasks.pop().cancel()
+    if tasks:
+        asyncio.get_running_loop().call_soon(_cancel, tasks)
 
 
 def needs_care(service: Service) -> bool:
