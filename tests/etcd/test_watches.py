@@ -3,8 +3,10 @@
 import pytest
 
 from tests.etcd.scene import Scene
-from zkpy.etcd.api import pack_event
+from zkpy.etcd.api import WATCHES_A_PASS, pack_event
+from zkpy.replica.keys.watches import TAKEN_MAX
 from zkpy.state.keys.keyspaces import ETCD
+from zkpy.state.keys.work import ROWS_A_PASS
 from zkpy.wire.etcd import (
     CompactionRequest,
     DeleteRangeRequest,
@@ -120,6 +122,58 @@ def test_progress_is_told_when_all_watches_are_up_to_date(scene, stream):
     assert (progress.watch_id, progress.header.revision) == (-1, revision)
     stream.request(create(key=b"a", start_revision=revision + 10))
     assert stream.request(PROGRESS) == []  # one has not begun
+
+
+def test_progress_is_told_after_the_news_of_many_watches(scene, stream):
+    for _ in range(3 * TAKEN_MAX):
+        stream.running.receive(create(key=b"a"))
+    stream.news()
+    scene.api.keys.write(PutRequest(key=b"a"), scene.solo.now)
+    scene.solo.run()
+    scene.api.deliver(scene.solo.now)  # the client hears that its write is done
+    *told, progress = stream.request(PROGRESS)
+    assert (progress.watch_id, progress.header) == (-1, told[-1].header)
+    assert len(events(told)) == 3 * TAKEN_MAX
+
+
+def test_many_quiet_watches_say_how_far_they_are_in_several_passes(scene, stream):
+    """What happens between the passes counts."""
+    count = WATCHES_A_PASS + 3
+    for number in range(count):
+        stream.running.receive(create(key=b"%d" % number, progress_notify=True))
+    stream.news()
+    scene.api.tick(scene.solo.now + 6000)
+    assert [each.watch_id for each in stream.messages] == [*range(WATCHES_A_PASS)]
+    stream.running.receive(WatchRequest(cancel_request=WatchCancelRequest(watch_id=count - 3)))
+    stream.messages.clear()
+    revision = put(scene, b"%d" % (count - 1))
+    told = [(each.watch_id, len(each.events), each.header.revision) for each in stream.news()]
+    assert told == [(count - 1, 1, revision), (count - 2, 0, revision)]
+
+
+def test_many_watches_end_in_several_passes(scene, stream):
+    for _ in range(2 * WATCHES_A_PASS + 1):
+        stream.running.receive(create(key=b"a", progress_notify=True))
+    scene.api.tick(scene.solo.now + 6000)
+    scene.api.end(stream)
+    stream.messages.clear()
+    scene.api.deliver(scene.solo.now)
+    assert len(scene.api.keys._watches) == WATCHES_A_PASS + 1 and scene.api.has_more
+    put(scene, b"a")
+    assert not scene.api.keys._watches and not stream.messages
+
+
+def test_passes_end_when_the_last_watch_leaves_amid_many_changes(scene, stream):
+    stream.request(create(key=b"a"))
+    for number in range(3 * ROWS_A_PASS):
+        scene.api.keys.write(PutRequest(key=b"%d" % number), scene.solo.now)
+    while scene.api.keys.count() < 3 * ROWS_A_PASS:
+        scene.solo.step()
+    scene.api.deliver(scene.solo.now)
+    assert scene.api.has_more
+    scene.api.end(stream)
+    scene.api.deliver(scene.solo.now)
+    assert not scene.api.has_more
 
 
 def test_quiet_watches_say_how_far_they_are(scene, stream):

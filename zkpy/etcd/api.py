@@ -39,6 +39,8 @@ but Kubernetes has it say so every 5 seconds."""
 CHANGES_MAX: Final = 2000
 """About how many changes of a watch are read, and sent, at once.  If there are more, the message
 has the revision of the last one, not the present one as in etcd: some clients go on from it."""
+WATCHES_A_PASS: Final = 1000
+"""So many tell their progress, or end, in one pass: in some 1.5 ms."""
 COPIED_MAX: Final = 256 * 1024
 COPIED_ROW_MAX: Final = 256
 """Bytes from which a message of a watch is long, and a row in it."""
@@ -67,7 +69,12 @@ class ProgressTeller:
     """Tells a client how far its watches are."""
 
     @abstractmethod
-    def notify_progress(self) -> None: ...
+    def notify_progress(self) -> None:
+        """It is time to: it joins `Api.telling` if it has anything to tell."""
+
+    @abstractmethod
+    def tell_progress(self, room: int) -> int:
+        """No watch has news: tell of so many at most, and return their number."""
 
 
 class _Reply(Waiter):
@@ -172,6 +179,10 @@ class Api:
         self.passing: dict[Call, Waiter] = {}
         """Calls with more work to do: one of them goes on in each pass."""
         self.watch_streams: dict[ProgressTeller, None] = {}
+        self.telling: dict[ProgressTeller, None] = {}
+        """Streams with progress to tell."""
+        self.abandoned: list[int] = []
+        """Watches of the core whose streams are over."""
         self._needing_leader: dict[Call, None] = {}
         """Streams that end when there is no leader for long."""
         self._leaderless_since: int | None = None
@@ -283,7 +294,9 @@ class Api:
     def has_more(self) -> bool:
         """Whether there is work for another pass of the core."""
         keys = self.keys
-        return bool(self.passing) or keys.has_news or keys.last_number != self._last_number
+        if self.passing or self.telling or self.abandoned:
+            return True
+        return keys.has_news or keys.last_number != self._last_number
 
     def deliver(self, now: int) -> None:
         """Hand out answers and news."""
@@ -293,7 +306,10 @@ class Api:
             self.leader_changes += 1
         if self.keys.revision(ETCD_AUTH) != self._users_revision:
             self._load_users()  # first, so that a client that hears of new rules meets them
+        for _ in range(min(len(self.abandoned), WATCHES_A_PASS)):
+            self.keys.unwatch(self.abandoned.pop())
         self.wake_watches()
+        self.tell_progress()
         for number, answer in self.keys.take_answers():
             waiter = self.waiting.pop(number, None)
             if waiter is not None:
@@ -316,6 +332,12 @@ class Api:
             reader = self.watches.get(watch)
             if reader is not None:
                 self._guard(reader.wake, watch)
+
+    def tell_progress(self) -> None:
+        """It waits while there is news, which clients would miss."""
+        room = WATCHES_A_PASS
+        while self.telling and room > 0 and not self.keys.has_news:
+            room -= self.telling.popitem()[0].tell_progress(room)
 
     def _load_users(self) -> None:
         """Take over users, roles and alarms."""
@@ -364,10 +386,11 @@ class Api:
         ticking, self.ticking = self.ticking, {}
         for waiter in ticking.values():
             self._guard(waiter.answered, None)
-        if now >= self._progress_at and not self.keys.has_news:  # which clients would miss
+        if now >= self._progress_at:
             self._progress_at = now + PROGRESS_MS
-            for stream in list(self.watch_streams):
+            for stream in self.watch_streams:
                 stream.notify_progress()
+        self.tell_progress()
 
     def resume(self, call: Call) -> None:
         """The client reads on."""

@@ -78,6 +78,10 @@ class WatchStream(Stream, Waiter, WatchReader, ProgressTeller):
         """Numbers of watches that wait until the client has read."""
         self._notified: dict[int, _Watch] = {}
         """Those whose clients want to hear of their progress, by id."""
+        self._due: list[_Watch] = []
+        """Those of them whose turn it is."""
+        self._is_asked = False
+        """Whether the client waits to hear how far all watches are."""
         self._next_id = 0
         api.watch_streams[self] = None
 
@@ -87,15 +91,20 @@ class WatchStream(Stream, Waiter, WatchReader, ProgressTeller):
         elif request.cancel_request is not None:
             self._cancel(request.cancel_request.watch_id)
         elif request.progress_request is not None:
-            self._tell_progress()
+            self._is_asked = True
+            self._api.telling[self] = None
+            self._api.wake_watches()
+            self._api.tell_progress()
 
     def client_done(self) -> None:
         """Events go on."""
 
     def close(self) -> None:
         del self._api.watch_streams[self]
+        self._api.telling.pop(self, None)
         for number in self._by_number:
-            self._api.unwatch(number)
+            del self._api.watches[number]
+        self._api.abandoned.extend(self._by_number)
 
     # --- requests
 
@@ -231,26 +240,33 @@ class WatchStream(Stream, Waiter, WatchReader, ProgressTeller):
 
     # --- progress
 
-    def _tell_progress(self) -> None:
-        """Say how far all watches are, if there are any and all are up to date."""
-        self._api.wake_watches()
-        begun = [self._has_begun(each) for each in self._by_id.values()]
-        if begun and all(begun) and not self._behind and not self._api.keys.has_news:
-            self._send(WatchResponse(watch_id=NO_WATCH))
+    def notify_progress(self) -> None:
+        if self._notified and self._call.has_room:
+            self._due = self._due or list(self._notified.values())
+            self._api.telling[self] = None
+
+    def tell_progress(self, room: int) -> int:
+        """Say it for each watch that wants to hear of it, and has had no event since.  If the
+        client has asked, say how far all watches are, if there are any and all are up to date."""
+        if self._is_asked:
+            self._is_asked = False
+            begun = [self._has_begun(each) for each in self._by_id.values()]
+            if begun and all(begun) and not self._behind:
+                self._send(WatchResponse(watch_id=NO_WATCH))
+        due, self._due = self._due[:room], self._due[room:]
+        header = self._api.pack_events(self._api.status.revision, []) if due else b""
+        for watch in due:
+            is_up_to_date = watch.number in self._by_number and watch.number not in self._behind
+            if watch.is_quiet and is_up_to_date and self._has_begun(watch):
+                self._call.send_encoded(WatchResponse, header + watch.packed_id)
+            watch.is_quiet = True
+        if self._due:
+            self._api.telling[self] = None
+        return len(due)
 
     def _has_begun(self, watch: _Watch) -> bool:
         """Else its client would go on from a revision before its start."""
         return watch.request.start_revision <= self._api.status.revision
-
-    def notify_progress(self) -> None:
-        """Say it for each watch that wants to hear of it, and has had no event since."""
-        if not self._call.has_room:
-            return
-        header = self._api.pack_events(self._api.status.revision, []) if self._notified else b""
-        for watch in list(self._notified.values()):
-            if watch.is_quiet and watch.number not in self._behind and self._has_begun(watch):
-                self._call.send_encoded(WatchResponse, header + watch.packed_id)
-            watch.is_quiet = True
 
     def _send(self, response: WatchResponse) -> None:
         self._api.sign(response)

@@ -252,7 +252,7 @@ class KeyWatches:
     @property
     def has_news(self) -> bool:
         """Whether the last `take` has left some."""
-        return self._has_unseen or bool(self._news)
+        return bool(self._watches) and (self._has_unseen or bool(self._news))
 
     def _look(self, changes_max: int = ROWS_A_PASS) -> None:
         """Find the watches that cover what has changed, or a part of that."""
