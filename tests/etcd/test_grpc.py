@@ -13,8 +13,14 @@ from zkpy.etcd.grpc import (
     GrpcConnection,
 )
 from zkpy.etcd.kv import ROW_BYTES
+from zkpy.state.keys.keyspaces import ETCD
+from zkpy.state.keys.work import ROWS_A_PASS
 from zkpy.wire.etcd import (
+    LeaseGrantRequest,
     LeaseKeepAliveRequest,
+    LeaseLeasesRequest,
+    LeaseRevokeRequest,
+    LeaseTimeToLiveRequest,
     PutRequest,
     RangeRequest,
     RequestOp,
@@ -113,6 +119,7 @@ def test_a_long_answer_is_encoded_in_several_passes(scene, monkeypatch, value):
     assert client.data == b"\0" + len(whole).to_bytes(4, "big") + whole
 
 
+@pytest.mark.patches
 def test_answers_that_are_being_encoded_count_as_unread(scene, monkeypatch):
     monkeypatch.setattr("zkpy.etcd.grpc.QUEUED_BYTES_MAX", MIB)
     scene.ask("Put", PutRequest(key=b"a", value=bytes(MIB)))
@@ -125,3 +132,39 @@ def test_answers_that_are_being_encoded_count_as_unread(scene, monkeypatch):
     client.pass_on()
     assert [client.statuses[each] for each in streams] == [None, b"%d" % RESOURCE_EXHAUSTED]
     assert client.server.encoding_bytes == 0
+
+
+def ask_in_passes(scene, name, request):
+    """The response, and how many passes it takes.  Over gRPC it is the same, and takes more."""
+    client, start = Client(scene), scene.passes
+    response = scene.ask(name, request)
+    whole, passes = response.encode(), scene.passes - start
+    stream, start = client.open(f"/etcdserverpb.Lease/{name}"), scene.passes
+    client.h2.increment_flow_control_window(MIB)
+    client.h2.increment_flow_control_window(MIB, stream)
+    client.send(stream, request, ends=True)
+    assert scene.passes - start > passes and client.data[5:] == whole
+    return response, passes
+
+
+def test_many_leases_are_listed_in_several_passes(scene):
+    leases = [*range(1, 4 * ROWS_A_PASS + 2)]
+    for lease in leases:
+        scene.api.keys.write(LeaseGrantRequest(ID=lease, TTL=100), scene.solo.now)
+    scene.run()
+    response, passes = ask_in_passes(scene, "LeaseLeases", LeaseLeasesRequest())
+    assert passes >= 4 and [each.ID for each in response.leases] == leases
+
+
+def test_many_keys_of_a_lease_are_sorted_in_several_passes(scene):
+    scene.ask("LeaseGrant", LeaseGrantRequest(ID=1, TTL=100))
+    keys = [b"%d" % number for number in range(4 * ROWS_A_PASS + 1)]
+    for key in keys:
+        scene.api.keys.write(PutRequest(key=key, lease=1), scene.solo.now)
+    scene.run()
+    request = LeaseTimeToLiveRequest(ID=1, keys=True)
+    response, passes = ask_in_passes(scene, "LeaseTimeToLive", request)
+    assert passes >= 10 and response.keys == sorted(keys)
+    scene.ask("LeaseRevoke", LeaseRevokeRequest(ID=1))
+    deleted = scene.api.keys.keyspace(ETCD).history[len(keys) :]
+    assert [change.key for change in deleted] == sorted(keys)

@@ -9,6 +9,8 @@ from zkpy.state.keys.row import pack
 from zkpy.wire.etcd import (
     Event,
     LeaseKeepAliveRequest,
+    LeaseLeasesResponse,
+    LeaseStatus,
     RangeResponse,
     ResponseHeader,
     ResponseOp,
@@ -60,3 +62,8 @@ def test_a_long_answer_is_written_in_pieces():
         assert found["responses"][0]["response_range"]["kvs"][2:4] == shown
     event = WatchResponse(events=[Event(kv=rows[2]).encode()])
     assert json.loads(b"".join(to_pieces(event))) == {"events": [{"kv": shown[0]}]}
+
+
+def test_leases_are_written_like_other_messages():
+    message = LeaseLeasesResponse(leases=[LeaseStatus(ID=-7), LeaseStatus()])
+    assert [*to_pieces(message)] == [b'{"leases":[{"ID":"-7"},{}]}']

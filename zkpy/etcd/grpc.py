@@ -18,8 +18,15 @@ from zkpy.etcd.hpack import HeaderField, literal
 from zkpy.etcd.http2 import Connection, Event
 from zkpy.etcd.kv import PART_BYTES, ROW_BYTES, in_parts
 from zkpy.etcd.methods import BY_PATH, Method
+from zkpy.state.keys.work import ROWS_A_PASS
 from zkpy.wire.errors import RemoteProtocolError
-from zkpy.wire.etcd import DeleteRangeResponse, RangeResponse, TxnResponse
+from zkpy.wire.etcd import (
+    DeleteRangeResponse,
+    LeaseLeasesResponse,
+    LeaseTimeToLiveResponse,
+    RangeResponse,
+    TxnResponse,
+)
 from zkpy.wire.protobuf import MESSAGE, encode_varint
 from zkpy.wire.protobuf_message import Message, layout_of
 
@@ -142,6 +149,10 @@ def _size_of(response: Message) -> int:
         rows = response.kvs
     elif isinstance(response, DeleteRangeResponse):
         rows = response.prev_kvs
+    elif isinstance(response, LeaseTimeToLiveResponse):
+        rows = response.keys
+    elif isinstance(response, LeaseLeasesResponse):
+        size = len(response.leases) * ROW_BYTES
     elif isinstance(response, TxnResponse):
         for each in response.responses:
             inner = each.response_range or each.response_delete_range or each.response_txn
@@ -168,7 +179,11 @@ def _encode_in_parts(message: Message, parts: list[bytes]) -> Part:
     kind = type(message)
     for field in layout_of(kind).fields:
         value = getattr(message, field.name)
-        if field.kind == MESSAGE and value is not None:
+        if kind is LeaseLeasesResponse and field.is_repeated:
+            for at in range(0, len(value), ROWS_A_PASS):
+                parts.append(LeaseLeasesResponse(leases=value[at : at + ROWS_A_PASS]).encode())
+                yield Pass()
+        elif field.kind == MESSAGE and value is not None:
             for item in value if field.is_repeated else [value]:
                 inner: list[bytes] = []
                 yield from _encode_in_parts(item, inner)

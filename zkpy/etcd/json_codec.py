@@ -9,12 +9,11 @@ import json
 import re
 from base64 import b64encode
 from collections.abc import Iterator, Sequence
-from functools import partial
 from typing import Any, Final, TypeVar
 
 from zkpy.state.keys.row import Fields, key_of
 from zkpy.wire import protobuf
-from zkpy.wire.etcd import KeyValue
+from zkpy.wire.etcd import KeyValue, LeaseStatus
 from zkpy.wire.protobuf import FieldLayout, Layout
 from zkpy.wire.protobuf_message import Message, layout_of
 
@@ -24,7 +23,7 @@ MESSAGES_MAX: Final = 10_000
 _SPACE: Final = re.compile(r"\s*")
 _UNDERSCORE: Final = re.compile("_([a-z])")
 _URL_SAFE: Final = str.maketrans("-_", "+/")
-_dump = partial(json.dumps, separators=(",", ":"))
+_dump = json.JSONEncoder(separators=(",", ":")).encode
 _Kind = TypeVar("_Kind", bound=Message)
 
 
@@ -70,7 +69,9 @@ def _write_items(field: FieldLayout, items: Sequence[Any]) -> Iterator[str]:
     for item in items:
         yield between
         between = ","
-        if field.kind == protobuf.MESSAGE:
+        if type(item) is LeaseStatus and item.ID:  # there may be many
+            yield f'{{"ID":"{item.ID}"}}'
+        elif field.kind == protobuf.MESSAGE:
             assert inner is not None
             yield from _write(inner, item)
         elif inner is not None and inner.make is KeyValue:

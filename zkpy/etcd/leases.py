@@ -1,12 +1,15 @@
 """Lease: keys that end when their client is silent."""
 
 import random
+from heapq import merge
+from itertools import islice
 from typing import Any, Final
 
 from zkpy.etcd.api import Api
-from zkpy.etcd.calls import Call, Steps, Stream, Waiter
+from zkpy.etcd.calls import Call, Pass, Steps, Stream, Waiter
 from zkpy.replica.keys.requests import LeaseTime
 from zkpy.state.keys.refusals import Refusal
+from zkpy.state.keys.work import ROWS_A_PASS
 from zkpy.wire.etcd import (
     LeaseGrantRequest,
     LeaseKeepAliveRequest,
@@ -38,13 +41,31 @@ def revoke(api: Api, call: Call, request: LeaseRevokeRequest) -> int:
 def time_to_live(api: Api, call: Call, request: LeaseTimeToLiveRequest) -> Steps:
     time: LeaseTime = yield api.keys.time_to_live(request.ID, api.now)
     response = LeaseTimeToLiveResponse(ID=request.ID, TTL=time.ttl, grantedTTL=time.granted)
-    if request.keys:
+    if request.keys and len(time.keys) > ROWS_A_PASS:
+        api.sign(response)  # with the revision of these keys
+        runs: list[list[bytes]] = []
+        for at in range(0, len(time.keys), ROWS_A_PASS):
+            runs.append(sorted(time.keys[at : at + ROWS_A_PASS]))
+            yield Pass()
+        merged = merge(*runs)
+        keys: list[bytes] = []
+        for _ in runs:
+            keys.extend(islice(merged, ROWS_A_PASS))
+            yield Pass()
+        response.keys = keys
+    elif request.keys:
         response.keys = sorted(time.keys)
     return response
 
 
-def list_leases(api: Api, call: Call, request: LeaseLeasesRequest) -> LeaseLeasesResponse:
-    return LeaseLeasesResponse(leases=[LeaseStatus(ID=each) for each in api.keys.leases()])
+def list_leases(api: Api, call: Call, request: LeaseLeasesRequest) -> Steps:
+    header = ResponseHeader(revision=api.status.revision)
+    found: list[LeaseStatus] = []
+    for lease in api.keys.leases():
+        found.append(LeaseStatus(ID=lease))
+        if len(found) % ROWS_A_PASS == 0:
+            yield Pass()
+    return LeaseLeasesResponse(header=header, leases=found)
 
 
 class KeepAlive(Stream):

@@ -15,7 +15,9 @@ Where a request concerns many keys, `read`, `gather` and all that call them may 
 """
 
 from abc import abstractmethod
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from heapq import merge
+from itertools import islice
 from typing import Any, Final
 
 from mypy_extensions import i64, trait
@@ -338,12 +340,15 @@ class Keyspace:
         """End a lease, with its keys in byte order."""
         gone = self.leases[lease]
         keys = self._once(len(gone.keys), lambda: list(gone.keys))
-        self._remove(self.gather(self.sort(keys), self._add_rows, []))
+        runs = self.gather(keys, lambda part, found: found.append(sorted(part)), [])
+        self._remove(self.gather(keys, self._add_rows, (merge(*runs), []))[1])
         self._remove_lease(lease)
         self.ended.append((lease, gone.ttl))
 
-    def _add_rows(self, keys: list[bytes], rows: list[bytes]) -> None:
-        for key in keys:
+    def _add_rows(self, part: list[bytes], made: tuple[Iterator[bytes], list[bytes]]) -> None:
+        """Add the rows of the next keys in order, as many as the part has."""
+        keys, rows = made
+        for key in islice(keys, len(part)):
             row = self.table.get(key)
             assert row is not None
             rows.append(row)
