@@ -272,6 +272,13 @@ def test_a_long_answer_leaves_in_several_passes():
         port.come_back.assert_called_once_with(connection)
 
 
+def test_a_client_that_reads_again_gets_a_pass():
+    port = Mock()
+    connection = EtcdConnection(port)
+    connection.resume_writing()
+    port.come_back.assert_called_once_with(connection)
+
+
 def test_a_stream_of_json_that_goes_on_asks_for_a_pass():
     """Else a watch that is far behind would wait for a tick after each few messages."""
     api, on_input, call = Mock(has_more=False), Mock(), JsonCall(Mock(headers={}))

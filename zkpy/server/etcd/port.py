@@ -228,6 +228,7 @@ class EtcdConnection(asyncio.Protocol):
         self._is_choked = False
         self.read(True)
         self.flush()
+        self._port.come_back(self)  # a watch that was behind goes on in a pass
 
     def read(self, wanted: bool) -> None:
         """Take requests, unless the client does not read its answers; or none."""
