@@ -98,6 +98,7 @@ def test_hashes_are_those_of_the_revision(scene):
     assert (again.hash, again.hash_revision) == (first.hash, 2)
 
 
+@pytest.mark.patches
 def test_large_values_are_hashed_in_several_passes(scene, monkeypatch):
     for number in range(10):
         scene.ask("Put", PutRequest(key=b"%d" % number, value=bytes(1000)))

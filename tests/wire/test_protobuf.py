@@ -36,6 +36,10 @@ def test_known_bytes():
     assert ResponseHeader(member_id=2**64 - 1).encode().hex() == "10ffffffffffffffffff01"
 
 
+LONG = [f"{each}Response" for each in "Range DeleteRange Txn LeaseTimeToLive LeaseLeases".split()]
+"""These may be encoded in parts."""
+
+
 @pytest.mark.parametrize("kind", MESSAGES, ids=lambda kind: kind.__name__)
 def test_each_message_survives_its_codec(kind):
     rng = random.Random(1)
@@ -43,7 +47,7 @@ def test_each_message_survives_its_codec(kind):
         message = any_message(rng, kind, depth=2)
         decoded = kind.decode(message.encode())
         assert decoded == message
-        if kind.__name__.endswith("Response"):
+        if kind.__name__ in LONG:
             parts = []
             list(_encode_in_parts(message, parts))
             assert b"".join(parts) == message.encode()

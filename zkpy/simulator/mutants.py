@@ -188,10 +188,10 @@ def _plant_4925() -> Changes:
     def after(self: Window, zxid: int, bytes_max: int) -> list[Entry]:
         return honest_after(self, max(zxid, self.base), bytes_max)
 
-    def send(self: Stream, learners: dict[int, Progress], zxid: int, digest: int) -> list[int]:
+    def send(self: Stream, learners: dict[int, Progress], *more: Any) -> list[int]:
         for progress in learners.values():
             progress.sent = max(progress.sent, self._window.base)
-        return honest_send(self, learners, zxid, digest)
+        return honest_send(self, learners, *more)
 
     honest_after, honest_send = Window.after, Stream.send
     return [

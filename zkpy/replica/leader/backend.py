@@ -274,6 +274,10 @@ class LeaderBackend(Backend):
         self._remove_due_znodes()  # the next long one may be behind this one
         if self._ends.under_way:
             self._end_more()
+        self._accept_waiting()
+
+    def _accept_waiting(self) -> None:
+        """Up to the next long multi."""
         while self._behind and self._long_multi is None:
             self._behind.popleft()()
 
