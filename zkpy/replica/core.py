@@ -114,7 +114,7 @@ class ReplicaOptions:
     return_ms: int = 0
     """How long sessions may take to come back after the start; 0: their own timeouts."""
     clock_ns: Callable[[], int] = standing_clock
-    """Read during a step, only to decide where work pauses: see `TimeSlice`."""
+    """`TimeSlice` reads this clock during a step, only to decide where work pauses."""
 
 
 class Replica(ClientServer):

@@ -1,7 +1,7 @@
 """Ends a row of requests or entries when it has taken its time, so that other clients get a turn.
 
-A count cannot do that alone.  A create takes 5 us, and 200 us below a znode with a megabyte of
-data; a long ACL, a deep path or a busy machine change the cost as much.
+A count cannot do that alone.  A create takes far longer below a znode with a megabyte of data.  A
+long ACL, a deep path or a busy machine raise the cost, too.
 """
 
 from collections.abc import Callable
@@ -10,7 +10,7 @@ from typing import Final
 STEP_NS: Final = 2_000_000
 """A pass may have two such rows, and sends replies afterwards."""
 WORK_BETWEEN_LOOKS: Final = 8
-"""To read the clock for each request would cost a twentieth of a read."""
+"""A slice reads the clock after so many requests or changes, not after each one."""
 BYTES_OF_WORK: Final = 512
 """So many bytes of a request or entry count as one more."""
 
@@ -21,7 +21,7 @@ def standing_clock() -> int:
 
 
 class TimeSlice:
-    """One for a member.  A row that begins inside another one shares its time."""
+    """A member has one.  A row that begins inside another one shares its time."""
 
     def __init__(self, clock_ns: Callable[[], int]) -> None:
         self._clock_ns = clock_ns

@@ -36,7 +36,7 @@ log = logging.getLogger("zkpy.server")
 
 TICK_S: Final = 1.0
 WRITES_AT_ONCE: Final = 2
-"""Of one connection, with up to `http2.OUTPUT_BYTES_MAX` each."""
+"""A flush writes to a connection so many times, each time up to `http2.OUTPUT_BYTES_MAX`."""
 SURE: Final = 4
 """Bytes that tell HTTP/2 (`PRI `) from any method of HTTP/1.1."""
 
