@@ -19,7 +19,7 @@ from zkpy.limits import Limits
 from zkpy.server.app import EXIT_HALTED, EXIT_STOPPED
 from zkpy.server.clock import monotonic_ms, monotonic_ns
 from zkpy.server.disk.housekeeping import SNAPSHOT_BACKLOG_MAX
-from zkpy.server.driver import CLOSES_PER_PASS, INBOX_BYTES, RELEASES_PER_PASS
+from zkpy.server.driver import CLOSES_PER_PASS, CROWD, INBOX_BYTES, RELEASES_PER_PASS
 from zkpy.server.in_process_link import InProcessLink
 from zkpy.server.log_limits import LOG_BURST
 from zkpy.server.serving.tcp import ACCEPTORS
@@ -57,6 +57,25 @@ async def test_the_core_gets_bytes_with_the_pass_unless_they_are_many():
         link.data_received(b"a")
         assert bench.core.calls[-2:] == [("receive", 1, most), ("receive", 1, b"a")]
         assert bench.server.metrics.bytes_received == INBOX_BYTES
+
+
+@pytest.mark.parametrize(
+    ("after_commit", "count", "rounds"), [(True, CROWD, 2), (True, CROWD - 1, 1), (False, CROWD, 1)]
+)
+async def test_the_pass_waits_one_round_for_a_crowd_after_a_commit(after_commit, count, rounds):
+    async with Bench() as bench:
+        await bench.connect()
+        await bench.run_pass()
+        if after_commit:
+            bench.server.driver.saved(1)
+        settled = bench.core.passes
+        for _ in range(rounds):  # the crowd goes on, and the pass does not wait again
+            assert bench.core.passes == settled
+            for _ in range(count):
+                bench.server.clients.links[1].data_received(b"a")
+            await asyncio.sleep(0)
+        assert bench.core.passes == settled + 1
+        assert bench.core.names().count("receive") == count * rounds
 
 
 async def test_the_core_gets_the_last_bytes_of_a_client_before_its_close():

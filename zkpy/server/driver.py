@@ -41,6 +41,10 @@ SOON_MS: Final = 1000
 """A new connection needs no pass of its own if the timer is due within this time."""
 INBOX_BYTES: Final = 16 * 1024
 """With so many bytes from clients, the core gets them before the pass: about 100 writes."""
+CROWD: Final = 16
+"""If so many clients write again in the first round of the loop after a commit, more are about to:
+the pass waits for one more round, so that they get into the same batch.  With 64 clients, that
+saves 5 % of the processor time."""
 WEIGH_BYTES: Final = 32 * 1024 * 1024
 CLOSES_PER_PASS: Final = 50
 """Connections that are closed in one pass, at 10 to 30 us for each.  Thousands may end together."""
@@ -200,6 +204,8 @@ class Driver:
         self._due = False
         self._queued = False
         """The event loop will call `_pass_if_due`."""
+        self._after_commit = False
+        """The last pass followed a saved batch."""
         self._passes = 0
         """Passes that wrote to clients."""
         self._inbox: list[tuple[Link, bytes]] = []
@@ -271,10 +277,10 @@ class Driver:
         self._inbox_bytes = 0
         if self.stopped:
             return
-        core, now = self._core, monotonic_ms()
+        receive, now = self._core.receive_client, monotonic_ms()
         try:
             for link, data in inbox:
-                if core.receive_client(link.number, data, now):
+                if receive(link.number, data, now):
                     self._held[link.number] = link
                     self._metrics.connections_held += 1
                     link.hold()
@@ -360,6 +366,7 @@ class Driver:
         if following is not None:
             self._submit(following)
         self._pass()
+        self._after_commit = True
 
     def set_low_space(self, low: bool) -> None:
         """The disk is nearly full, or has room again."""
@@ -404,7 +411,12 @@ class Driver:
 
     def _pass_if_due(self) -> None:
         self._queued = False
-        if self._due:  # `saved` or the timer may have run it already
+        expects_more = self._after_commit and len(self._inbox) >= CROWD
+        self._after_commit = False
+        if expects_more:
+            self.deliver()
+            self.request_pass()
+        elif self._due:  # `saved` or the timer may have run it already
             self._pass()
 
     def _pass(self) -> None:
