@@ -391,7 +391,7 @@ def _receive_requests(conn: ClientConnection, data: bytes) -> list[Event]:
                 buffer.check(size)
                 break
             body: Record | None = None  # an unknown operation may have any
-            decode = _request_decoder_of(opcode)
+            decode = _REQUEST_DECODERS.get(opcode)
             if size > LONG_BYTES and opcode in LONG:
                 body = decode_long(opcode, data, pos + 12, end)
             elif decode is not None:
@@ -457,7 +457,7 @@ def _parse_answer(
     if xid == XID_NOTIFICATION:
         return WatchEvent(zxid, WatcherEvent.parse(body, 0, len(body)))
     opcode = _OUT_OF_BAND.get(xid) or _awaited_opcode(conn, xid)
-    decode = _reply_decoder_of(opcode)
+    decode = _REPLY_DECODERS.get(opcode)
     # ZooKeeper may send an incomplete body with an error. Its own client ignores it, too.
     if error or decode is None:
         return Reply(xid, zxid, error, None)
@@ -539,8 +539,8 @@ def _decoders(table: dict[int, type[Record] | None]) -> dict[int, Decoder]:
     return {int(op): record.decode if record else _decode_nothing for op, record in table.items()}
 
 
-_request_decoder_of: Final = _decoders(REQUESTS).get
-_reply_decoder_of: Final = _decoders(REPLIES).get
+_REQUEST_DECODERS: Final = _decoders(REQUESTS)
+_REPLY_DECODERS: Final = _decoders(REPLIES)
 
 
 # --- sending

@@ -31,7 +31,7 @@ A kind is never renumbered and a field never moves, since logs outlive releases.
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from struct import Struct
-from typing import Any, Final, TypeAlias
+from typing import Final, TypeAlias
 
 from librt.strings import (
     BytesWriter,
@@ -249,7 +249,7 @@ def encode(header: TxnHeader, txn: Txn) -> bytes:
     write_u64_be(out, header.incarnation)
     write_i64_be(out, header.number)
     write_i64_be(out, header.time_ms)
-    _ENCODERS[type(txn)](out, txn)
+    _encode_body(out, txn)
     return out.getvalue()
 
 
@@ -316,6 +316,33 @@ _NONE: Final = -1
 # --- records to bytes
 
 
+def _encode_body(out: BytesWriter, t: Txn) -> None:
+    """Without a table of encoders, since compiled code calls those through Python."""
+    if type(t) is SetDataTxn:
+        _encode_set_data(out, t)
+    elif type(t) is CreateTxn:
+        _encode_create(out, t)
+    elif type(t) is DeleteTxn:
+        _encode_delete(out, t)
+    elif type(t) is KeysTxn:
+        out.append(_KEYS)
+        out.write(t.encode())
+    elif type(t) is SetACLTxn:
+        _encode_set_acl(out, t)
+    elif type(t) is CheckTxn:
+        _encode_check(out, t)
+    elif type(t) is MultiTxn:
+        _encode_multi(out, t)
+    elif type(t) is CreateSessionTxn:
+        _encode_create_session(out, t)
+    elif type(t) is ErrorTxn:
+        out.append(_ERROR)
+        write_i32_be(out, t.code)
+    else:
+        assert type(t) is CloseSessionTxn, t
+        out.append(_CLOSE_SESSION)
+
+
 def _encode_create(out: BytesWriter, t: CreateTxn) -> None:
     path, data = t.path.encode(), t.data
     out.append(_CREATE)
@@ -373,15 +400,6 @@ def _encode_create_session(out: BytesWriter, t: CreateSessionTxn) -> None:
     out.write(t.password)
 
 
-def _encode_close_session(out: BytesWriter, t: CloseSessionTxn) -> None:
-    out.append(_CLOSE_SESSION)
-
-
-def _encode_error(out: BytesWriter, t: ErrorTxn) -> None:
-    out.append(_ERROR)
-    write_i32_be(out, t.code)
-
-
 def _encode_multi(out: BytesWriter, t: MultiTxn) -> None:
     out.append(_MULTI)
     write_i32_be(out, len(t.txns))
@@ -394,15 +412,10 @@ def encode_operations(txns: Iterable[Txn]) -> bytes:
     out = BytesWriter()
     for txn in txns:
         part = BytesWriter()
-        _ENCODERS[type(txn)](part, txn)
+        _encode_body(part, txn)
         write_i32_be(out, len(part))
         out.write(part.getvalue())
     return out.getvalue()
-
-
-def _encode_keys(out: BytesWriter, t: KeysTxn) -> None:
-    out.append(_KEYS)
-    out.write(t.encode())
 
 
 def _count_acl(acl: tuple[ACL, ...]) -> int:
@@ -419,20 +432,6 @@ def _encode_acl(out: BytesWriter, acl: tuple[ACL, ...]) -> None:
         write_i32_be(out, len(name))
         out.write(scheme)
         out.write(name)
-
-
-_ENCODERS: Final[dict[type[Txn], Callable[[BytesWriter, Any], None]]] = {
-    CreateTxn: _encode_create,
-    DeleteTxn: _encode_delete,
-    SetDataTxn: _encode_set_data,
-    SetACLTxn: _encode_set_acl,
-    CheckTxn: _encode_check,
-    CreateSessionTxn: _encode_create_session,
-    CloseSessionTxn: _encode_close_session,
-    ErrorTxn: _encode_error,
-    MultiTxn: _encode_multi,
-    KeysTxn: _encode_keys,
-}
 
 
 # --- bytes to records; each has to fill `data[pos:end]` to the last byte

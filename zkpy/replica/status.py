@@ -400,5 +400,5 @@ def status_of_link(link: ClientLink) -> LinkStatus:
         link.heard_ms,
         link.last_opcode,
         link.last_xid,
-        int.from_bytes(link.last_head[8:], "big", signed=True) if link.sent > 1 else 0,
+        link.last_zxid if link.sent > 1 else 0,
     )

@@ -10,9 +10,8 @@ fit is a bug in prepare, or comes from the log of another tree: an assertion fai
 stops.  Half of the transaction is then applied in memory, which nothing reads any more.
 """
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final
 
 from mypy_extensions import i64, mypyc_attr
 
@@ -140,7 +139,7 @@ class ReplicatedState:
         """Carry out a committed transaction; the state is then that of `zxid`."""
         assert zxid > self.zxid, f"{zxid:#x} applied after {self.zxid:#x}"
         applied = Applied([])
-        _HANDLERS[type(txn)](self, zxid, header, txn, applied)
+        _carry_out(self, zxid, header, txn, applied)
         if self.tree.aside:
             self.tree.put_all_back(applied.changes)
         if applied.changes:
@@ -215,7 +214,35 @@ class ReplicatedState:
             self.lifetimes.add(path, owner)
 
 
-# One handler per kind of transaction, and the table that finds it.
+def _carry_out(
+    state: ReplicatedState, zxid: int, header: TxnHeader, txn: Txn, applied: Applied
+) -> None:
+    """Without a table of handlers, since compiled code calls those through Python."""
+    if type(txn) is SetDataTxn:
+        before, after = state.tree.set_data(txn, zxid, header.time_ms, applied.changes)
+        state.data_bytes += len(after) - len(before)
+        applied.stat = zn.stat_of(after)
+    elif type(txn) is CreateTxn:
+        _create(state, zxid, header, txn, applied)
+    elif type(txn) is DeleteTxn:
+        _remove(state, zxid, txn.path, applied)
+    elif type(txn) is KeysTxn:
+        state.change_keys(header, txn)
+    elif type(txn) is SetACLTxn:
+        applied.stat = zn.stat_of(state.tree.set_acl(txn, applied.changes))
+    elif type(txn) is MultiTxn:
+        if header.origin == LEADER:
+            state.sessions.ending[header.session] = None
+        applied.results = []
+        _apply_some(state, zxid, header, txn.txns, applied)
+    elif type(txn) is CreateSessionTxn:
+        state.open_session(header.session, txn.timeout_ms, txn.password)
+    elif type(txn) is CloseSessionTxn:
+        _close_session(state, zxid, header.session, applied)
+    elif type(txn) is ErrorTxn:
+        applied.error = txn.code
+    else:
+        assert type(txn) is CheckTxn, txn  # the leader has compared the version
 
 
 def _create(
@@ -231,12 +258,6 @@ def _create(
     applied.stat = zn.stat_of(znode)
 
 
-def _delete(
-    state: ReplicatedState, zxid: int, header: TxnHeader, txn: DeleteTxn, applied: Applied
-) -> None:
-    _remove(state, zxid, txn.path, applied)
-
-
 def _remove(state: ReplicatedState, zxid: int, path: str, applied: Applied) -> None:
     tree = state.tree
     owner = tree.owners.get(path)
@@ -247,41 +268,6 @@ def _remove(state: ReplicatedState, zxid: int, path: str, applied: Applied) -> N
     if owner := owner or zn.ephemeral_owner(gone):
         state.lifetimes.remove(path, owner)
     state.data_bytes -= len(path) + zn.data_length(gone)
-
-
-def _set_data(
-    state: ReplicatedState, zxid: int, header: TxnHeader, txn: SetDataTxn, applied: Applied
-) -> None:
-    before, after = state.tree.set_data(txn, zxid, header.time_ms, applied.changes)
-    state.data_bytes += len(after) - len(before)
-    applied.stat = zn.stat_of(after)
-
-
-def _set_acl(
-    state: ReplicatedState, zxid: int, header: TxnHeader, txn: SetACLTxn, applied: Applied
-) -> None:
-    applied.stat = zn.stat_of(state.tree.set_acl(txn, applied.changes))
-
-
-def _check(
-    state: ReplicatedState, zxid: int, header: TxnHeader, txn: CheckTxn, applied: Applied
-) -> None:
-    """Nothing to do: prepare has compared the version."""
-
-
-def _refuse(
-    state: ReplicatedState, zxid: int, header: TxnHeader, txn: ErrorTxn, applied: Applied
-) -> None:
-    applied.error = txn.code
-
-
-def _apply_multi(
-    state: ReplicatedState, zxid: int, header: TxnHeader, txn: MultiTxn, applied: Applied
-) -> None:
-    if header.origin == LEADER:
-        state.sessions.ending[header.session] = None
-    applied.results = []
-    _apply_some(state, zxid, header, txn.txns, applied)
 
 
 def _apply_some(
@@ -296,43 +282,15 @@ def _apply_some(
     assert results is not None
     for part in txns:
         result = Applied(applied.changes, lost_acls=applied.lost_acls)
-        _HANDLERS[type(part)](state, zxid, header, part, result)
+        _carry_out(state, zxid, header, part, result)
         applied.lost_acls = result.lost_acls
         results.append(result)
 
 
-def _create_session(
-    state: ReplicatedState, zxid: int, header: TxnHeader, txn: CreateSessionTxn, applied: Applied
-) -> None:
-    state.open_session(header.session, txn.timeout_ms, txn.password)
-
-
-def _close_session(
-    state: ReplicatedState, zxid: int, header: TxnHeader, txn: CloseSessionTxn, applied: Applied
-) -> None:
+def _close_session(state: ReplicatedState, zxid: int, session: int, applied: Applied) -> None:
     """Remove the session's ephemerals, oldest first, then the session.
 
     The transaction needs no list of their paths, because snapshots are exact."""
-    for path in state.lifetimes.ephemerals_of(header.session):
+    for path in state.lifetimes.ephemerals_of(session):
         _remove(state, zxid, path, applied)
-    state.close_session(header.session)
-
-
-def _change_keys(
-    state: ReplicatedState, zxid: int, header: TxnHeader, txn: KeysTxn, applied: Applied
-) -> None:
-    state.change_keys(header, txn)
-
-
-_HANDLERS: Final[Mapping[type, Callable[[ReplicatedState, int, TxnHeader, Any, Applied], None]]] = {
-    CreateTxn: _create,
-    DeleteTxn: _delete,
-    SetDataTxn: _set_data,
-    SetACLTxn: _set_acl,
-    CheckTxn: _check,
-    ErrorTxn: _refuse,
-    MultiTxn: _apply_multi,
-    CreateSessionTxn: _create_session,
-    CloseSessionTxn: _close_session,
-    KeysTxn: _change_keys,
-}
+    state.close_session(session)

@@ -99,7 +99,7 @@ class Table(Generic[V]):
         rows = self._only
         if rows is None:
             rows = self._rows[_number_of(key) & self._mask]
-        return rows.get(key)
+        return rows.get(key) if rows else None  # most trees have no ACLs and no containers
 
     def __getitem__(self, key: str) -> V:
         value: V = self._part_of(key).rows[key]

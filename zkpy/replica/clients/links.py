@@ -10,6 +10,8 @@ from collections.abc import Callable, Iterable
 from struct import Struct
 from typing import Final
 
+from librt.strings import read_i64_be
+
 from zkpy.replica.clients.counts import FRAME_HEAD, ResponseSizes, ServingCounts
 from zkpy.replica.clients.digest_md5 import SaslExchange
 from zkpy.replica.clients.identities import identities_of_address
@@ -94,9 +96,9 @@ class ClientLink(Queued):
         "is_local",
         "is_own",
         "large",
-        "last_head",
         "last_opcode",
         "last_xid",
+        "last_zxid",
         "must_authenticate",
         "opened_ms",
         "out",
@@ -156,8 +158,8 @@ class ClientLink(Queued):
         self.closed = False
         self.last_opcode = 0
         self.last_xid = -1
-        self.last_head = b""
-        """Size, xid and zxid of the last frame sent (the reply to the handshake has no zxid)."""
+        self.last_zxid = 0
+        """That of the last frame sent; without meaning if this is the reply to the handshake."""
         self.received = 0
         self.sent = 0
         self.wrote = False
@@ -353,7 +355,7 @@ class LinkTable:
             if link.wrote:
                 updated.append(link.id)
                 link.wrote = False
-            link.last_head = out[-1][:16]
+            link.last_zxid = read_i64_be(out[-1], 8)
             self._count_sent(link, len(out))
             out.clear()
         closes = self._closes

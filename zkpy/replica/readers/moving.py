@@ -12,7 +12,7 @@ from zkpy.replica.clients.digest_md5 import RANDOM_BYTES, Exchange
 _LINK: Final = (
     *("address", "host", "session", "timeout_ms", "password", "identities", "identity_bytes"),
     *("must_authenticate", "opened_ms", "heard_ms", "relayed_ms"),
-    *("last_opcode", "last_xid", "last_head", "received", "sent"),
+    *("last_opcode", "last_xid", "last_zxid", "received", "sent"),
 )
 """Attributes of a `ClientLink` that go with it."""
 
