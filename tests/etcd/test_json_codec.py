@@ -1,16 +1,20 @@
 """zkpy/etcd/json_codec.py: bodies of many messages, or deep ones."""
 
 import json
+from base64 import b64encode, urlsafe_b64encode
 
 import pytest
 
-from zkpy.etcd.json_codec import MESSAGES_MAX, JsonError, read_json, to_pieces
+from zkpy.catalog.steps import finish
+from zkpy.etcd.json_codec import BASE64_BYTES, MESSAGES_MAX, JsonError, read_json, to_pieces
 from zkpy.state.keys.row import pack
 from zkpy.wire.etcd import (
     Event,
     LeaseKeepAliveRequest,
     LeaseLeasesResponse,
     LeaseStatus,
+    PutRequest,
+    PutResponse,
     RangeResponse,
     ResponseHeader,
     ResponseOp,
@@ -21,9 +25,9 @@ from zkpy.wire.etcd import (
 
 
 def test_messages_follow_each_other():
-    found = read_json(LeaseKeepAliveRequest, b' {"ID": "1"}\n{"ID": 2}{} ')
+    found = finish(read_json(LeaseKeepAliveRequest, b' {"ID": "1"}\n{"ID": 2}{} '))
     assert [each.ID for each in found] == [1, 2, 0]
-    assert len(read_json(LeaseKeepAliveRequest, b"{}\n" * MESSAGES_MAX)) == MESSAGES_MAX
+    assert len(finish(read_json(LeaseKeepAliveRequest, b"{}\n" * MESSAGES_MAX))) == MESSAGES_MAX
 
 
 @pytest.mark.parametrize(
@@ -33,11 +37,14 @@ def test_messages_follow_each_other():
         (TxnRequest, b'{"success":[{"requestTxn":' * 300 + b"{}" + b"}]}" * 300, "recursion"),
         (TxnRequest, b"{", "Expecting"),
         (TxnRequest, b"\xff", "utf-8"),
+        (PutRequest, b'{"key":"%bAA==AAAA"}' % b64encode(bytes(BASE64_BYTES - 3)), "not base64"),
+        (PutRequest, b'{"key":"%bA"}' % b64encode(bytes(BASE64_BYTES)), "not base64"),
     ],
+    ids=lambda value: str(value)[:20],
 )
 def test_what_cannot_be_read_is_refused(kind, text, reason):
     with pytest.raises(JsonError, match=reason):
-        read_json(kind, text)
+        finish(read_json(kind, text))
 
 
 def test_a_long_answer_is_written_in_pieces():
@@ -67,3 +74,31 @@ def test_a_long_answer_is_written_in_pieces():
 def test_leases_are_written_like_other_messages():
     message = LeaseLeasesResponse(leases=[LeaseStatus(ID=-7), LeaseStatus()])
     assert [*to_pieces(message)] == [b'{"leases":[{"ID":"-7"},{}]}']
+
+
+@pytest.mark.parametrize("more", range(4))
+def test_a_long_value_is_read_and_written_in_steps(more):
+    value = b"\xfb\xff\xfe" * 2 * BASE64_BYTES + bytes(more)
+    text = b'{"value":"%b"}' % urlsafe_b64encode(value).rstrip(b"=")
+    assert len([*read_json(PutRequest, text)]) > 6
+    assert finish(read_json(PutRequest, text)) == [PutRequest(value=value)]
+    row = pack(b"a", 1, 2, 3, value, 4)
+    shown = (
+        b'{"key":"YQ==","create_revision":"1","mod_revision":"2","version":"3","value":"%b",'
+        b'"lease":"4"}' % b64encode(value)
+    )
+    for message, around in (
+        (PutResponse(prev_kv=row), b'{"prev_kv":%b}'),
+        (RangeResponse(kvs=[row]), b'{"kvs":[%b]}'),
+        (WatchResponse(events=[Event(kv=row).encode()]), b'{"events":[{"kv":%b}]}'),
+    ):
+        pieces = [*to_pieces(message)]
+        assert b"".join(pieces) == around % shown
+        assert max(map(len, pieces)) < 2 * BASE64_BYTES
+
+
+def test_many_operations_and_events_take_many_steps():
+    text = json.dumps({"success": [{"requestPut": {}}] * 100}).encode()
+    assert len([*read_json(TxnRequest, text)]) > 100
+    event = Event(kv=pack(b"a", 1, 1, 1, b"", 0)).encode()
+    assert len([*to_pieces(WatchResponse(events=[event] * 500))]) > 2

@@ -1,6 +1,7 @@
 """The port for etcd's clients: real connections, TLS, and a change of leader."""
 
 import asyncio
+import base64
 import http.client
 import json
 import queue
@@ -15,9 +16,12 @@ import grpc
 import pytest
 
 from tests.etcd.client import calls_of, watch_call
+from tests.etcd.scene import Scene
 from tests.real_ensemble import RealEnsemble
 from tests.server.authority import Authority, lines_of
-from zkpy.server.etcd.gateway import GatewaySite, JsonCall
+from zkpy.catalog.steps import finish
+from zkpy.etcd.methods import BY_ROUTE
+from zkpy.server.etcd.gateway import GatewaySite, JsonCall, decode_parts
 from zkpy.server.etcd.port import WRITES_AT_ONCE, EtcdConnection
 from zkpy.testing.realserver import HOST, RealServer, free_ports
 from zkpy.wire.etcd import (
@@ -29,6 +33,7 @@ from zkpy.wire.etcd import (
     RangeRequest,
     WatchCreateRequest,
     WatchRequest,
+    WatchResponse,
 )
 from zkpy.wire.etcd_admin import (
     Health,
@@ -146,6 +151,19 @@ def test_json(port):
         }
     with urllib.request.urlopen(f"http://{HOST}:{port}/version", timeout=LIMIT_S) as answer:
         assert json.load(answer)["etcdserver"].startswith("3.")
+
+
+def test_json_with_long_values(port):
+    values = [base64.b64encode(bytes([each]) * 400_000).decode() for each in range(3)]
+    answers = []
+    for value in values:
+        with post(port, "kv/put", key="bG9uZw==", value=value) as answer:
+            answers.append(json.load(answer))
+    request = {"key": "bG9uZw==", "start_revision": answers[0]["header"]["revision"]}
+    with post(port, "watch", create_request=request, padding=values[0]) as stream:
+        assert json.loads(stream.readline())["result"]["created"]
+        events = json.loads(stream.readline())["result"]["events"]
+    assert [each["kv"]["value"] for each in events] == values
 
 
 def test_metrics_have_etcds_names(port):
@@ -290,3 +308,29 @@ def test_a_stream_of_json_that_goes_on_asks_for_a_pass():
         return [piece async for piece in site._stream(call)]
 
     assert asyncio.run(read()) == [b'{"result":{}}\n'] and on_input.called
+
+
+def test_a_long_message_of_a_watch_is_decoded_part_by_part():
+    scene, call = Scene(), JsonCall(Mock(headers={}))
+    for size in (300_000, 1, 300_000, 1000, 1):
+        scene.ask("Put", PutRequest(key=b"a", value=bytes(size)))
+    scene.api.open_stream(call, BY_ROUTE["/watch"].stream)
+    create = WatchCreateRequest(key=b"a", start_revision=1, prev_kv=True, watch_id=300)
+    call.running.receive(WatchRequest(create_request=create))
+    scene.run()
+    _, parts = call.messages
+    assert len([*decode_parts(parts)]) == len(parts) > 5
+    assert finish(decode_parts(parts)) == WatchResponse.decode(b"".join(parts))
+
+
+def test_a_stream_ends_if_its_client_leaves_amid_many_requests():
+    async def leave_in_the_second(work):
+        if api.open_stream.called:
+            raise asyncio.CancelledError
+        return finish(work)
+
+    api, request = Mock(), Mock(headers={}, body=b"{}" * 5000)
+    site = GatewaySite(api, HOST, 1, Mock(), Mock(finish=leave_in_the_second))
+    with pytest.raises(asyncio.CancelledError):
+        asyncio.run(site._call(BY_ROUTE["/watch"], request))
+    api.end.assert_called_once_with(api.open_stream.call_args.args[0])

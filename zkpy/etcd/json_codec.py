@@ -2,13 +2,16 @@
 
 Fields have their names in the protocol; in requests also in camel case.  Numbers of 64 bits are
 strings, bytes are base64, enums are names, and defaults are left out.  Unknown fields are skipped.
+
+Functions that read are generators, which yield after each short step and return their result.
 """
 
 import binascii
 import json
 import re
 from base64 import b64encode
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Iterable, Iterator, Sequence
+from functools import cache
 from typing import Any, Final, TypeVar
 
 from zkpy.state.keys.row import Fields, key_of
@@ -18,6 +21,11 @@ from zkpy.wire.protobuf import FieldLayout, Layout
 from zkpy.wire.protobuf_message import Message, layout_of
 
 PIECE_SIZE: Final = 64 * 1024
+PARTS_MAX: Final = 3000
+"""Names, values and brackets in one piece."""
+BASE64_BYTES: Final = 3 * 64 * 1024
+"""So many bytes are encoded or decoded in one step, of less than a millisecond.  Base64 can be cut
+behind each three bytes, which are four characters."""
 MESSAGES_MAX: Final = 10_000
 """Messages in one text."""
 _SPACE: Final = re.compile(r"\s*")
@@ -36,13 +44,14 @@ class JsonError(Exception):
 
 def to_pieces(message: Message, head: str = "", tail: str = "") -> Iterator[bytes]:
     """The message's text between `head` and `tail`: one piece, or some that take a millisecond each
-    where it has very many keys."""
-    text = head
+    where it has very many keys or long values."""
+    text, count = head, 0
     for part in _write(layout_of(type(message)), message):
         text += part
-        if len(text) > PIECE_SIZE:
+        count += 1
+        if len(text) > PIECE_SIZE or count == PARTS_MAX:
             yield text.encode()
-            text = ""
+            text, count = "", 0
     yield (text + tail).encode()
 
 
@@ -54,30 +63,21 @@ def _write(layout: Layout, message: object) -> Iterator[str]:
             continue
         yield f'{between}"{field.name}":'
         between = ","
-        if field.is_repeated:
-            yield from _write_items(field, value)
-        elif field.kind == protobuf.MESSAGE:
-            assert field.message is not None
-            yield from _write(field.message, value)
-        else:
-            yield _dump(_value_to_json(field, value))
+        yield from (_write_items if field.is_repeated else _write_value)(field, value)
     yield "{}" if between == "{" else "}"
 
 
 def _write_items(field: FieldLayout, items: Sequence[Any]) -> Iterator[str]:
-    inner, between = field.message, "["
+    has_rows, between = field.message is not None and field.message.make is KeyValue, "["
     for item in items:
         yield between
         between = ","
         if type(item) is LeaseStatus and item.ID:  # there may be many
             yield f'{{"ID":"{item.ID}"}}'
-        elif field.kind == protobuf.MESSAGE:
-            assert inner is not None
-            yield from _write(inner, item)
-        elif inner is not None and inner.make is KeyValue:
+        elif has_rows and len(item) <= BASE64_BYTES:
             yield _row_to_json(item)
         else:
-            yield _dump(_value_to_json(field, item))
+            yield from _write_value(field, item)
     yield "]"
 
 
@@ -93,40 +93,28 @@ def _row_to_json(row: bytes) -> str:
     )
 
 
-def _fields_to_json(layout: Layout, message: object) -> dict[str, Any]:
-    made = {}
-    for field in layout.fields:
-        value = getattr(message, field.name)
-        if value == field.default or (field.is_repeated and not value):
-            continue
-        if field.is_repeated:
-            made[field.name] = [_value_to_json(field, each) for each in value]
-        else:
-            made[field.name] = _value_to_json(field, value)
-    return made
-
-
-def _value_to_json(field: FieldLayout, value: Any) -> Any:
-    kind = field.kind
+def _write_value(field: FieldLayout, value: Any) -> Iterable[str]:
+    kind, inner = field.kind, field.message
+    if inner is not None:
+        return _write(inner, protobuf.decode(inner, value) if kind == protobuf.PACKED else value)
     if field.names:
-        return field.names.get(value, value)
+        return [_dump(field.names.get(value, value))]
     if kind in (protobuf.INT64, protobuf.UINT64):
-        return str(value)
-    if kind == protobuf.BYTES:
-        return b64encode(value).decode()
-    if kind == protobuf.MESSAGE:
-        assert field.message is not None
-        return _fields_to_json(field.message, value)
-    if kind == protobuf.PACKED:
-        assert field.message is not None
-        return _fields_to_json(field.message, protobuf.decode(field.message, value))
-    return value
+        return [f'"{value}"']
+    return _write_base64(value) if kind == protobuf.BYTES else [_dump(value)]
+
+
+def _write_base64(value: bytes) -> Iterator[str]:
+    yield '"'
+    for at in range(0, len(value), BASE64_BYTES):
+        yield b64encode(value[at : at + BASE64_BYTES]).decode()
+    yield '"'
 
 
 # --- reading
 
 
-def read_json(kind: type[_Kind], text: bytes) -> list[_Kind]:
+def read_json(kind: type[_Kind], text: bytes) -> Generator[None, None, list[_Kind]]:
     """The messages in a text, one after the other; an empty text is one without fields."""
     decoder = json.JSONDecoder()
     messages: list[_Kind] = []
@@ -136,21 +124,16 @@ def read_json(kind: type[_Kind], text: bytes) -> list[_Kind]:
         while at < len(rest):
             if len(messages) == MESSAGES_MAX:
                 raise JsonError(f"a request has {MESSAGES_MAX} messages at most")
+            yield
             value, at = decoder.raw_decode(rest, at)
-            messages.append(from_json(kind, value))
+            messages.append((yield from _read_message(layout_of(kind), value, kind.__name__)))
             at = _SPACE.match(rest, at).end()  # type: ignore[union-attr]
     except (ValueError, RecursionError) as error:
         raise JsonError(str(error)) from None
     return messages or [kind()]
 
 
-def from_json(kind: type[_Kind], value: object) -> _Kind:
-    made = _message_from_json(layout_of(kind), value, kind.__name__)
-    assert isinstance(made, kind)
-    return made
-
-
-def _message_from_json(layout: Layout, value: object, name: str) -> object:
+def _read_message(layout: Layout, value: object, name: str) -> Generator[None, None, Any]:
     if not isinstance(value, dict):
         raise JsonError(f"{name} is {_show(value)}, not an object")
     made = layout.make()
@@ -160,26 +143,28 @@ def _message_from_json(layout: Layout, value: object, name: str) -> object:
             found = value.get(_camel(field.name))
         if found is None:
             continue
-        if field.is_repeated:
-            if not isinstance(found, list):
-                raise JsonError(f"{field.name} is {_show(found)}, not an array")
-            setattr(made, field.name, [_value_from_json(field, each) for each in found])
-        else:
-            setattr(made, field.name, _value_from_json(field, found))
+        if field.is_repeated and not isinstance(found, list):
+            raise JsonError(f"{field.name} is {_show(found)}, not an array")
+        items = []
+        for each in found if field.is_repeated else [found]:
+            yield
+            items.append((yield from _read_value(field, each)))
+        setattr(made, field.name, items if field.is_repeated else items[0])
     return made
 
 
+@cache
 def _camel(name: str) -> str:
     return _UNDERSCORE.sub(lambda found: found[1].upper(), name)
 
 
-def _value_from_json(field: FieldLayout, value: Any) -> Any:
+def _read_value(field: FieldLayout, value: Any) -> Generator[None, None, Any]:
     kind = field.kind
     if kind == protobuf.MESSAGE:
         assert field.message is not None
-        return _message_from_json(field.message, value, field.name)
+        return (yield from _read_message(field.message, value, field.name))
     if kind == protobuf.BYTES and isinstance(value, str):
-        return _read_base64(field, value)
+        return (yield from _read_base64(field, value))
     if kind == protobuf.TEXT and isinstance(value, str):
         return value
     if kind == protobuf.BOOL and isinstance(value, bool):
@@ -189,13 +174,19 @@ def _value_from_json(field: FieldLayout, value: Any) -> Any:
     raise JsonError(f"{field.name} cannot be {_show(value)}")
 
 
-def _read_base64(field: FieldLayout, text: str) -> bytes:
+def _read_base64(field: FieldLayout, text: str) -> Generator[None, None, bytes]:
     """Both alphabets, with or without padding."""
-    plain = text.translate(_URL_SAFE).rstrip("=")
+    plain, size, parts = text.rstrip("="), BASE64_BYTES // 3 * 4, []
     try:
-        return binascii.a2b_base64(plain + "=" * (-len(plain) % 4), strict_mode=bool(plain))
+        for at in range(0, len(plain), size):
+            part = plain[at : at + size].translate(_URL_SAFE)
+            parts.append(binascii.a2b_base64(part + "=" * (-len(part) % 4), strict_mode=True))
+            if part.endswith("="):
+                raise binascii.Error("padding before the end")
+            yield
     except binascii.Error:
         raise JsonError(f"{field.name} is {_show(text)}, not base64") from None
+    return b"".join(parts)
 
 
 def _read_number(field: FieldLayout, value: Any) -> int:
@@ -217,5 +208,5 @@ def _read_number(field: FieldLayout, value: Any) -> int:
 
 
 def _show(value: object) -> str:
-    text = json.dumps(value)
+    text = json.dumps(value[:50] if isinstance(value, str | list) else value)
     return text if len(text) < 50 else text[:50] + "..."

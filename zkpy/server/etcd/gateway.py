@@ -12,9 +12,10 @@ import json
 import re
 from collections.abc import AsyncIterator, Awaitable
 from itertools import chain, islice
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from zkpy.admin.prometheus import CONTENT_TYPE
+from zkpy.catalog.steps import Steps, finish
 from zkpy.etcd.api import Api
 from zkpy.etcd.calls import Call, Stream
 from zkpy.etcd.cluster import VERSION
@@ -24,10 +25,14 @@ from zkpy.etcd.methods import BY_ROUTE, Method
 from zkpy.server.etcd import metrics
 from zkpy.server.http.step_runner import StepRunner
 from zkpy.web import JSON, Request, Response, is_own_host, say
+from zkpy.wire.etcd import WatchResponse
+from zkpy.wire.protobuf import read_varint
 from zkpy.wire.protobuf_message import Message
 
 BODY_BYTES_MAX: Final = MESSAGE_BYTES_MAX * 3 // 2
 """Base64 is a third longer than its bytes."""
+SHORT_BYTES: Final = 2048
+"""A body up to this length is taken at once, without waiting for a turn."""
 QUEUE_MAX: Final = 16
 """Messages that wait for a client; watches wait instead of adding more."""
 PREFIXES: Final = re.compile("/v3(alpha|beta)?(?=/)")
@@ -37,6 +42,7 @@ STATUS: Final = {
 }  # fmt: skip
 """HTTP's status for that of gRPC; 500 for all others."""
 INVALID_ARGUMENT: Final = 3
+_T = TypeVar("_T")
 
 
 class JsonCall(Call):
@@ -49,13 +55,19 @@ class JsonCall(Call):
             token or headers.get("grpc-metadata-token", ""),
             needs_leader=headers.get("grpc-metadata-hasleader") == "true",
         )
-        self.messages: list[Message] = []
+        self.messages: list[Message | list[bytes]] = []
+        """A long one of a watch stays in its parts until the client takes it."""
         self.status: tuple[int, str] | None = None
         """The end of the call."""
         self._changed: asyncio.Future[None] | None = None
 
     def send(self, message: Message) -> None:
         self.messages.append(message)
+        self._wake()
+
+    def send_parts(self, kind: type[Message], parts: list[bytes]) -> None:
+        assert kind is WatchResponse
+        self.messages.append(parts)
         self._wake()
 
     def finish(self, code: int = 0, text: str = "") -> None:
@@ -121,17 +133,17 @@ class GatewaySite:
 
     async def _call(self, method: Method, request: Request) -> Response:
         try:
-            messages = read_json(method.request, request.body)
+            messages = await self._take(request, read_json(method.request, request.body))
         except JsonError as error:
             return _show_error(INVALID_ARGUMENT, str(error))
         call = JsonCall(request)
         if method.stream is not None:
             self._api.open_stream(call, method.stream)
-            for each in messages:
-                if isinstance(call.running, Stream):
-                    call.running.receive(each)
-            if isinstance(call.running, Stream):
-                call.running.client_done()
+            try:
+                await self._take(request, _pass_on(call, messages))
+            except BaseException:  # the client may leave meanwhile
+                self._api.end(call)
+                raise
         else:
             assert method.handler is not None
             self._api.start(call, method.handler, messages[0])
@@ -147,8 +159,15 @@ class GatewaySite:
         if code:
             return _show_error(code, text)
         await self._step_runner.pace()
-        first, *more = islice(pieces := to_pieces(call.messages[0]), 2)
+        assert isinstance(message := call.messages[0], Message)
+        first, *more = islice(pieces := to_pieces(message), 2)
         return Response(200, JSON, chain([first, *more], pieces) if more else first)
+
+    async def _take(self, request: Request, work: Steps[_T]) -> _T:
+        """Do work that grows with the request's body."""
+        if len(request.body) <= SHORT_BYTES:
+            return finish(work)
+        return await self._step_runner.finish(work)
 
     async def _stream(self, call: JsonCall) -> AsyncIterator[bytes]:
         try:
@@ -161,6 +180,8 @@ class GatewaySite:
                 self._api.resume(call)
                 if self._api.has_more:
                     self._on_input()
+                if isinstance(message, list):
+                    message = await self._step_runner.finish(decode_parts(message))
                 for piece in to_pieces(message, '{"result":', "}\n"):
                     yield piece
             assert call.status is not None
@@ -169,6 +190,41 @@ class GatewaySite:
                 yield _dump({"error": _error(code, text)}) + b"\n"
         finally:
             self._api.end(call)
+
+
+def _pass_on(call: Call, requests: list[Message]) -> Steps[None]:
+    for each in requests:
+        if isinstance(call.running, Stream):
+            call.running.receive(each)
+        yield
+    if isinstance(call.running, Stream):
+        call.running.client_done()
+
+
+def decode_parts(parts: list[bytes]) -> Steps[WatchResponse]:
+    """A step for each part.  One may end within an event, but not within its tag or length."""
+    made, events, rest = WatchResponse(), list[bytes](), b""
+    for part in parts:
+        rest += part
+        end = _end_of_fields(rest)
+        some, rest = WatchResponse.decode(rest[:end]), rest[end:]
+        events += some.events
+        vars(made).update(vars(some), events=events)
+        yield
+    return made
+
+
+def _end_of_fields(data: bytes) -> int:
+    """Where the last whole field ends."""
+    end = 0
+    while end < len(data):
+        tag, at = read_varint(data, end, len(data))
+        number, at = read_varint(data, at, len(data))
+        behind = at + number if tag & 7 else at  # a length, or the value itself
+        if behind > len(data):
+            break
+        end = behind
+    return end
 
 
 def _show(status: int, value: object) -> Response:
