@@ -49,6 +49,16 @@ def test_first_requests_import_nothing_on_the_loop(tmp_path):
 
 
 @pytest.mark.served
+def test_the_catalog_is_imported_before_the_loop_runs(tmp_path):
+    pytest.importorskip("dns")
+    more = "catalogPort={}\ncatalogDnsPort={}\n".format(*free_ports(2))
+    with RealServer(tmp_path, (sys.executable, "-c", TELLING), more=more) as server:
+        log = server.log.read_text()
+    for name in ("h11", "dns", "zkpy.server.catalog.port", "zkpy.server.catalog.dns"):
+        assert f"import {name} aside" in log
+
+
+@pytest.mark.served
 def test_the_first_filter_with_a_pattern_imports_nothing_on_the_loop(tmp_path):
     pytest.importorskip("re2")
     (port,) = free_ports(1)

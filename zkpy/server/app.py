@@ -1,7 +1,7 @@
 """Starts a server, runs it, and stops it in order: what `zkpy serve` does.
 
 Start (the parts come from `server.boot`): bind the ports, those for the other members first,
-open the data directory, make the core from what it holds, freeze the garbage collector, run.
+open the data directory, make the core from what it holds, run.  The garbage collector is off.
 
 Stop (SIGTERM, SIGINT, a closed terminal): no new connections, clients cut off, the log batch
 under way finished, the data directory closed.  It waits for no client: what was acknowledged is
@@ -54,7 +54,7 @@ from zkpy.server.disk.log_disk import Disk as LogFiles
 from zkpy.server.disk.log_disk import LogDisk
 from zkpy.server.disk.space import Space
 from zkpy.server.driver import Core, Driver
-from zkpy.server.http.admin_ports import ETCD, HttpServer, Port
+from zkpy.server.http.admin_ports import ETCD, HttpServer, Port, import_for_start
 from zkpy.server.members.connections import OtherMembers
 from zkpy.server.resources import acquire
 from zkpy.server.serving import descriptors
@@ -129,6 +129,7 @@ def run(config: Config, open_data: OpenData = open_storage) -> int:
             template = fork_template(
                 config.readers, replica, certificates, etcd, find_loop_factory()
             )
+        import_for_start(own.http, config)  # after the fork: readers need none of it
 
         async def serve() -> int:
             look: Callable[[], Status] = partial(status_of, replica)

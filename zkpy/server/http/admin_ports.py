@@ -2,6 +2,7 @@
 
 The modules that answer are imported with the first connection: most servers get few HTTP requests,
 and an HTTP library takes memory.  A thread imports them, while connections wait in the kernel.
+Ports that have work without connections are an exception: see `import_for_start`.
 """
 
 import asyncio
@@ -54,6 +55,7 @@ ETCD: Final = "etcd's API"
 _MODULES: Final = {
     **dict.fromkeys((ADMIN, METRICS, SECURE_METRICS), "zkpy.admin.web"),
     CATALOG: "zkpy.server.catalog.port",
+    DNS: "zkpy.server.catalog.dns",
     ETCD: "zkpy.server.etcd.port",
 }
 """Name of a port -> the module that answers there."""
@@ -176,6 +178,21 @@ def _go_without(address: ClientAddress, reason: str, refusal: type[ConfigError])
     )
 
 
+def _begins_at_start(port: Port, config: Config) -> bool:
+    """The catalog has work without connections, too.  The other members have to know of etcd's port
+    before its first client."""
+    if port.name == ETCD:
+        return config.is_ensemble or config.etcd.tls
+    return port.name in (CATALOG, DNS)
+
+
+def import_for_start(ports: list[Port], config: Config) -> None:
+    """Import what `HttpServer.listen` needs, before the event loop runs: it takes up to 100 ms."""
+    for port in ports:
+        if _begins_at_start(port, config):
+            importlib.import_module(_MODULES[port.name])
+
+
 @attrs.define(eq=False)
 class HttpServer:
     """Answers HTTP requests on the bound ports."""
@@ -215,8 +232,7 @@ class HttpServer:
                 self._find_site(port)  # it has work without connections, too
 
     def _listen_on(self, port: Port) -> None:
-        # The other members have to know of the port before its first client.
-        etcd = port.name == ETCD and (self._config.is_ensemble or self._config.etcd.tls)
+        etcd = port.name == ETCD and _begins_at_start(port, self._config)
         tls = self._begin_etcd(port).tls if etcd else None
         if port.name == ETCD and self._readers is not None and not self._readers.is_alone:
             self._readers.listen_for_etcd(port.sockets, BACKLOG)
