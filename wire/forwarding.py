@@ -253,8 +253,7 @@ def _pack_forward(message: Forward) -> bytes:
         for scheme, name in identities:
             write_ustring(out, scheme)
             write_ustring(out, name)
-    out.write(writes.getvalue())
-    return out.getvalue()
+    return out.getvalue() + writes.getvalue()
 
 
 def _unpack_forward(data: bytes) -> Forward:

@@ -181,13 +181,15 @@ def test_a_session_expires_if_its_client_does_not_read():
 
 
 @pytest.mark.patches
-def test_a_long_pass_is_forwarded_in_pieces():
+@pytest.mark.parametrize(("outstanding_bytes", "count"), [(0, 6), (3 * FORWARD_BYTES_MAX, 10)])
+def test_a_long_pass_is_forwarded_in_pieces(outstanding_bytes, count):
     """As one message, the writes of 100 clients with 1 MB each are too long for a frame, and the
-    leader would drop the follower."""
+    leader would drop the follower.  Writes that are known to be long are sent one by one."""
+    requests = SimpleNamespace(outstanding=SimpleNamespace(bytes=outstanding_bytes))
     sent = []
     nobody = None
     zab = SimpleNamespace(send=lambda sid, data: sent.append(data))
-    backend = LearnerBackend(3, 1, zab, nobody, nobody, nobody, 0)
+    backend = LearnerBackend(3, 1, zab, requests, nobody, nobody, 0)
     body = records.SetDataRequest("/x", bytes(FORWARD_BYTES_MAX // 3), -1)
     for number in range(10):
         backend.submit(TxnHeader(1, 1, 2, 1, number, 0), OpCode.SET_DATA, body, ())
@@ -197,7 +199,7 @@ def test_a_long_pass_is_forwarded_in_pieces():
     assert max(map(len, sent)) <= FORWARD_BYTES_MAX
     writes = [write for m in messages if isinstance(m, forwarding.Forward) for write in m.writes]
     assert [write.number for write in writes] == list(range(10))
-    assert len(messages) > 3
+    assert len(messages) == count
 
 
 # --- a disk without room ----------------------------------------------------------------

@@ -4,6 +4,7 @@ import asyncio
 import logging
 import socket
 from contextlib import asynccontextmanager
+from unittest.mock import Mock
 
 import attrs
 import pytest
@@ -353,3 +354,12 @@ async def test_frame_for_several_links_is_encoded_once(monkeypatch):
         for reader, _ in links:
             assert await reader.readexactly(len(want)) == want
         assert encoded == [info]
+
+
+def test_a_long_frame_is_sent_in_its_turn_without_a_copy():
+    peers, link = Member(1, {1: 2888}, Limits()).peers, Mock()
+    link.wire.send = lambda frame: frame
+    peers.up[2], long = link, bytes(peers_module.LONG_FRAME_BYTES)
+    peers.send([(2, frame) for frame in (b"a", b"b", long, long, b"c", b"d")])
+    written = [call.args[0] for call in link.write.call_args_list]
+    assert written == [b"ab", long, long, b"cd"] and written[1] is long

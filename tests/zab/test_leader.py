@@ -459,7 +459,7 @@ def test_a_pass_sends_a_learner_its_share_and_an_ack_brings_the_next():
     sent = [driver.zab.propose(EntryKind.TXN, bytes(BYTES_PER_PASS // 2)) for _ in range(4)]
 
     def proposed(messages):
-        return [each.entries[0][0] for each in messages if isinstance(each, Propose)]
+        return [row[0] for each in messages if isinstance(each, Propose) for row in each.entries]
 
     assert proposed(driver.sent(2)) == sent[:2]
     assert proposed(driver.tell(2, Ack(sent[0]))) == sent[2:]
@@ -635,7 +635,8 @@ def test_a_resigning_leader_sends_more_than_the_share_of_a_pass():
     driver = serving()
     sent = [driver.zab.propose(EntryKind.TXN, bytes(BYTES_PER_PASS // 2)) for _ in range(4)]
     driver.zab.resign("for a test", driver.now)
-    assert [each.entries[0][0] for each in driver.sent(2) if isinstance(each, Propose)] == sent
+    frames = [each for each in driver.sent(2) if isinstance(each, Propose)]
+    assert [row[0] for each in frames for row in each.entries] == sent
 
 
 def test_waiting_entries_are_logged_when_a_leadership_ends():

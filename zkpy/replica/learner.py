@@ -14,6 +14,8 @@ from zkpy.wire.txn import TxnHeader
 
 FORWARD_BYTES_MAX: Final = 1 << 20
 """The size at which a message with several writes is sent."""
+LONG_WRITE_BYTES: Final = FORWARD_BYTES_MAX // 4
+"""Writes that may have this size on average are sent one by one."""
 
 
 class Carrier(Protocol):
@@ -70,7 +72,11 @@ class LearnerBackend(PassiveBackend):
         """Send all writes of the pass, as one message unless it would be too long."""
         if self._writes:
             writes, self._writes = self._writes, []
-            self._forward(writes)
+            if self._requests.outstanding.bytes <= len(writes) * LONG_WRITE_BYTES:
+                self._forward(writes)
+                return
+            for each in writes:  # to find out that they are too long together costs copies
+                self._forward([each])
 
     def _forward(self, writes: list[forwarding.ForwardedWrite]) -> None:
         assert self._leader is not None, "no client is served without a leader"

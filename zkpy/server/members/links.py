@@ -44,6 +44,8 @@ REDIAL_MIN_S: Final = 0.05
 REDIAL_MAX_S: Final = 1.0
 STRANGERS_MAX: Final = 64
 """Accepted connections without a Hello."""
+LONG_FRAME_BYTES: Final = 256 * 1024
+"""Such a frame is not joined with others: a copy into new memory takes 1 to 3 ms a megabyte."""
 LARGE_READ_BYTES: Final = 64 * 1024
 SLOW_READ_NS: Final = 1_000_000
 """After a large read that took so long, clients get a turn.  uvloop would go on for up to 8 MB,
@@ -125,7 +127,8 @@ class Peers:
     # --- from the driver --------------------------------------------------------
 
     def send(self, messages: Sequence[tuple[int, object]]) -> None:
-        """Send messages with one write per link.  A message for several links is encoded once."""
+        """Send messages with one write per link, and one for each long frame.  A message for
+        several links is encoded once."""
         frames: dict[int, list[bytes]] = {}
         made: dict[int, bytes] = {}
         for sid, message in messages:
@@ -135,7 +138,12 @@ class Peers:
             frame = made.get(id(message))
             if frame is None:
                 frame = made[id(message)] = link.wire.send(message)
-            frames.setdefault(sid, []).append(frame)
+            if len(frame) < LONG_FRAME_BYTES:
+                frames.setdefault(sid, []).append(frame)
+                continue
+            if sid in frames:
+                link.write(b"".join(frames.pop(sid)))
+            link.write(frame)
         for sid, parts in frames.items():
             self.up[sid].write(parts[0] if len(parts) == 1 else b"".join(parts))
 
