@@ -61,6 +61,8 @@ class Entry(Message):
     session: Field[str, 5] = ""
     create_index: Field[int, 6, uint64] = 0
     modify_index: Field[int, 7, uint64] = 0
+    row: Field[bytes, 8] = b""
+    """In place of all others: see `zkpy.state.keys.consul.unpacked`."""
 
 
 class ConsulError(Message):

@@ -49,9 +49,9 @@ class Request:
 class Response:
     status: int
     content_type: str
-    body: bytes | Iterator[bytes] | AsyncIterator[bytes]
-    """An iterator if it may be long.  An asynchronous one may pause between pieces as long as it
-    likes, and each piece is sent at once: server-sent events, for example."""
+    body: bytes | list[bytes] | Iterator[bytes] | AsyncIterator[bytes]
+    """A list of pieces or an iterator if it may be long.  An asynchronous one may pause between
+    pieces as long as it likes, and each piece is sent at once: server-sent events, for example."""
     allow: str = ""
     """The allowed methods, if the request used another one."""
     change: str = ""

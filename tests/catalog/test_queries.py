@@ -30,7 +30,7 @@ class Site(Scene):
         route, rest = queries.find_route(query)
         queries.check_query(query)
         answer = finish(queries.respond(query, attrs.evolve(whole, **view), route, rest))
-        return attrs.evolve(answer, content=json.loads(answer.content))
+        return attrs.evolve(answer, content=json.loads(b"".join(answer.content)))
 
 
 @pytest.fixture
@@ -181,7 +181,7 @@ def test_targets_have_consuls_labels_and_stay_when_they_are_critical(site):
     site.beat(status="critical")
     whole = View(site.catalog, site.tree.data, (), ENSEMBLE)
     query = queries.parse_query("/targets?service=web")
-    found = json.loads(finish(queries.respond(query, whole, queries.TARGETS)).content)
+    found = json.loads(b"".join(finish(queries.respond(query, whole, queries.TARGETS)).content))
     assert [each["targets"] for each in found] == [["10.0.0.5:80"], ["10.0.0.5:81"]]
     assert found[0]["labels"] == {
         "__meta_consul_address": "10.0.0.5",

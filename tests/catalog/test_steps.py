@@ -5,7 +5,7 @@ import json
 import pytest
 
 from zkpy.catalog import kv
-from zkpy.catalog.steps import collect, encode, finish, use_up
+from zkpy.catalog.steps import PIECE_BYTES, collect, encode, finish, use_up
 from zkpy.wire.consul import ConsulError, Entry
 
 
@@ -15,8 +15,8 @@ from zkpy.wire.consul import ConsulError, Entry
 def test_json_is_written_as_python_does(content):
     compact = json.dumps(content, separators=(",", ":")).encode()
     pretty = json.dumps(content, indent=4).encode()
-    assert finish(encode(json.loads(compact), is_pretty=False)) == compact
-    assert finish(encode(json.loads(compact), is_pretty=True)) == pretty
+    assert finish(encode(json.loads(compact), is_pretty=False)) == [compact]
+    assert finish(encode(json.loads(compact), is_pretty=True)) == [pretty]
 
 
 def test_items_leave_their_list_one_in_each_step():
@@ -26,9 +26,9 @@ def test_items_leave_their_list_one_in_each_step():
 
 
 @pytest.mark.parametrize("layout", [{"indent": 4}, {"separators": (",", ":")}])
-@pytest.mark.parametrize("count", [0, 50])
-def test_the_answer_to_a_transaction_takes_steps_for_each_result(layout, count):
-    entries = [Entry(key=b"null\n%d" % number) for number in range(count)]
+@pytest.mark.parametrize(("count", "size"), [(0, 0), (50, 0), (3, PIECE_BYTES)])
+def test_the_answer_to_a_transaction_takes_steps_for_each_result(layout, count, size):
+    entries = [Entry(key=b"null\n%d" % number, value=bytes(size)) for number in range(count)]
     errors = [] if count else [ConsulError(operation=1, what="null")]
     whole = {
         "Results": [{"KV": kv.show_entry(each)} for each in entries] or None,
@@ -37,4 +37,5 @@ def test_the_answer_to_a_transaction_takes_steps_for_each_result(layout, count):
     is_pretty = "indent" in layout
     assert len(list(kv.encode_txn(entries, errors, is_pretty=is_pretty))) >= 2 * count
     body = finish(kv.encode_txn(entries, errors, is_pretty=is_pretty))
-    assert body.decode() == json.dumps(whole, **layout)
+    assert len(body) == (count if size else 1)
+    assert b"".join(body).decode() == json.dumps(whole, **layout)

@@ -9,12 +9,16 @@ import pytest
 from tests.server.fakes import until
 from tests.server.test_catalog import CLOSE, serving
 from zkpy.catalog import sessions
+from zkpy.catalog.steps import PIECE_BYTES, finish
 from zkpy.replica.status import Tables
 from zkpy.server.catalog import keys
 from zkpy.server.catalog.console_keys import show_keys
 from zkpy.server.catalog.short_connections import Login, send_requests
+from zkpy.state.keys import consul
+from zkpy.state.keys.keyspaces import CONSUL
 from zkpy.state.keys.work import FEW
 from zkpy.wire.codes import OpCode
+from zkpy.wire.consul import ConsulRequest, Operation, Verb
 from zkpy.wire.operations import MultiRequest
 from zkpy.wire.records import ACL, OPEN_ACL, CreateRequest
 
@@ -237,9 +241,30 @@ async def test_the_console_shows_who_holds_which_lock(tmp_path):
         for key in ("a", "leader"):
             await put(port, key, key)
         await put(port, f"leader?acquire={session}", "one")
-        (use,) = show_keys(Tables(port.replica), 0)
+        (use,) = finish(show_keys(Tables(port.replica), 0))
+        assert len([*show_keys(Tables(port.replica), 0)]) == 4, "steps: 2 leased keys, 2 rows"
         assert use["says"] == "1 lock held"
         assert use["rows"] == [
             ["leader", '"one"', f"patroni {session} at zkpy"],
             ["a", '"a"', ""],
         ]
+
+
+async def test_long_values_are_not_copied_by_the_core_and_leave_in_pieces(tmp_path):
+    async with serving(tmp_path) as port:
+        for key in "abc":
+            await put(port, key, key * PIECE_BYTES)
+        space = port.replica.keys.keyspace(CONSUL)
+        for verb in (Verb.GET, Verb.GET_TREE):
+            request = ConsulRequest(operations=[Operation(verb=verb, key=b"a")])
+            (entry,) = consul.read(space, request).entries
+            assert entry.row is space.table.get(consul.stored_key(b"a")) and not entry.value
+        _, found = await get(port, "?recurse")
+        assert "Content-Length" in port.last_head
+        values = [base64.b64decode(each["Value"]).decode() for each in found]
+        assert values == [f'"{key * PIECE_BYTES}"' for key in "abc"]
+        assert (await get(port, "a"))[1] == found[:1]
+        _, answer = await port.put("txn", [{"KV": {"Verb": "get", "Key": key}} for key in "abc"])
+        assert [each["KV"] for each in answer["Results"]] == found
+        (use,) = finish(show_keys(Tables(port.replica), 0))
+        assert [row[1][:3] for row in use["rows"]] == ['"aa', '"bb', '"cc']

@@ -18,7 +18,7 @@ import attrs
 from zkpy.catalog.definitions import Fields
 from zkpy.catalog.errors import Refusal, bad_request
 from zkpy.catalog.queries import Query, parse_whole
-from zkpy.catalog.steps import Steps, collect, encode
+from zkpy.catalog.steps import Steps, collect, encode, use_up
 from zkpy.state.acl import Identity, allowed
 from zkpy.state.tree import DataTree
 from zkpy.wire.codes import Perm
@@ -209,10 +209,15 @@ def _uint64(fields: Fields, name: str) -> int:
 
 def encode_txn(
     entries: Iterable[Entry], errors: Iterable[ConsulError], *, is_pretty: bool
-) -> Steps[bytes]:
+) -> Steps[list[bytes]]:
     """The results are encoded by themselves: get-tree may have many."""
     results = yield from collect({"KV": show_entry(each)} for each in entries)
     inner = yield from encode(results or None, is_pretty=is_pretty)
     failed = [{"OpIndex": each.operation, "What": each.what} for each in errors]
     outer = yield from encode({"Results": None, "Errors": failed or None}, is_pretty=is_pretty)
-    return outer.replace(b"null", inner.replace(b"\n", b"\n    ") if is_pretty else inner, 1)
+    if is_pretty:
+        inner = yield from collect(each.replace(b"\n", b"\n    ") for each in use_up(inner))
+    before, _, behind = b"".join(outer).partition(b"null")
+    inner[0] = before + inner[0]
+    inner[-1] += behind
+    return inner

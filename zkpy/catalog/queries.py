@@ -132,7 +132,7 @@ class Query:
 @attrs.frozen
 class Answer:
     content: Any
-    """For JSON; bytes when that is written."""
+    """For JSON; a list of bytes when that is written."""
     index: int = 0
     """0 if the answer cannot be waited for."""
     status: int = 200
@@ -545,7 +545,7 @@ def topic_of(route: Route, rest: str) -> str:
 
 
 def respond(query: Query, view: View, route: Route, rest: str = "") -> Steps[Answer]:
-    """The answer with its content as bytes.  Raises Refusal."""
+    """The answer with its content as pieces of JSON.  Raises Refusal."""
     made = route.answer(query, view, rest)
     answer = made if isinstance(made, Answer) else (yield from made)
     body = yield from encode(answer.content, is_pretty="pretty" in query.parameters)

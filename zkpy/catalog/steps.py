@@ -4,13 +4,13 @@ A function that does such work is a generator: it yields after each step, and re
 `yield from` does the steps of another function.  Znodes may come and go at each `yield`.
 """
 
-import io
 import json
 from collections.abc import Generator, Iterable, Iterator
-from typing import Any, TypeVar
+from typing import Any, Final, TypeVar
 
 _T = TypeVar("_T")
 Steps = Generator[None, None, _T]
+PIECE_BYTES: Final = 256 * 1024
 
 
 def finish(steps: Steps[_T]) -> _T:
@@ -40,17 +40,21 @@ def collect(items: Iterable[_T | None]) -> Steps[list[_T]]:
     return found
 
 
-def encode(content: Any, *, is_pretty: bool) -> Steps[bytes]:
-    """Write JSON.  This uses up a list or an object: to free all of it at once takes long, too."""
+def encode(content: Any, *, is_pretty: bool) -> Steps[list[bytes]]:
+    """Write JSON, in pieces if it is long: to join them would take long.  This uses up a list or an
+    object: to free all of it at once takes long, too."""
     layout: dict[str, Any] = {"indent": 4} if is_pretty else {"separators": (",", ":")}
     if not content or not isinstance(content, list | dict):
-        return json.dumps(content, **layout).encode()
+        return [json.dumps(content, **layout).encode()]
     end = 2 if is_pretty else 1  # a bracket, and perhaps a line break
-    out, separator = io.BytesIO(), b",\n" if is_pretty else b","  # a join at the end takes long
+    pieces, out, separator = [], bytearray(), b",\n" if is_pretty else b","
     for key in range(len(content)) if isinstance(content, list) else content:
         value, content[key] = content[key], None
         whole = json.dumps([value] if isinstance(content, list) else {key: value}, **layout)
-        out.write(separator + whole[end:-end].encode() if out.tell() else whole[:-end].encode())
+        text = separator + whole[end:-end].encode() if out else whole[:-end].encode()
+        if len(out) >= PIECE_BYTES:
+            pieces.append(bytes(out))
+            out.clear()
+        out += text
         yield
-    out.write(whole[-end:].encode())
-    return out.getvalue()
+    return [*pieces, bytes(out) + whole[-end:].encode()]

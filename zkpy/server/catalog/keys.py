@@ -372,7 +372,7 @@ def _note_checks(entries: Iterator[Entry], guarded: dict[str, Mapping[str, str]]
 
 def _take_entries(response: ConsulResponse) -> Iterator[Entry]:
     entries, response.entries = list(response.entries), ()
-    return use_up(entries)
+    return map(consul.unpacked, use_up(entries))
 
 
 def headers_of(index: int) -> tuple[tuple[str, str], ...]:

@@ -514,8 +514,10 @@ class Connection(asyncio.BufferedProtocol):
         if response.change:
             self._log_change(response)
         body = response.body
+        if isinstance(body, list) and len(body) == 1:
+            body = body[0]
         head = encode_head(response, is_chunked=self._is_chunked, closes=self._closes)
-        self._closes = self._closes or not (isinstance(body, bytes) or self._is_chunked)
+        self._closes = self._closes or not (isinstance(body, bytes | list) or self._is_chunked)
         if self._asked_head:
             self._write(head)
             self._finish()
@@ -525,9 +527,9 @@ class Connection(asyncio.BufferedProtocol):
         else:
             self._write(head)
             self._has_begun = True
-            if isinstance(body, bytes):
+            if isinstance(body, bytes | list):
                 self._is_chunked = False  # its length is in the head
-                body = cut(body)
+                body = cut(body) if isinstance(body, bytes) else iter(body)
             self._pieces = body
 
     def _log_change(self, response: Response) -> None:
@@ -643,6 +645,8 @@ def encode_head(response: Response, *, is_chunked: bool, closes: bool) -> bytes:
     if response.status not in _BODILESS:
         if isinstance(response.body, bytes):
             headers.append(("Content-Length", str(len(response.body))))
+        elif isinstance(response.body, list):
+            headers.append(("Content-Length", str(sum(map(len, response.body)))))
         elif is_chunked:
             headers.append(("Transfer-Encoding", "chunked"))
         else:

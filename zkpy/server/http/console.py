@@ -283,8 +283,7 @@ class Console:
             await load("zkpy.server.catalog.console_keys")
             from zkpy.server.catalog import console_keys as consul
 
-            await self._step_runner.until_free()
-            uses += consul.show_keys(self._tables, session)
+            uses += await self._step_runner.finish(consul.show_keys(self._tables, session))
         if self._tables.keyspace(ETCD).table.count:
             await load("zkpy.server.etcd.console_keys")
             from zkpy.server.etcd import console_keys as etcd

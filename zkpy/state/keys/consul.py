@@ -28,6 +28,8 @@ _TIME: Final = struct.Struct(">Q")
 FOREVER_S: Final = 9_000_000_000
 ENTRY_WEIGHT: Final = 10
 """To make an entry takes 2 to 4 us."""
+COPIED_MAX: Final = 4096
+"""Bytes of a row from which an answer refers to it."""
 _LEASE_MAX: Final = (1 << 62) - 1
 
 
@@ -108,21 +110,28 @@ def _release(keys: Keyspace, key: bytes, time_ms: int, delay_ms: int, deletes: b
 
 def _entry_of(row: bytes) -> Entry:
     fields = Fields(row)
-    flags, lock_index, length = _HEAD.unpack_from(fields.value)
+    value = fields.value
+    flags, lock_index, length = _HEAD.unpack_from(value)
     middle = _HEAD.size + length
     return Entry(
         key=key_of(row)[1:],
-        value=fields.value[middle:],
+        value=value[middle:],
         flags=flags,
         lock_index=lock_index,
-        session=fields.value[_HEAD.size : middle].decode(),
+        session=value[_HEAD.size : middle].decode(),
         create_index=int(fields.created),
         modify_index=int(fields.modified),
     )
 
 
 def _add_entries(rows: list[bytes], entries: list[Entry]) -> None:
-    entries += [_entry_of(row) for row in rows]
+    entries += [_entry_of(row) if len(row) < COPIED_MAX else Entry(row=row) for row in rows]
+
+
+def unpacked(entry: Entry) -> Entry:
+    """An entry of an answer with all of its fields.  The core leaves long rows as they are: to copy
+    a thousand values may take half a second."""
+    return _entry_of(entry.row) if entry.row else entry
 
 
 def _store(keys: Keyspace, key: bytes, entry: Entry, lease: int = 0) -> Entry:
@@ -229,9 +238,10 @@ class _Work:
         return ""
 
     def get(self, op: Operation, found: Entry | None) -> str:
-        if found is None:
+        row = self.keys.table.get(stored_key(op.key))
+        if found is None or row is None:
             return f"key {_quote(op)} doesn't exist"
-        self.entries.append(found)
+        self.entries.append(found if len(row) < COPIED_MAX else Entry(row=row))
         return ""
 
     def get_tree(self, op: Operation, found: Entry | None) -> str:
