@@ -175,8 +175,15 @@ async def test_very_many_children_are_read_with_rests(monkeypatch):
     names, left = list("abcdefghij"), []
     tables = Mock(children=lambda path: (names.pop(0) for _ in range(10)))
     rest = AsyncMock(side_effect=lambda: left.append(len(names)))
-    assert await console.tree.Reader(AsyncMock(), tables, rest).read_names("/") == [*"abcdefghij"]
-    assert left == [4, 1, 0]
+    parts = console.tree.Reader(AsyncMock(), tables, rest).in_parts("/")
+    assert ["".join(some) async for some in parts] == ["abc", "def", "ghi", "j"]
+    assert left == [7, 4, 1, 0]
+
+
+def test_names_are_decoded_only_when_they_are_taken():
+    names = iter("ab")
+    console.tree.Reader(Mock(), Mock(children=lambda path: names), Mock()).names("/")
+    assert [*names] == ["a", "b"]
 
 
 async def test_a_search_finds_names_below_a_path_and_leaves_out_what_is_hidden(tmp_path):

@@ -6,7 +6,7 @@ import uuid
 
 import pytest
 
-from zkpy.console.znode_purposes import recognise
+from zkpy.console.znode_purposes import ROWS_MAX, recognise
 from zkpy.formats.contenders import FAMILIES
 from zkpy.recipes.config.document import Document
 from zkpy.recipes.config.document import encode as encode_document
@@ -20,6 +20,10 @@ class Tree:
     def __init__(self, znodes, hidden=""):
         self._znodes = znodes
         self._hidden = hidden
+        self.rests = 0
+
+    async def rest(self):
+        self.rests += 1
 
     def sees(self, path):
         return path != self._hidden
@@ -132,3 +136,15 @@ def test_odd_values_in_known_formats_do_no_harm():
 )
 def test_data_of_any_kind_are_looked_at_without_harm(data):
     assert Tree({"/a": data, "/a/b": data}).find("/a") is None
+
+
+@pytest.mark.parametrize(
+    ("name", "shown"),
+    [("members/{}~" + "0" * 32 + "~x", "{}"), ("providers/a%3A%2F%2F{}", "a://{}")],
+)
+def test_a_wide_listing_is_read_with_rests(name, shown):
+    numbers = [str(each * 37 % 200) for each in range(200)]
+    tree = Tree({f"/a/{name.format(each.zfill(3))}": b"" for each in numbers})
+    found = tree.find("/a")
+    assert [row[0] for row in found.rows] == [shown.format(f"{n:03}") for n in range(ROWS_MAX)]
+    assert found.more == 200 - ROWS_MAX and tree.rests == 200

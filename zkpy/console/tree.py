@@ -7,8 +7,7 @@ server serves its clients.
 import base64
 import binascii
 from collections import deque
-from collections.abc import Awaitable, Callable
-from heapq import nsmallest
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from itertools import islice
 from typing import Any, Final, Protocol
 
@@ -153,7 +152,7 @@ class Reader:
         return [_describe_entry(each) for each in found.acl]
 
     async def _recognise(self, path: str, data: bytes) -> dict[str, Any] | None:
-        names = self.names(path) if self.tables.count_children(path) <= AT_ONCE else []
+        names = [*self.names(path)] if self.tables.count_children(path) <= AT_ONCE else []
         found = await recognise(self, path, data, names)
         return None if found is None else attrs.asdict(found)
 
@@ -185,40 +184,41 @@ class Reader:
             return ""
         return self.tables.address_of(self.tables.owner_of(path)) or "at another server"
 
-    def names(self, path: str) -> list[str]:
-        """The names of the children; none if the znode is gone, or hidden from this user."""
-        return [*self.tables.children(path)] if self.sees(path) else []
+    def names(self, path: str) -> Iterable[str]:
+        """The names of the children, decoded as they are taken; none if the znode is gone, or
+        hidden from this user."""
+        return self.tables.children(path) if self.sees(path) else []
 
     # --- children -------------------------------------------------------------------------
 
-    async def read_names(self, path: str) -> list[str]:
-        """The names of the children; refused to a user who may not read the znode."""
+    async def check_read(self, path: str) -> None:
+        """Raise ZkError if the znode is gone, or this user may not read it."""
         await self.client.request(OpCode.GET_DATA, GetDataRequest(path, False))
-        left = iter(self.tables.children(path))
-        names = [*islice(left, AT_ONCE)]
+
+    async def in_parts(self, path: str) -> AsyncIterator[Sequence[str]]:
+        """The names of the children, with a rest behind each part.  Even to free all of them at
+        once would take too long."""
+        left = iter(self.names(path))
         while some := [*islice(left, AT_ONCE)]:
-            names += some
+            yield some
             await self.rest()
-        return names
 
     async def list(self, path: str, size: int, after: str | None, find: str) -> dict[str, Any]:
         """A page of the children in order, behind the name `after`, with `find` in their names."""
-        names = await self.read_names(path)
+        await self.check_read(path)
         best: list[str] = []
-        count = 0
-        for start in range(0, len(names), AT_ONCE):
-            if start:
-                await self.rest()
-            some = names[start : start + AT_ONCE]
+        total = count = 0
+        async for some in self.in_parts(path):
             fitting = [name for name in some if find in name] if find else some
             wanted = fitting if after is None else [name for name in fitting if name > after]
+            total += len(some)
             count += len(wanted)
-            best = nsmallest(size, [*best, *wanted])
-        return {
-            "total": len(names),
-            "more": count > len(best),
-            "rows": [self._row(path, name) for name in best],
-        }
+            best = sorted([*best, *wanted])[:size]
+        rows = []
+        for name in best:
+            rows.append(self._row(path, name))
+            await self.rest()
+        return {"total": total, "more": count > len(best), "rows": rows}
 
     def _row(self, path: str, name: str) -> dict[str, Any]:
         child = prefix_of(path) + name
@@ -232,12 +232,10 @@ class Reader:
         """Paths whose last name has the text, in upper or lower case; those near the top first."""
         wanted, found = text.lower(), list[str]()
         walk = Walk(self, below)
-        async for path, names in walk.visit():
-            for start in range(0, len(names), AT_ONCE):
-                some = names[start : start + AT_ONCE]
+        async for path in walk.visit():
+            async for some in self.in_parts(path):
                 hits = (prefix_of(path) + name for name in some if wanted in name.lower())
                 found += islice(hits, FOUND_MAX - len(found))
-                await self.rest()
             if len(found) >= FOUND_MAX:
                 walk.complete = False
                 break
@@ -246,8 +244,9 @@ class Reader:
     async def find_uses(self, below: str) -> dict[str, Any]:
         """What the znodes at `below` and further down are used for."""
         walk, found = Walk(self, below), list[Purpose]()
-        async for path, names in walk.visit():
-            if len(names) <= AT_ONCE:
+        async for path in walk.visit():
+            if self.count_children(path) <= AT_ONCE:
+                names = [*self.names(path)]
                 use = await recognise(self, path, await self.data_of(path), names)
                 found += [use] if use is not None else []
             if len(found) >= FOUND_MAX:
@@ -271,8 +270,8 @@ class Walk:
         self.complete = True
         """Whether all were."""
 
-    async def visit(self) -> Any:
-        """Yield (path, names of its children).  What the user may not read is left out."""
+    async def visit(self) -> AsyncIterator[str]:
+        """Yield their paths.  What the user may not read is left out."""
         pending, visited = deque([self._below]), 0
         while pending:
             if visited >= VISITED_MAX or self.looked >= SEARCHED_MAX:
@@ -282,17 +281,15 @@ class Walk:
             visited += 1
             await self._reader.rest()
             try:
-                names = await self._reader.read_names(path)
+                await self._reader.check_read(path)
             except ZkError as why:
                 if why.code not in (ErrorCode.NO_NODE, ErrorCode.NO_AUTH) or path == self._below:
                     raise
                 continue
-            self.looked += len(names)
-            yield path, names
-            for start in range(0, len(names), AT_ONCE):
-                if start:
-                    await self._reader.rest()
-                below = (prefix_of(path) + name for name in names[start : start + AT_ONCE])
+            self.looked += self._reader.count_children(path)
+            yield path
+            async for some in self._reader.in_parts(path):
+                below = (prefix_of(path) + name for name in some)
                 pending.extend(each for each in below if self._reader.count_children(each))
 
 
@@ -301,7 +298,7 @@ class Walk:
 
 async def set_data(reader: Reader, path: str, data: object, version: object) -> dict[str, Any]:
     """Replace the data of this version; otherwise the refusal shows the present znode."""
-    request = SetDataRequest(path, read_data(data), check_version(version))
+    request = SetDataRequest(path, await read_data(reader, data), check_version(version))
     try:
         found = await reader.client.request(OpCode.SET_DATA, request)
     except ZkError as why:
@@ -319,7 +316,7 @@ async def create(reader: Reader, path: str, data: object) -> dict[str, Any]:
         raise refusal_of(ZkError(ErrorCode.NODE_EXISTS))
     above = await reader.client.request(OpCode.GET_ACL, GetACLRequest(parent(path)))
     acl = above.acl if tuple(above.acl) == OPEN_ACL else [ACL(int(Perm.ALL), "auth", "")]
-    request = CreateRequest(path, read_data(data), acl, int(CreateMode.PERSISTENT))
+    request = CreateRequest(path, await read_data(reader, data), acl, int(CreateMode.PERSISTENT))
     try:
         await reader.client.request(OpCode.CREATE, request)
     except ZkError as why:
@@ -336,11 +333,15 @@ async def delete(reader: Reader, path: str, version: object) -> dict[str, Any]:
     return {}
 
 
-def read_data(data: object) -> bytes:
+async def read_data(reader: Reader, data: object) -> bytes:
+    """A megabyte takes 4 ms, and so does the request that it goes into."""
+    await reader.rest()
     try:
-        return base64.b64decode(data if isinstance(data, str) else "?", validate=True)
+        decoded = base64.b64decode(data if isinstance(data, str) else "?", validate=True)
     except binascii.Error:
         raise Refused(400, "The data must be base64.") from None
+    await reader.rest()
+    return decoded
 
 
 def check_version(value: object) -> int:

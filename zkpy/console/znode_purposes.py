@@ -6,7 +6,9 @@ modules there describe them.  What fits none of them is a plain znode.
 
 import json
 import re
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from bisect import insort
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from itertools import islice
 from typing import Any, Final, Protocol
 from urllib.parse import unquote
 
@@ -30,6 +32,7 @@ PARTITIONS_MAX: Final = 500
 """Partitions whose leaders are looked up, each by a request."""
 TIME_MS_MAX: Final = 8_640_000_000_000_000
 """JavaScript has no later date."""
+_MEMBER: Final = re.compile(r".+~[0-9a-f]{32}~.+")
 
 Cell = str | dict[str, Any] | None
 """Text, {"path": a znode}, or {"at": ms of the wall clock}."""
@@ -51,8 +54,12 @@ class Purpose:
 class Source(Protocol):
     """Reads the tree as one user.  What is gone, or hidden from that user, is empty."""
 
+    @property
+    def rest(self) -> Callable[[], Awaitable[object]]:
+        """Lets the server serve its clients, if it is time to."""
+
     def sees(self, path: str) -> bool: ...
-    def names(self, path: str) -> list[str]: ...
+    def names(self, path: str) -> Iterable[str]: ...
     def count_children(self, path: str) -> int: ...
     def client_of(self, path: str) -> str: ...
     async def data_of(self, path: str) -> bytes: ...
@@ -68,6 +75,21 @@ async def recognise(source: Source, path: str, data: bytes, names: Sequence[str]
         if found is not None:
             return found
     return None
+
+
+async def _first_rows(
+    source: Source, found: Iterable[str | None], key: Callable[[str], Any] | None = None
+) -> tuple[list[str], int]:
+    """The first texts in order, and the number of all.  A znode may have very many children."""
+    first: list[str] = []
+    count = 0
+    for text in found:
+        if text is not None:
+            count += 1
+            insort(first, text, key=key)
+            del first[ROWS_MAX:]
+        await source.rest()
+    return first, count
 
 
 # --- locks and elections ------------------------------------------------------------------
@@ -130,16 +152,15 @@ async def _find_members(
     if "members" not in names:
         return None
     below = prefix_of(path) + "members"
-    found = [name for name in source.names(below) if re.fullmatch(r".+~[0-9a-f]{32}~.+", name)]
-    if not found:
+    found = (name if _MEMBER.fullmatch(name) else None for name in source.names(below))
+    first, count = await _first_rows(source, found)
+    if not count:
         return None
-    purpose = Purpose(
-        "Members", path, _count(len(found), "member"), WELL, ("Name", "Client", "Znode")
-    )
-    for name in sorted(found)[:ROWS_MAX]:
+    purpose = Purpose("Members", path, _count(count, "member"), WELL, ("Name", "Client", "Znode"))
+    for name in first:
         where = f"{below}/{name}"
         purpose.rows.append([name.partition("~")[0], source.client_of(where), {"path": where}])
-    purpose.more = max(0, len(found) - ROWS_MAX)
+    purpose.more = count - len(first)
     return purpose
 
 
@@ -157,7 +178,7 @@ async def _find_configuration(
     note = f": {found['note']}" if found.get("note") else ""
     purpose = Purpose("Configuration", path, f"revision {revision} is in force{by}{note}", WELL)
     purpose.heads = ("Setting", "Value")
-    purpose.rows = [[key, _brief(value)] for key, value in list(values.items())[:ROWS_MAX]]
+    purpose.rows = [[key, _brief(value)] for key, value in islice(values.items(), ROWS_MAX)]
     at = found.get("at")
     if isinstance(at, int) and 0 <= at < TIME_MS_MAX:
         purpose.rows.insert(0, ["(published)", {"at": at}])
@@ -221,13 +242,13 @@ async def _find_interface(
     """An interface of Dubbo: the names of its providers are URLs."""
     if "providers" not in names:
         return None
-    found = [unquote(name) for name in source.names(prefix_of(path) + "providers")]
-    urls = [url for url in found if "://" in url]
-    if not urls:
+    found = map(unquote, source.names(prefix_of(path) + "providers"))
+    urls, count = await _first_rows(source, (url if "://" in url else None for url in found))
+    if not count:
         return None
-    rows: list[list[Cell]] = [[url.partition("?")[0]] for url in sorted(urls)[:ROWS_MAX]]
-    more = max(0, len(urls) - ROWS_MAX)
-    return Purpose("Service", path, _count(len(urls), "provider"), WELL, ("Provider",), rows, more)
+    rows: list[list[Cell]] = [[url.partition("?")[0]] for url in urls]
+    more = count - len(urls)
+    return Purpose("Service", path, _count(count, "provider"), WELL, ("Provider",), rows, more)
 
 
 # --- Kafka --------------------------------------------------------------------------------
@@ -242,19 +263,19 @@ async def _find_kafka(
     root = prefix_of(path)
     if not all(source.sees(root + each) for each in ("brokers/ids", "controller")):
         return None
-    brokers = sorted(source.names(f"{root}brokers/ids"), key=lambda each: (len(each), each))
-    topics = source.names(f"{root}brokers/topics")
+    ids, topics = source.names(f"{root}brokers/ids"), f"{root}brokers/topics"
+    brokers, count = await _first_rows(source, ids, key=lambda each: (len(each), each))
     controller = _load(await source.data_of(f"{root}controller")).get("brokerid")
     purpose = Purpose("Kafka", path, "", WELL, ("Broker", "Address", "Part"))
-    for broker in brokers[:ROWS_MAX]:
+    for broker in brokers:
         found = _load(await source.data_of(f"{root}brokers/ids/{broker}"))
         endpoints = found.get("endpoints")
         address = ", ".join(map(str, endpoints)) if isinstance(endpoints, list) else ""
         part = "controller" if str(controller) == broker else ""
         purpose.rows.append([{"path": f"{root}brokers/ids/{broker}"}, address, part])
-    purpose.more = max(0, len(brokers) - ROWS_MAX)
-    looked, leaderless, lacking = await _judge_partitions(source, f"{root}brokers/topics", topics)
-    said = [_count(len(brokers), "broker"), _count(len(topics), "topic")]
+    purpose.more = count - len(brokers)
+    looked, leaderless, lacking = await _judge_partitions(source, topics)
+    said = [_count(count, "broker"), _count(source.count_children(topics), "topic")]
     said += ["no controller"] if controller is None else []
     said += [f"{leaderless} of {looked} partitions without a leader"] if leaderless else []
     said += [f"{lacking} of {looked} partitions lack a replica in sync"] if lacking else []
@@ -263,13 +284,11 @@ async def _find_kafka(
     return purpose
 
 
-async def _judge_partitions(
-    source: Source, topics: str, names: Sequence[str]
-) -> tuple[int, int, int]:
+async def _judge_partitions(source: Source, topics: str) -> tuple[int, int, int]:
     """How many partitions were looked at, have no leader, and have fewer replicas in sync than
     replicas."""
     looked = leaderless = lacking = 0
-    for name in names:
+    for name in source.names(topics):
         assigned = _load(await source.data_of(f"{topics}/{name}")).get("partitions")
         for partition, replicas in assigned.items() if isinstance(assigned, dict) else ():
             if not isinstance(replicas, list) or not partition.isdecimal():

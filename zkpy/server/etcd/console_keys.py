@@ -1,10 +1,12 @@
 """etcd's keys for the web console, and who holds its locks and elections."""
 
+from heapq import nsmallest
 from itertools import islice
 from typing import Any, Final
 
 import attrs
 
+from zkpy.catalog.steps import Steps
 from zkpy.console.znode_purposes import ROWS_MAX, Cell, Purpose
 from zkpy.etcd.users import ENABLED
 from zkpy.replica.status import Tables
@@ -18,7 +20,7 @@ LEASED_MAX: Final = 10_000
 """Keys with leases among which locks are looked for."""
 
 
-def show_keys(tables: Tables, session: int) -> list[dict[str, Any]]:
+def show_keys(tables: Tables, session: int) -> Steps[list[dict[str, Any]]]:
     """What the console's client with this session may see.  While etcd's users are switched on,
     that is nothing, except for the superuser: the console does not know these users."""
     switch = tables.keyspace(ETCD_AUTH).table.get(ENABLED)
@@ -26,23 +28,24 @@ def show_keys(tables: Tables, session: int) -> list[dict[str, Any]]:
     if has_users and ("super", "") not in tables.identities_of(session):
         return []
     keys = tables.keyspace(ETCD)
-    return [
-        attrs.asdict(purpose) for purpose in (_find_locks(keys), _list_keys(keys)) if purpose.rows
-    ]
+    listed = _list_keys(keys)
+    locks = yield from _find_locks(keys)
+    return [attrs.asdict(purpose) for purpose in (locks, listed) if purpose.rows]
 
 
-def _find_locks(keys: Keyspace) -> Purpose:
+def _find_locks(keys: Keyspace) -> Steps[Purpose]:
     """Each candidate has a key `name/lease`, and the oldest one holds the lock: see
     `zkpy.etcd.locks`."""
     leased = ((key, lease) for lease, held in keys.leases.items() for key in held.keys)
     candidates: dict[bytes, list[Fields]] = {}
-    for key, lease in islice(leased, LEASED_MAX):
+    for key, lease in [*islice(leased, LEASED_MAX)]:
         name, _, last = key.rpartition(b"/")
         row = keys.table.get(key) if last == b"%x" % lease else None
         if row is not None:
             candidates.setdefault(name, []).append(Fields(row))
+        yield
     rows: list[list[Cell]] = []
-    for name in sorted(candidates)[:ROWS_MAX]:
+    for name in nsmallest(ROWS_MAX, candidates):
         holder = min(candidates[name], key=lambda each: each.created)
         waiting = len(candidates[name]) - 1
         rows.append([_text(name), _text(holder.value), f"{holder.lease:x}", str(waiting)])

@@ -288,8 +288,7 @@ class Console:
             await load("zkpy.server.etcd.console_keys")
             from zkpy.server.etcd import console_keys as etcd
 
-            await self._step_runner.until_free()
-            uses += etcd.show_keys(self._tables, session)
+            uses += await self._step_runner.finish(etcd.show_keys(self._tables, session))
         return uses
 
     async def _list_sessions(self, reader: Reader, question: Question) -> dict[str, Any]:
