@@ -3,7 +3,7 @@
 import pytest
 
 from tests.etcd.scene import Scene
-from zkpy.etcd.api import WATCHES_A_PASS, pack_event
+from zkpy.etcd.api import WATCHES_A_PASS, size_of_event
 from zkpy.replica.keys.watches import TAKEN_MAX
 from zkpy.state.keys.keyspaces import ETCD
 from zkpy.state.keys.work import ROWS_A_PASS
@@ -14,10 +14,12 @@ from zkpy.wire.etcd import (
     KeyValue,
     PutRequest,
     RangeRequest,
+    ResponseHeader,
     WatchCancelRequest,
     WatchCreateRequest,
     WatchProgressRequest,
     WatchRequest,
+    WatchResponse,
 )
 
 
@@ -266,14 +268,38 @@ def test_the_events_of_a_revision_are_one_message_however_many_they_are(scene, s
     assert told[0][0].header.revision == 12
 
 
-def test_a_long_message_has_the_stored_rows_as_its_parts(scene, stream, monkeypatch):
+@pytest.mark.parametrize("kind", [{}, {"filters": [1]}, {"fragment": True}])
+def test_a_long_message_has_the_stored_rows_as_its_parts(scene, stream, monkeypatch, kind):
     for _ in range(100):
         put(scene, b"a", bytes(10_000))
     sent = []
     monkeypatch.setattr(stream, "send_parts", lambda kind, parts: sent.extend(parts))
-    stream.request(create(key=b"a", start_revision=1, prev_kv=True))
+    stream.request(create(key=b"a", start_revision=1, prev_kv=True, **kind))
     (row,) = scene.api.keys.rows(ETCD)
     assert any(part is row for part in sent) and max(map(len, sent)) < 300_000
     history = scene.api.keys.keyspace(ETCD).history
-    whole = scene.api.pack_events(101, [pack_event(change, True) for change in history])
-    assert b"".join(sent) == whole
+    events = [Event(kv=each.after, prev_kv=each.before or b"").encode() for each in history]
+    whole = WatchResponse(header=ResponseHeader(revision=101), events=events)
+    scene.api.sign(whole)
+    assert b"".join(sent) == whole.encode()
+
+
+def test_watches_share_a_long_row(scene, stream, monkeypatch):
+    for _ in range(2):
+        stream.request(create(key=b"a"))
+    sent = []
+    monkeypatch.setattr(stream, "send_parts", lambda kind, parts: sent.extend(parts))
+    put(scene, b"a", bytes(20_000))
+    (row,) = scene.api.keys.rows(ETCD)
+    assert sum(part is row for part in sent) == 2
+
+
+@pytest.mark.parametrize("with_previous", [False, True])
+def test_the_size_of_an_event_is_known_without_packing_it(scene, with_previous):
+    for size in (0, 110, 20_000):
+        put(scene, b"a", bytes(size))
+    scene.ask("DeleteRange", DeleteRangeRequest(key=b"a"))
+    (header,) = scene.api.pack_changes(1, [], False)
+    for change in scene.api.keys.keyspace(ETCD).history:
+        packed = b"".join(scene.api.pack_changes(1, [change], with_previous))
+        assert size_of_event(change, with_previous) == len(packed) - len(header)

@@ -10,6 +10,7 @@ import socket
 import subprocess
 import time
 import urllib.request
+from functools import partial
 from unittest.mock import AsyncMock, Mock
 
 import grpc
@@ -22,7 +23,7 @@ from tests.server.authority import Authority, lines_of
 from zkpy.catalog.steps import finish
 from zkpy.etcd.methods import BY_ROUTE
 from zkpy.server.etcd.gateway import GatewaySite, JsonCall, decode_parts
-from zkpy.server.etcd.port import WRITES_AT_ONCE, EtcdConnection
+from zkpy.server.etcd.port import BYTES_AT_ONCE, WRITES_AT_ONCE, EtcdConnection, EtcdPort
 from zkpy.testing.realserver import HOST, RealServer, free_ports
 from zkpy.wire.etcd import (
     Event,
@@ -288,6 +289,24 @@ def test_a_long_answer_leaves_in_several_passes():
         connection.flush()
         assert transport.write.call_count == writes
         port.come_back.assert_called_once_with(connection)
+
+
+def test_connections_with_much_to_send_take_turns():
+    port, turns = Mock(), []
+
+    def flush(connection):
+        turns.append(connections.index(connection))
+        port.due[connection] = None
+        return BYTES_AT_ONCE // 2
+
+    connections = [Mock() for _ in range(3)]
+    for each in connections:
+        each.flush = partial(flush, each)
+    port.due = dict.fromkeys(connections)
+    for expected in ([0, 1], [0, 1, 2, 0]):
+        EtcdPort._flush(port)
+        assert turns == expected
+    assert port._driver.request_pass.call_count == 2
 
 
 def test_a_client_that_reads_again_gets_a_pass():

@@ -44,6 +44,8 @@ WATCHES_A_PASS: Final = 1000
 COPIED_MAX: Final = 256 * 1024
 COPIED_ROW_MAX: Final = 256
 """Bytes from which a message of a watch is long, and a row in it."""
+LONG_ROW_BYTES: Final = 16 * 1024
+"""A row of more is long in any message: each of hundreds of watches would copy it."""
 
 _EVENTS: Final = 11 << 3 | 2
 """The tag of an event in `WatchResponse`."""
@@ -353,26 +355,23 @@ class Api:
             self._packed.clear()
         packed = self._packed.get(with_previous)
         if packed is None:
-            out = self._begin_events(news.revision)
-            packed = self._packed[with_previous] = []
-            for change in news.changes:
-                _write_event(out, change, with_previous, packed)
-            packed.append(out.getvalue())
+            packed = self.pack_changes(news.revision, news.changes, with_previous)
+            self._packed[with_previous] = packed
         return packed
 
-    def pack_events(self, revision: int, events: list[bytes]) -> bytes:
-        """The header, and these events, as `pack_event` made them."""
-        out = self._begin_events(revision)
-        for event in events:
-            out.write(event)
-        return out.getvalue()
-
-    def _begin_events(self, revision: int) -> BytesWriter:
+    def pack_changes(
+        self, revision: int, changes: list[Change], with_previous: bool
+    ) -> list[bytes]:
+        """The header, and an event for each change."""
         only_header = HeaderResponse(header=ResponseHeader(revision=revision))
         self.sign(only_header)
         out = BytesWriter()
         out.write(only_header.encode())
-        return out
+        packed: list[bytes] = []
+        for change in changes:
+            _write_event(out, change, with_previous, packed)
+        packed.append(out.getvalue())
+        return packed
 
     def tick(self, now: int) -> None:
         self.now = now
@@ -399,12 +398,17 @@ class Api:
             waiter.answered(None)
 
 
-def pack_event(change: Change, with_previous: bool) -> bytes:
-    """A change as a watch tells it: one of the events of a `WatchResponse`, with its tag."""
-    out = BytesWriter()
-    parts: list[bytes] = []
-    _write_event(out, change, with_previous, parts)
-    return b"".join([*parts, out.getvalue()])
+def size_of_event(change: Change, with_previous: bool) -> int:
+    """The bytes that `_write_event` writes."""
+    row, before = change.after, change.before
+    size = _size_of_field(len(row or pack_gone(change.key, change.revision)))
+    if before and with_previous:
+        size += _size_of_field(len(before))
+    return _size_of_field(size if row else size + len(_DELETED))
+
+
+def _size_of_field(length: int) -> int:
+    return 1 + size_of_varint(length) + length
 
 
 def _write_event(out: BytesWriter, change: Change, with_previous: bool, parts: list[bytes]) -> None:
@@ -429,9 +433,9 @@ def _write_event(out: BytesWriter, change: Change, with_previous: bool, parts: l
 
 
 def _write_row(out: BytesWriter, row: bytes, parts: list[bytes]) -> None:
-    """`parts` come before `out`.  In a long message, a long row is a part: it is not copied."""
+    """`parts` come before `out`.  A long row is a part: it is not copied."""
     write_varint(out, len(row))
-    if len(row) > COPIED_ROW_MAX and (parts or len(out) > COPIED_MAX):
+    if len(row) > (COPIED_ROW_MAX if parts or len(out) > COPIED_MAX else LONG_ROW_BYTES):
         parts += [out.getvalue(), row]
         out.truncate(0)
     else:

@@ -4,12 +4,11 @@ A watch of the core remembers how far it was read.  It is read when the client h
 sent before.  So a slow client costs no memory, and holds up no other.
 """
 
-from collections.abc import Sequence
 from typing import Final
 
 from librt.strings import BytesWriter
 
-from zkpy.etcd.api import Api, ProgressTeller, WatchReader, pack_event
+from zkpy.etcd.api import Api, ProgressTeller, WatchReader, size_of_event
 from zkpy.etcd.calls import Call, Stream, Waiter
 from zkpy.replica.keys.requests import REQUEST_BYTES_MAX
 from zkpy.replica.keys.watches import WatchNews
@@ -199,44 +198,47 @@ class WatchStream(Stream, Waiter, WatchReader, ProgressTeller):
         waiting = self._api.passing if has_room else self._api.stalled
         waiting[self._call] = self
 
-    def _events_of(self, request: WatchCreateRequest, changes: Sequence[Change]) -> list[bytes]:
+    def _tell_changes(self, watch: _Watch, news: WatchNews) -> None:
+        """Thousands of watches may hear of one change, so what they share is packed once."""
+        request, api, changes = watch.request, self._api, news.changes
         if request.filters:
             unwanted = [each == FilterType.NODELETE for each in request.filters]
             changes = [each for each in changes if (each.after is None) not in unwanted]
-        return [pack_event(change, request.prev_kv) for change in changes]
-
-    def _tell_changes(self, watch: _Watch, news: WatchNews) -> None:
-        """Thousands of watches may hear of one change, so what they share is packed once."""
-        request, api = watch.request, self._api
-        if request.filters:
-            events = self._events_of(request, news.changes)
-            if not events and (news.begun or not watch.has_begun):
+            if not changes and (news.begun or not watch.has_begun):
                 return
-            packed = [api.pack_events(news.revision, events)]
+            packed = api.pack_changes(news.revision, changes, request.prev_kv)
         else:
             packed = api.pack_news(news, request.prev_kv)
         watch.is_quiet = False
         watch.has_begun = news.begun > 0
         if request.fragment:
-            self._send_fragments(watch, news, b"".join(packed))
+            self._send_fragments(watch, news, changes, packed)
         elif watch.has_begun:
             watch.parts += packed
-        elif watch.parts or len(packed) > 1:
+        elif watch.parts:
             parts, watch.parts = watch.parts, []
-            self._call.send_parts(WatchResponse, [*parts, *packed, watch.packed_id])
+            self._send_packed([*parts, *packed], watch.packed_id)
         else:
-            self._call.send_encoded(WatchResponse, packed[0] + watch.packed_id)
+            self._send_packed(packed, watch.packed_id)
 
-    def _send_fragments(self, watch: _Watch, news: WatchNews, packed: bytes) -> None:
+    def _send_fragments(
+        self, watch: _Watch, news: WatchNews, changes: list[Change], packed: list[bytes]
+    ) -> None:
         """For a client that joins them."""
-        send = self._call.send_encoded
-        if len(packed) >= FRAGMENT_BYTES:
-            *parts, rest = split(self._events_of(watch.request, news.changes))
-            for part in parts:
-                before = self._api.pack_events(news.revision, part)
-                send(WatchResponse, before + _IS_FRAGMENT + watch.packed_id)
-            packed = self._api.pack_events(news.revision, rest)
-        send(WatchResponse, packed + (_IS_FRAGMENT if news.begun else b"") + watch.packed_id)
+        api, with_previous = self._api, watch.request.prev_kv
+        if sum([len(part) for part in packed]) >= FRAGMENT_BYTES:
+            *fragments, rest = split(changes, with_previous)
+            for some in fragments:
+                before = api.pack_changes(news.revision, some, with_previous)
+                self._send_packed(before, _IS_FRAGMENT + watch.packed_id)
+            packed = api.pack_changes(news.revision, rest, with_previous)
+        self._send_packed(packed, (_IS_FRAGMENT if news.begun else b"") + watch.packed_id)
+
+    def _send_packed(self, packed: list[bytes], tail: bytes) -> None:
+        if len(packed) > 1:
+            self._call.send_parts(WatchResponse, [*packed, tail])
+        else:
+            self._call.send_encoded(WatchResponse, packed[0] + tail)
 
     # --- progress
 
@@ -254,7 +256,7 @@ class WatchStream(Stream, Waiter, WatchReader, ProgressTeller):
             if begun and all(begun) and not self._behind:
                 self._send(WatchResponse(watch_id=NO_WATCH))
         due, self._due = self._due[:room], self._due[room:]
-        header = self._api.pack_events(self._api.status.revision, []) if due else b""
+        header = self._api.pack_changes(self._api.status.revision, [], False)[0] if due else b""
         for watch in due:
             is_up_to_date = watch.number in self._by_number and watch.number not in self._behind
             if watch.is_quiet and is_up_to_date and self._has_begun(watch):
@@ -273,14 +275,15 @@ class WatchStream(Stream, Waiter, WatchReader, ProgressTeller):
         self._call.send(response)
 
 
-def split(events: list[bytes]) -> list[list[bytes]]:
-    """Parts below the limit, or with one event that is longer."""
-    parts: list[list[bytes]] = [[]]
+def split(changes: list[Change], with_previous: bool) -> list[list[Change]]:
+    """Fragments below the limit, or with one event that is longer."""
+    fragments: list[list[Change]] = [[]]
     size = 0
-    for event in events:
-        if parts[-1] and size + len(event) >= FRAGMENT_BYTES:
-            parts.append([])
+    for change in changes:
+        more = size_of_event(change, with_previous)
+        if fragments[-1] and size + more >= FRAGMENT_BYTES:
+            fragments.append([])
             size = 0
-        parts[-1].append(event)
-        size += len(event)
-    return parts
+        fragments[-1].append(change)
+        size += more
+    return fragments

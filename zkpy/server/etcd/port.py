@@ -37,6 +37,8 @@ log = logging.getLogger("zkpy.server")
 TICK_S: Final = 1.0
 WRITES_AT_ONCE: Final = 2
 """A flush writes to a connection so many times, each time up to `http2.OUTPUT_BYTES_MAX`."""
+BYTES_AT_ONCE: Final = 4 * 1024 * 1024
+"""After so many in one pass, which take 3 ms, further connections send in the next one."""
 SURE: Final = 4
 """Bytes that tell HTTP/2 (`PRI `) from any method of HTTP/1.1."""
 
@@ -120,8 +122,13 @@ class EtcdPort:
 
     def _flush(self) -> None:
         due, self.due = self.due, {}
-        for connection in due:
-            connection.flush()
+        left, room = iter(due), BYTES_AT_ONCE
+        for connection in left:
+            room -= connection.flush()
+            if room <= 0:
+                self.due = dict.fromkeys(left) | self.due  # those that have waited come first
+                self._driver.request_pass()
+                return
 
     def _tick(self) -> None:
         self.api.tick(monotonic_ms())
@@ -243,11 +250,11 @@ class EtcdConnection(asyncio.Protocol):
     def _note_output(self) -> None:
         self._port.due[self] = None
 
-    def flush(self) -> None:
-        """Send what there is, if the client reads; much takes several passes."""
-        transport, grpc = self._transport, self._grpc
+    def flush(self) -> int:
+        """Send what there is, if the client reads; much takes several passes.  Returns the size."""
+        transport, grpc, size = self._transport, self._grpc, 0
         if transport is None:
-            return
+            return 0
         for _ in range(WRITES_AT_ONCE):
             if self._is_choked:
                 break
@@ -257,10 +264,12 @@ class EtcdConnection(asyncio.Protocol):
             if not data:
                 break
             transport.write(data)
+            size += len(data)
         else:
             self._port.come_back(self)
         if grpc.http2.broken:
             transport.close()
+        return size
 
     def stop(self) -> None:
         self._grpc.stop()
