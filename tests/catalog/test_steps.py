@@ -5,7 +5,7 @@ import json
 import pytest
 
 from zkpy.catalog import kv
-from zkpy.catalog.steps import PIECE_BYTES, collect, encode, finish, use_up
+from zkpy.catalog.steps import PIECE_BYTES, SORTED_AT_ONCE, collect, encode, finish, sort, use_up
 from zkpy.wire.consul import ConsulError, Entry
 
 
@@ -39,3 +39,9 @@ def test_the_answer_to_a_transaction_takes_steps_for_each_result(layout, count, 
     body = finish(kv.encode_txn(entries, errors, is_pretty=is_pretty))
     assert len(body) == (count if size else 1)
     assert b"".join(body).decode() == json.dumps(whole, **layout)
+
+
+def test_many_texts_are_sorted_in_steps():
+    texts = [str(each * 7919 % 5003) for each in range(2 * SORTED_AT_ONCE + 1)]
+    assert finish(sort(texts)) == sorted(texts) and len([*sort(texts)]) > len(texts)
+    assert finish(sort(["b", "a"])) == ["a", "b"]

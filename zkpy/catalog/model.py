@@ -31,7 +31,7 @@ import attrs
 from zkpy.catalog import definitions, instances, registration_paths
 from zkpy.catalog.definitions import CRITICAL, PASSING, TTL, Check, Service
 from zkpy.catalog.instances import Instance
-from zkpy.catalog.steps import Steps, finish
+from zkpy.catalog.steps import Steps, collect, finish, sort
 from zkpy.formats.instances import DUBBO
 from zkpy.hosts import is_loopback
 from zkpy.state import paths
@@ -272,14 +272,18 @@ class Catalog:
                 found[unquote(each)] = None
             yield
         prefix = self.base + "/"
-        pending = [prefix + each for each in tree.children_of(self.base)]
+        pending = yield from collect(prefix + each for each in [*tree.children_of(self.base)])
         while pending:
             path = pending.pop()
             if path in tree.children:
                 found[path.removeprefix(prefix)] = None
-                pending += [f"{path}/{each}" for each in tree.children[path]]
+                pending += yield from collect(f"{path}/{each}" for each in [*tree.children[path]])
             yield
-        return sorted({each.lower(): each for each in sorted(found)}.values())
+        spellings = {}
+        for each in (yield from sort([*found])):
+            spellings[each.lower()] = each
+            yield
+        return (yield from sort([*spellings.values()]))
 
     def is_suffix(self, name: str) -> bool:
         """Whether the name of a service ends with a dot and this."""
@@ -399,8 +403,8 @@ class Catalog:
         index could go back."""
         found = 1
         for above in self._parents_of(name):
-            for path in [f"{above}/{each}" for each in tree.children_of(above)]:
-                znode = tree.nodes.get(path)
+            for each in [*tree.children_of(above)]:
+                znode = tree.nodes.get(f"{above}/{each}")
                 found = found if znode is None else max(found, zn.mzxid(znode))
                 yield
             found = max(found, find_pzxid(tree, above))

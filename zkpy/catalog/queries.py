@@ -18,7 +18,7 @@ from zkpy.catalog.durations import parse_ms
 from zkpy.catalog.errors import Refusal, bad_request
 from zkpy.catalog.filters import compile_filter
 from zkpy.catalog.model import DATACENTER, SESSION, Catalog, Entry, Health
-from zkpy.catalog.steps import Steps, collect, encode, finish
+from zkpy.catalog.steps import Steps, collect, encode, finish, sort, use_up
 from zkpy.hosts import join_address
 from zkpy.state.acl import Identity
 from zkpy.state.tree import DataTree
@@ -88,8 +88,10 @@ class View:
 
     def everything(self) -> Steps[list[Entry]]:
         names = yield from self.catalog.names(self.tree)
+        if SERVERS not in names:
+            insort(names, SERVERS)
         found = []
-        for name in sorted({SERVERS, *names}):
+        for name in names:
             _, entries = yield from self.read(name)
             found += entries
         return found
@@ -190,12 +192,15 @@ def _datacenters(query: Query, view: View, rest: str) -> Answer:
 
 def _services(query: Query, view: View, rest: str) -> Steps[Answer]:
     index, test = view.catalog.latest, _filter(query)
-    tags: dict[str, dict[str, None]] = {}
-    for entry in (yield from view.everything()):
+    tags: dict[str, Any] = {}
+    for entry in use_up((yield from view.everything())):
         if test is None or test(consul_json.show_instance(entry)):
             tags.setdefault(entry.service.name, {}).update(dict.fromkeys(entry.service.tags))
         yield
-    return Answer({name: sorted(found) for name, found in tags.items()}, index)
+    for name, found in tags.items():
+        tags[name] = yield from sort([*found])
+        yield
+    return Answer(tags, index)
 
 
 def _instances(query: Query, view: View, name: str) -> Steps[Answer]:

@@ -4,6 +4,7 @@ A function that does such work is a generator: it yields after each step, and re
 `yield from` does the steps of another function.  Znodes may come and go at each `yield`.
 """
 
+import heapq
 import json
 from collections.abc import Generator, Iterable, Iterator
 from typing import Any, Final, TypeVar
@@ -11,6 +12,7 @@ from typing import Any, Final, TypeVar
 _T = TypeVar("_T")
 Steps = Generator[None, None, _T]
 PIECE_BYTES: Final = 256 * 1024
+SORTED_AT_ONCE: Final = 2000
 
 
 def finish(steps: Steps[_T]) -> _T:
@@ -38,6 +40,15 @@ def collect(items: Iterable[_T | None]) -> Steps[list[_T]]:
             found.append(item)
         yield
     return found
+
+
+def sort(texts: list[str]) -> Steps[list[str]]:
+    """Parts are sorted first, and then merged."""
+    if len(texts) <= SORTED_AT_ONCE:
+        return sorted(texts)
+    starts = range(0, len(texts), SORTED_AT_ONCE)
+    parts = yield from collect(sorted(texts[at : at + SORTED_AT_ONCE]) for at in starts)
+    return (yield from collect(heapq.merge(*parts)))
 
 
 def encode(content: Any, *, is_pretty: bool) -> Steps[list[bytes]]:
