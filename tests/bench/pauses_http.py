@@ -3,6 +3,7 @@
 python -m tests.bench.pauses_http [--runs N] [CASE ...]
 """
 
+import base64
 import json
 import socket
 import time
@@ -66,10 +67,25 @@ def large_values(run):
         next(each for each in watch_call(channel)(iter([watch])) if each.events)
 
 
+def megabytes(run):
+    """Clients write and list 20 values of 1.5 MB as etcd's JSON, and 60 of 380 kB at Consul's."""
+    run.start({"etcdPort": run.etcd, "catalogPort": run.catalog})
+    long, short = (base64.b64encode(bytes(size)).decode() for size in (1_500_000, 380_000))
+    with run.measured():
+        for number in range(20):
+            fetch(run.etcd, "/v3/kv/put", json.dumps({"key": f"a{number:03}", "value": long}))
+        fetch(run.etcd, "/v3/kv/range", json.dumps({"key": "AA==", "range_end": "AA=="}))
+        for number in range(60):
+            put = {"KV": {"Verb": "set", "Key": f"k/{number}", "Value": short}}
+            fetch(run.catalog, "/v1/txn", json.dumps([put]))
+        fetch(run.catalog, "/v1/kv/k/?recurse")
+
+
 CASES = {
     "large-service": large_service,
     "blocking-queries": blocking_queries,
     "large-values": large_values,
+    "megabytes": megabytes,
 }
 
 if __name__ == "__main__":
