@@ -7,6 +7,8 @@ from zkpy.replica.leader.prepare import Rules
 from zkpy.simulator.single_server import Solo
 from zkpy.wire import records
 from zkpy.wire.codes import ErrorCode, OpCode
+from zkpy.wire.etcd import RangeRequest
+from zkpy.wire.operations import MultiRequest
 from zkpy.wire.records import OPEN_ACL
 from zkpy.zab.quorum import VoterSet
 
@@ -88,6 +90,26 @@ def test_many_watchers_of_the_configuration_are_told_in_parts():
     assert not client.ask(OpCode.RECONFIG, reconfig(leaving="2")).error
     restarted = Solo(world.recovered(), membership=parse_configuration(ONE))
     assert not restarted.failures
+
+
+def test_a_read_of_keys_is_answered_though_the_leader_stops_serving_clients_meanwhile():
+    """With `leaderServes=no`, it serves none while the voter set is a joint one."""
+    world = Solo(membership=parse_configuration(ONE), leader_serves=False, operations_at_once=2)
+    replica, client, writer = world.replica, world.connect(), world.connect()
+    client.ask(OpCode.AUTH, records.AuthPacket(0, "digest", b"super:test"))
+    write = OpCode.SET_DATA, records.SetDataRequest("/", b"", -1)
+    writer.send(OpCode.MULTI, MultiRequest([write] * 20))
+    client.send(OpCode.RECONFIG, reconfig(TWO))
+    writer.send(*write)
+    while replica.zab.member.window.committed < replica.zxid + 3:
+        world.step()
+    world.disk_works = False  # the set stays a joint one
+    number = replica.keys.read(RangeRequest(key=b"a"), world.now)
+    world.step()
+    assert replica.clients.requests.confirmed, "its sync waits for all three"
+    world.advance(100)
+    assert writer.closed
+    assert [(each, answer.count) for each, answer in replica.keys.take_answers()] == [(number, 0)]
 
 
 def test_reconfigs_can_follow_each_other_at_once(client):

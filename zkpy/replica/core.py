@@ -470,7 +470,8 @@ class Replica(ClientServer):
         welcome = self._leader_serves()
         if isinstance(self.backend, LeaderBackend) and welcome != self._welcome:
             self._welcome = welcome
-            self.clients.enter(self.backend, welcome)
+            self.clients.enter(self.backend, welcome)  # this drops the syncs of keys, too
+            self.keys.enter(self._state, self.backend.keys, self.backend.sync)
 
     def _tell_role(self) -> None:
         """Log the role if it changed; a standalone server has none."""
