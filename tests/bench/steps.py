@@ -28,12 +28,13 @@ from zkpy.etcd.http2 import (
     WINDOW_UPDATE,
 )
 from zkpy.membership import parse_configuration
+from zkpy.replica.clients.local import LocalSessionRules
 from zkpy.replica.leader.prepare import Rules
 from zkpy.replica.readers.reader import ALIVE, PAGE_SIZE, READER_BITS, SENT, Reader
 from zkpy.replica.readers.relaying import EVERY, open_relay
 from zkpy.simulator.readers import fork
 from zkpy.simulator.single_server import Client, Solo
-from zkpy.state.keys.keyspaces import CONSUL
+from zkpy.state.keys.keyspaces import CONSUL, ETCD
 from zkpy.state.paths import CONFIG
 from zkpy.wire import etcd
 from zkpy.wire.client import Request
@@ -312,6 +313,72 @@ def reconfigs(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
     assert all(each.watch_events for each in clients)
 
 
+def lead_anew(world: Solo) -> None:
+    """The leader gives up, and is elected again."""
+    world.replica.zab.active.fail("for a benchmark")
+    world.replica.handle_timer(world.now)
+    world.advance(1000)
+    assert world.replica.clients.handshakes.serving
+
+
+def roles(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
+    """A role ends while there is much to do."""
+    world, _ = world_of(frame_bytes_max=1 << 24, entry_bytes_max=1 << 24, outstanding_max=count)
+    replica = world.replica
+
+    def amid(opcode: OpCode, body: Record, has_begun: Callable[[], bool]) -> None:
+        world.connect(timeout_ms=1 << 30).send(opcode, body)
+        while not has_begun():
+            world.step()
+        lead_anew(world)
+
+    def creates(prefix: str) -> list[tuple[OpCode, Record]]:
+        paths = [f"/{prefix}{number:x}" for number in range(count)]
+        return [(OpCode.CREATE, CreateRequest(path, b"", list(OPEN_ACL), 0)) for path in paths]
+
+    def behind_the_disk(requests: list[tuple[OpCode, Record]], entries: int) -> None:
+        client, window = world.connect(timeout_ms=1 << 30), replica.zab.member.window
+        world.disk_works = False
+        for request in requests:
+            client.send(*request)
+        while window.last < replica.zxid + entries:
+            world.step()
+        world.disk_works = True
+        lead_anew(world)
+        assert replica.zxid == window.last
+
+    multi = OpCode.MULTI, MultiRequest(creates("a")), lambda: replica.amid_multi
+    yield f"a new role amid a multi of {count:,}", world, partial(amid, *multi)
+    reads = [(OpCode.GET_DATA, GetDataRequest(f"/a{number:x}", True)) for number in range(count)]
+    read = OpCode.MULTI_READ, MultiRequest(reads), lambda: replica.clients.requests.is_reading
+    yield "amid as long a multiRead", world, partial(amid, *read)
+    tail = [(OpCode.MULTI, MultiRequest(creates("b")))]
+    yield "with such a multi uncommitted", world, partial(behind_the_disk, tail, 1)
+    yield "with as many writes uncommitted", world, partial(behind_the_disk, creates("c"), count)
+
+
+def leaders(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
+    """The state gets these without transactions, which is quicker."""
+    world, _ = world_of()
+    state = world.replica.state
+    for session in range(1, count + 1):
+        state.open_session(1 << 56 | session, 1 << 30, bytes(16))
+    yield f"a new leader has {count:,} sessions", world, lambda: lead_anew(world)
+    yield "it gives up", world, lambda: lead_anew(world)
+    table = Keys()
+    table.ask(b"Lease/LeaseGrant", etcd.LeaseGrantRequest(ID=1, TTL=1 << 20))
+    for lease in range(2, count + 1):
+        table.keys.keyspace(ETCD).grant(lease, 1 << 20)
+    yield "a new leader has as many leases", table.world, lambda: lead_anew(table.world)
+
+
+def local_sessions(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
+    world, _ = world_of(local_sessions=LocalSessionRules())
+    for _ in range(count):
+        world.connect(timeout_ms=1 << 30)
+    yield f"a new role with {count:,} local sessions", world, lambda: lead_anew(world)
+
+
 class WithReader:
     """A reader process, in the place of a `Solo`.  The steps of its main process are not timed."""
 
@@ -383,6 +450,17 @@ def readers(count: int) -> Iterator[tuple[str, WithReader, Callable[[], object]]
     yield f"a reader: {count:,} events, a write", world, lambda: then_write(writer, *write)
     assert all(each.watch_events for each in clients)
 
+    def new_role() -> None:
+        writer.send(OpCode.MULTI, MultiRequest([write] * len(paths)))
+        while not world.replica.clients.requests.amid_parts:
+            world.step()
+        world.main.replica.zab.active.fail("for a benchmark")
+        world.main.replica.handle_timer(world.now)
+        world.run()
+        assert world.replica.state.zxid == world.main.replica.zxid
+
+    yield "a reader: a new role amid a multi", world, new_role
+
 
 def containers(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
     world, client = world_of()
@@ -447,9 +525,10 @@ class Keys:
         self.run()
 
     def fill(self, count: int, lease: int = 0) -> None:
+        values = random.Random(1)
         for start in range(0, count, 100):
             puts = [
-                etcd.PutRequest(key=b"k/%010d" % each, value=bytes(100), lease=lease)
+                etcd.PutRequest(key=b"k/%010d" % each, value=values.randbytes(100), lease=lease)
                 for each in range(start, start + 100)
             ]
             operations = [etcd.RequestOp(request_put=put) for put in puts]
@@ -470,9 +549,12 @@ def keys(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
     table = Keys()
     table.fill(count)
     every = {"key": b"k/", "range_end": b"k0"}
+    by_value = {"sort_target": etcd.SortTarget.VALUE, "sort_order": etcd.SortOrder.DESCEND}
     for what, options in (
         (f"a Range of {count:,} keys", {}),
-        ("the same, sorted by value", {"sort_target": etcd.SortTarget.VALUE, "limit": 10}),
+        ("the same, sorted by value", by_value),
+        ("the same, the first ten by value", {**by_value, "limit": 10}),
+        ("the same, sorted by revision", {**by_value, "sort_target": etcd.SortTarget.MOD}),
         ("the same, keys only", {"keys_only": True}),
         ("the same, at an old revision", {"revision": 10}),
     ):
@@ -499,6 +581,24 @@ def keys(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
         table.world,
         lambda: table.ask(b"KV/Compact", etcd.CompactionRequest(revision=last)),
     )
+
+
+def key_roles(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
+    table = Keys()
+    table.fill(count)
+    world, every = table.world, {"key": b"k/", "range_end": b"k0"}
+
+    def amid(act, request) -> None:
+        act(request, world.now)
+        for _ in range(5):
+            world.step()
+        lead_anew(world)
+
+    read = table.keys.read, etcd.RangeRequest(**every)
+    yield f"a new role amid a Range of {count:,}", world, partial(amid, *read)
+    delete = table.keys.write, etcd.DeleteRangeRequest(**every)
+    yield "amid their DeleteRange", world, partial(amid, *delete)
+    assert not table.keys.count()
 
 
 def leases(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
@@ -577,9 +677,13 @@ SCENES = {
     sessions: 20,
     watchers: 4,
     reconfigs: 4,
+    roles: 10,
+    leaders: 2,
+    local_sessions: 4,
     readers: 4,
     containers: 1,
     keys: 1,
+    key_roles: 1,
     leases: 2,
     old_watches: 20,
     consul_keys: 4,
