@@ -1,5 +1,6 @@
 """The events of a change with many watchers are sent in parts, each before a reply shows it."""
 
+import struct
 from itertools import pairwise
 
 import pytest
@@ -8,18 +9,24 @@ from tests.replica.test_long_txns import create, wait
 from tests.replica.test_readers import Crew
 from zkpy.replica.clients.links import LINKS_PER_PASS
 from zkpy.replica.core import APPLY_CHANGES_MAX
+from zkpy.replica.keys.roles import ENDED
 from zkpy.replica.long_txns import TOLD
 from zkpy.simulator.single_server import Solo
+from zkpy.state.keys.keyspaces import ETCD
+from zkpy.wire import forwarding
 from zkpy.wire.client import Reply, Request, WatchEvent
 from zkpy.wire.codes import XID_PING, CreateMode, EventType, OpCode, WatchMode
 from zkpy.wire.etcd import PutRequest, RangeRequest
+from zkpy.wire.forwarding import LeaseTimes
 from zkpy.wire.operations import MultiRequest
+from zkpy.wire.reader import Kind
 from zkpy.wire.records import (
     AddWatchRequest,
     ExistsRequest,
     GetChildrenRequest,
     GetDataRequest,
     SetDataRequest,
+    SetWatches,
 )
 from zkpy.zxid import COUNTER_MAX
 
@@ -107,15 +114,19 @@ def test_watchers_that_leave_half_way_disturb_no_other(world, client):
     assert watches.count == watches.pair_count == watches.path_count == 0
 
 
-def test_a_role_that_ends_half_way_sends_the_rest_first(world, client):
+def test_after_a_role_that_ends_half_way_the_others_get_their_events_when_they_return(
+    world, client
+):
     watchers, other = watching(world, WATCH), world.connect()
+    again = SetWatches(world.replica.zxid, ["/"], [], [])
     client.send(*WRITE)
     until_first_event(world, watchers)
     world.replica.zab._entries_max = (world.replica.zxid & COUNTER_MAX) + 1
     other.send(*create("/last"))
     world.advance(100)
-    assert all(each.closed and each.watch_events == [CHANGED] for each in watchers)
-    assert not world.connect().ask(*OTHER).error
+    assert all(each.closed for each in watchers) and not watchers[-1].events
+    back = world.connect()
+    assert not back.ask(OpCode.SET_WATCHES, again).error and back.watch_events == [CHANGED]
 
 
 def test_a_session_that_has_expired_is_not_answered_meanwhile(world):
@@ -300,14 +311,32 @@ def test_a_client_that_comes_from_another_reader_process_waits_for_what_it_has_s
     assert client.granted.session_id and not client.closed
 
 
-def test_a_reader_process_sends_the_rest_before_its_role_ends():
+def test_a_reader_process_goes_on_with_its_backlog_in_the_next_role():
     crew, watchers, zxid = behind_many_events()
-    replica = crew.main.replica
-    replica.clients.enter(replica.backend, False)
+    replica, seat = crew.main.replica, crew.readers[1]
+    replica.clients.enter(replica.backend, True)
     crew.run_main()
-    crew.readers[1].step()
-    assert all(each.closed and each.watch_events == [CHANGED] for each in watchers)
-    assert crew.readers[1].replica.state.zxid == zxid
+    seat.step()
+    assert all(each.closed for each in watchers) and not watchers[-1].events
+    seat.run = lambda: None
+    client = seat.connect(last_zxid_seen=zxid)
+    assert seat.replica.state.zxid < zxid
+    catch_up(crew)
+    asked = client.send(OpCode.EXISTS, ExistsRequest("/a", False))
+    crew.run()
+    assert not client.reply(asked).error
+
+
+def test_a_reader_process_drops_the_answers_that_wait_when_its_role_ends():
+    """The next leader may never hear that this lease was to end."""
+    crew, _, _ = behind_many_events()
+    replica, seat = crew.main.replica, crew.readers[1]
+    ended = LeaseTimes(ETCD, struct.pack(">qq", 7, ENDED))
+    seat.replica.take(Kind.ANSWER, forwarding.encode(ended))
+    replica.clients.enter(replica.backend, True)
+    crew.run_main()
+    catch_up(crew)
+    assert seat.replica._backend.keys.time_left(ETCD, 7) is None
 
 
 def test_a_stale_read_of_keys_waits_for_the_backlog_of_a_reader_process():

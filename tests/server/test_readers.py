@@ -17,6 +17,8 @@ import pytest
 from tests.server.test_process import LIMIT_S, connect, serve, start
 from zkpy.server.http.step_runner import StepRunner
 from zkpy.server.readers.inquiries import Inquiries
+from zkpy.server.readers.moving import HOLD_S
+from zkpy.server.readers.process import ReaderProcess
 from zkpy.server.readers.reports import PATHS_AT_ONCE, SHARDS, Figures
 from zkpy.server.readers.supervisor import Line, Readers
 from zkpy.wire.client import ClientConnection, Request, Role
@@ -312,6 +314,20 @@ def test_a_reader_that_cannot_move_does_not_hinder_others(monkeypatch):
     monkeypatch.setattr("zkpy.server.readers.supervisor.RENEW_S", 0)
     asyncio.run(Readers._renew(readers))
     assert tried == [1, 2, 1, 2]
+
+
+@pytest.mark.parametrize(("is_behind", "now", "holds"), [(0, 0, 1), (1, 0, 0), (1, 1, 1)])
+def test_a_reader_catches_up_before_it_holds_its_clients_but_not_for_ever(is_behind, now, holds):
+    done = []
+    process = SimpleNamespace(
+        core=SimpleNamespace(is_behind=is_behind),
+        _loop=SimpleNamespace(time=lambda: now),
+        _catch_up="again",
+        _look_later=lambda look, passed, until: done.append((look, until)),
+        _hold=lambda passed, until: done.append(("hold", until)),
+    )
+    ReaderProcess._catch_up(process, 0, 1)
+    assert done == [("hold", now + HOLD_S) if holds else ("again", 1)]
 
 
 def test_long_tables_of_readers_come_in_pieces(start, connect, tmp_path):

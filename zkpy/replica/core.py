@@ -15,7 +15,8 @@ Each applied entry is followed by its events, its reply and the reads that waite
 state, before the next entry is applied.
 
 Zab decides the role, and `_BACKENDS` has the backend for each.  Pending changes, session deadlines
-and outstanding writes belong to a backend, and end with it.
+and outstanding writes belong to a backend, and end with it.  A role ends at once.  The next one
+serves when the entries that were committed at its beginning are applied, which may take passes.
 """
 
 import random
@@ -23,7 +24,7 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from zkpy import zxid as zxids
 from zkpy.effects import (
@@ -50,7 +51,7 @@ from zkpy.replica.leader.backend import LeaderBackend
 from zkpy.replica.leader.prepare import Rules
 from zkpy.replica.learner import LearnerBackend
 from zkpy.replica.long_txns import LongTxns
-from zkpy.replica.membership import MembershipRules, shown, version_of
+from zkpy.replica.membership import MembershipRules, describe_role, describe_voters, shown
 from zkpy.replica.read_only import ReadOnlyBackend
 from zkpy.replica.snapshots import OwnSnapshots, ReceivedSnapshot, SentSnapshots, load_state
 from zkpy.replica.time_slice import TimeSlice, standing_clock
@@ -191,6 +192,8 @@ class Replica(ClientServer):
             options.local_sessions,
             self._time_slice,
         )
+        self.serving = False
+        """Whether the backend is that of a role with a quorum.  It follows `zab.serving`."""
         self._welcome = False
         """Whether the present role serves clients."""
         self._idle_since: int | None = None
@@ -223,7 +226,7 @@ class Replica(ClientServer):
         """Requests on keys: what etcd's clients ask for."""
         self.clients.requests.keys = self.keys
         self.zab.member.ping_payload = self._ping_payload
-        self._enter_backend()
+        self._change_role()
         self._apply_committed()
 
     @property
@@ -402,17 +405,17 @@ class Replica(ClientServer):
             if self.clients.relay is not None:
                 self.clients.relay.share_snap(event)
         if self._backend_key() != self._entered:
-            self._enter_backend()
-            self._apply_committed()
-        elif ends_pass or not self._behind:
+            self._change_role()
+        if ends_pass or not self._behind:
             self._apply_committed(APPLY_CHANGES_MAX)
-        if self._early and self.zab.serving:
+        if not self.serving and self._may_serve():
+            self._enter_backend()
+        if self._early and self.serving:
             self._receive_early()
         for sid, data in self.zab.take_replica_messages():
             self._receive_upper(sid, data)
         if self._backend_key() != self._entered:
-            self._apply_committed()
-            self._enter_backend()
+            self._change_role()
         for sid, payload in self.zab.take_pings():
             self.backend.touched(sid, payload)
             if self.backend.keys.hear(sid, payload):
@@ -431,13 +434,24 @@ class Replica(ClientServer):
         zab = self.zab
         return _BACKENDS[zab.role], zab.leader, zab.epoch, zab.serving
 
-    def _enter_backend(self) -> None:
-        self._finish_long()
+    def _change_role(self) -> None:
+        """End the present role.  A backend that does not serve stays until the next one does."""
         self._entered = self._backend_key()
+        self._serves_from = self.zab.member.window.ready
+        if self.serving or not self.zab.serving:
+            self._enter_backend()
+
+    def _may_serve(self) -> bool:
+        """A leader checks writes against the state and its own proposals, and would miss the
+        entries between.  A learner waits for no later entries: there may always be more."""
+        is_applied = self._long is None and self._state.zxid >= self._serves_from
+        return is_applied and self.zab.serving and not self._diverged
+
+    def _enter_backend(self) -> None:
         if self.withheld:
             self.clients.links.discard_output()
             self.withheld = False
-        serving = self.zab.serving and not self._diverged
+        self.serving = serving = self._may_serve()
         role = self.zab.role if serving else Role.LOOKING
         self.backend = _BACKENDS[role](self)
         self.backend.set_low_space(self.low_space)
@@ -535,9 +549,9 @@ class Replica(ClientServer):
     def _receive_upper(self, sid: int, data: bytes) -> None:
         """Handle a message of another replica.
 
-        A learner may serve while its leader's disk is still behind (D3).  Its messages wait here
-        then.  If they were dropped, a write of a local session could be lost while the next one of
-        the same session is applied (C2).  Limits on the learners bound their number.
+        A learner may serve while its leader's disk (D3) or state is still behind.  Its messages
+        wait here then.  If they were dropped, a write of a local session could be lost while the
+        next one of the same session is applied (C2).  Limits on the learners bound their number.
 
         For the same reason an undecodable message ends the link.
         """
@@ -547,7 +561,7 @@ class Replica(ClientServer):
             self.clients.failures.append(f"closing the link with server {sid}: {error}")
             self.zab.drop_link(sid, "cannot decode a message from the leader", self._now)
             return
-        if self.zab.role is Role.LEADING and not self.zab.serving:
+        if self.zab.role is Role.LEADING and not (self.serving and self.zab.serving):
             self._early.append((self.zab.epoch, sid, message))
         else:
             self.backend.receive(sid, message)
@@ -569,22 +583,18 @@ class Replica(ClientServer):
 
     def _apply_committed(self, changes_max: int = _NEVER) -> None:
         """Apply committed entries until they have made so many changes, or taken their time.
-
-        A new backend needs all of them at once: a leader checks writes against the state and its
-        own later proposals, and would miss the entries between."""
-        if changes_max == _NEVER:
-            self._finish_long()
-        elif self.clients.requests.is_reading:
+        A start applies all of them at once."""
+        may_pause = changes_max != _NEVER
+        if self.clients.requests.is_reading:
             self._behind = True
             return
-        elif self._long is not None:
+        if may_pause and self._long is not None:  # or mypyc would take it for None below
             self._apply_more()
             return  # also behind the last part: snapshots go on between two of them
         steps = 2 if self._behind else 1  # a follower with many readers must keep up
         self._behind = False
         applied = changes = 0
         count = APPLY_ENTRIES
-        may_pause = changes_max != _NEVER
         self._state.keys.room = ROWS_A_PASS if may_pause else ALL
         while changes < changes_max:
             entries = self.zab.take_committed(count)
@@ -631,7 +641,7 @@ class Replica(ClientServer):
         zxid = entry.zxid
         count = 1
         if entry.kind == _TXN:
-            if len(entry.data) > LONG_BYTES and entry.meaning is None:
+            if len(entry.data) > LONG_BYTES:
                 header, txn = self._decode_long(entry, may_pause)
             else:
                 header, txn = self.backend.decoded(entry)
@@ -652,8 +662,11 @@ class Replica(ClientServer):
         return count
 
     def _decode_long(self, entry: Entry, may_pause: bool) -> tuple[TxnHeader, Txn]:
-        """The transaction of a long entry that another member has made.  Raises `Later` after each
-        part of a multi but the last, if it may pause."""
+        """The transaction of a long entry.  If another member has made it, this raises `Later`
+        after each part of a multi but the last, if it may pause."""
+        meaning, entry.meaning = entry.meaning, None
+        if meaning is not None:
+            return cast(tuple[TxnHeader, Txn], meaning)
         zxid, parts = self._decoding
         if zxid != entry.zxid:
             parts = decode_in_parts(entry.data, DECODED_AT_ONCE)
@@ -713,9 +726,7 @@ class Replica(ClientServer):
 
     def _note_voters(self, voters: VoterSet) -> None:
         if not voters.joint and not self.options.standalone:
-            self.clients.notices.append(
-                f"configuration changed: version {_describe_voters(voters)}"
-            )
+            self.clients.notices.append(f"configuration changed: version {describe_voters(voters)}")
             self._tell_role()
         self._judge_welcome()
 
@@ -893,27 +904,3 @@ _BACKENDS: Final[dict[Role, Callable[[Replica], Backend]]] = {
     Role.OBSERVING: Replica._learn,
     Role.LOOKING: Replica._look,
 }
-
-
-def _describe_voters(voters: VoterSet) -> str:
-    members = voters.members
-    observers = f", observers {list(members.observers)}" if members.observers else ""
-    return f"{version_of(voters):x}: voters {list(members.voters)}{observers}"
-
-
-def describe_role(zab: Zab) -> str:
-    """The role, for the operator."""
-    if zab.role is Role.LOOKING:
-        return f"looking for a leader: {zab.why_looking}"
-    verb = f"{zab.role.name.lower()}" + (
-        "" if zab.leader == zab.member.me else f" server {zab.leader}"
-    )
-    if not zab.serving:
-        return f"{verb}: not serving yet"
-    version = version_of(zab.member.configured)
-    unnamed = (
-        ""
-        if zab.member.named or not version
-        else f", not in the configuration (version {version:x})"
-    )
-    return f"{verb}{unnamed}, epoch {zab.epoch}: serving"

@@ -20,8 +20,10 @@ from zkpy import membership
 from zkpy.membership import Configuration
 from zkpy.state import paths
 from zkpy.wire import txn as txns
+from zkpy.wire.peer import Role
 from zkpy.wire.txn import LEADER, NO_NUMBER, SetDataTxn, TxnHeader
 from zkpy.zab.quorum import Members, Voter, VoterSet
+from zkpy.zab.zab import Zab
 
 SHOWN_VERSION: int = -1
 """The dataVersion of `/zookeeper/config`, as in ZooKeeper."""
@@ -111,3 +113,27 @@ def configuration_of(voters: VoterSet, static: Configuration) -> Configuration:
     groups = {sid: voter.group for sid, voter in counted.items() if voter.group}
     weights = {sid: voter.weight for sid, voter in counted.items() if voter.weight != 1}
     return Configuration.of(specs, groups, weights)
+
+
+def describe_voters(voters: VoterSet) -> str:
+    members = voters.members
+    observers = f", observers {list(members.observers)}" if members.observers else ""
+    return f"{version_of(voters):x}: voters {list(members.voters)}{observers}"
+
+
+def describe_role(zab: Zab) -> str:
+    """The role, for the operator."""
+    if zab.role is Role.LOOKING:
+        return f"looking for a leader: {zab.why_looking}"
+    verb = f"{zab.role.name.lower()}" + (
+        "" if zab.leader == zab.member.me else f" server {zab.leader}"
+    )
+    if not zab.serving:
+        return f"{verb}: not serving yet"
+    version = version_of(zab.member.configured)
+    unnamed = (
+        ""
+        if zab.member.named or not version
+        else f", not in the configuration (version {version:x})"
+    )
+    return f"{verb}{unnamed}, epoch {zab.epoch}: serving"

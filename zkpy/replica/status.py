@@ -366,7 +366,7 @@ def _membership_of(replica: Replica) -> str:
 
 
 def _mode_of(replica: Replica) -> str:
-    if not replica.zab.serving:
+    if not replica.serving:
         return "read-only" if replica.clients.handshakes.read_only else ""
     return "standalone" if replica.options.standalone else _MODES[replica.zab.role]
 

@@ -261,6 +261,11 @@ class Reader(ClientServer):
         """Always False: a reader answers no command from its tree."""
         return False
 
+    @property
+    def is_behind(self) -> bool:
+        """Whether frames wait in the backlog."""
+        return bool(self._backlog)
+
     # --- from the main process ---
 
     def receive_peer(self, sid: int, message: Frame, now: int) -> None:
@@ -273,13 +278,13 @@ class Reader(ClientServer):
             self._take_entries(body)
         elif kind in (Kind.TEXT, Kind.REPORT, Kind.HOLD):
             self.asides.append((kind, body))
-        elif kind not in (Kind.ANSWER, Kind.OPENED, Kind.LEAVE):  # the role ends, or this process
-            self._finish()
+        elif kind == Kind.ROLE:
             self._copy.take(kind, body)
-            if kind == Kind.ROLE:
-                self._enter()
+            self._enter()
+        elif kind == Kind.MOVE:
+            self._finish()
         elif self._backlog:
-            self._backlog.append((self._now, self._answer_later(kind, body)))
+            self._backlog.append((self._now, self._answer_later(self._copy.roles, kind, body)))
         else:
             self._answer(kind, body)
 
@@ -344,11 +349,12 @@ class Reader(ClientServer):
         self.clients.follow_session(header, txn, applied.changes)
         return True
 
-    def _answer_later(self, kind: int, body: bytes) -> Iterator[None]:
+    def _answer_later(self, roles: int, kind: int, body: bytes) -> Iterator[None]:
         if self._room <= 0:
             yield
         self._room -= _ANSWER_WORK
-        self._answer(kind, body)
+        if roles == self._copy.roles:  # otherwise the role that has asked is over
+            self._answer(kind, body)
 
     def _answer(self, kind: int, body: bytes) -> None:
         if kind == Kind.ANSWER:
@@ -368,11 +374,13 @@ class Reader(ClientServer):
             self._backend.receive(MAIN, message)
 
     def _enter(self) -> None:
-        """Begin a role: as in the main process, all clients have to connect again."""
+        """Begin a role: as in the main process, all clients have to connect again.  The backlog
+        goes on, and their requests wait for it."""
         self._backend = self._open_backend()
         at_once = self.options.limits.operations_at_once
         self._long_txns = LongTxns(at_once, self.state, self._backend, self.clients)
         self.clients.enter(self._backend, self._copy.serving, self._copy.read_only)
+        self.clients.requests.expect(self.keys.coming)
         sync = None if self._copy.leader < 0 else self._sync_keys
         self.keys.enter(self.state, self._backend.keys, sync)
         self.outbox.frames.append(pack(Kind.ENTERED, NUMBER.pack(self._copy.roles)))

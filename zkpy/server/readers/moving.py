@@ -3,7 +3,7 @@
 The more znodes a reader has changed or read, the less memory it shares.  A process that was just
 forked from the template shares nearly all.
 
-    HOLD   main process -> old process    it reads no more from clients, and answers the rest
+    HOLD   main process -> old process    it catches up, holds its clients, and answers the rest
     HELD   old process -> main process
     MOVE   main process -> old process    at the same point of the stream of applied entries as ...
     SPAWN  main process -> template       it forks the new process

@@ -422,7 +422,17 @@ class ReaderProcess:
     # --- the move to another process: see `moving` ---
 
     def _on_hold(self, passed: int, rest: bytes) -> None:
-        self._loop.call_later(moving.LOOK_S, self._hold, passed, self._loop.time() + moving.HOLD_S)
+        self._look_later(self._catch_up, passed, self._loop.time() + moving.HOLD_S)
+
+    def _look_later(self, look: Callable[[int, float], None], passed: int, until: float) -> None:
+        self._loop.call_later(moving.LOOK_S, look, passed, until)
+
+    def _catch_up(self, passed: int, until: float) -> None:
+        """Serve clients until long work is done.  In the move, they would wait for all of it."""
+        if self.core.is_behind and self._loop.time() < until:
+            self._look_later(self._catch_up, passed, until)
+        else:
+            self._hold(passed, self._loop.time() + moving.HOLD_S)
 
     def _hold(self, passed: int, until: float) -> None:
         """Read no more from clients, and leave once their requests are answered."""
@@ -437,7 +447,7 @@ class ReaderProcess:
         ):
             self._leave()
         elif self._loop.time() < until:
-            self._loop.call_later(moving.LOOK_S, self._hold, passed, until)
+            self._look_later(self._hold, passed, until)
         else:
             for link in links:
                 link.release()

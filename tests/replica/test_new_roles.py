@@ -1,0 +1,119 @@
+"""A role ends at once.  What is left to apply goes on in parts, and then the next role serves."""
+
+from itertools import pairwise
+
+import pytest
+
+from tests.replica.keys.test_requests import KeysClient
+from tests.replica.test_long_txns import create
+from zkpy.replica.core import APPLY_CHANGES_MAX
+from zkpy.replica.status import status_of
+from zkpy.simulator.single_server import Solo
+from zkpy.state.keys.work import ROWS_A_PASS
+from zkpy.wire import etcd as pb
+from zkpy.wire import forwarding
+from zkpy.wire import txn as txns
+from zkpy.wire.codes import ErrorCode, OpCode
+from zkpy.wire.operations import MultiRequest
+
+AT_ONCE = 3
+PATHS = [f"/n{number}" for number in range(20 * AT_ONCE)]
+CREATES = OpCode.MULTI, MultiRequest([create(path) for path in PATHS])
+
+
+@pytest.fixture
+def world():
+    return Solo(operations_at_once=AT_ONCE)
+
+
+def give_up(world):
+    """The only voter is elected again as soon as its disk has written the next epoch."""
+    world.replica.zab.active.fail("for a test")
+    world.replica.handle_timer(world.now)
+
+
+def until_elected(world):
+    while not world.replica.zab.serving:
+        world.step()
+
+
+def until_serving(world, look):
+    """What `look` finds after each pass."""
+    found = [look()]
+    while not world.replica.serving:
+        world.step()
+        found.append(look())
+    return found
+
+
+def amid_multi(world, client):
+    client.send(*CREATES)
+    while PATHS[0] not in world.replica.state_as_is.tree.nodes:
+        world.step()
+
+
+def test_a_multi_that_is_half_applied_goes_on_in_parts(world, client):
+    amid_multi(world, client)
+    nodes = world.replica.state_as_is.tree.nodes
+    before = len(nodes)
+    give_up(world)
+    counts = [before, *until_serving(world, lambda: len(nodes))]
+    assert max(after - before for before, after in pairwise(counts)) == AT_ONCE
+    assert client.closed and not client.replies
+    assert world.connect().create(PATHS[-1]).error == ErrorCode.NODE_EXISTS
+
+
+def test_the_new_leader_serves_no_client_meanwhile(world, client):
+    amid_multi(world, client)
+    give_up(world)
+    until_elected(world)
+    assert world.replica.amid_multi
+    early = world.connect()
+    assert early.closed and not early.events
+
+
+def test_its_status_has_no_mode_meanwhile(world, client):
+    amid_multi(world, client)
+    give_up(world)
+    until_elected(world)
+    assert status_of(world.replica).mode == ""
+    world.advance(100)
+    assert status_of(world.replica).mode == "standalone"
+
+
+def test_a_learners_write_waits_and_is_checked_against_the_whole_multi(world, client):
+    amid_multi(world, client)
+    give_up(world)
+    until_elected(world)
+    write = forwarding.ForwardedWrite(-1, OpCode.CREATE, 99, 1, create(PATHS[-1])[1], ())
+    message = forwarding.encode(forwarding.Forward(7, [write]))
+    world.replica.zab.member.replica_messages.append((2, message))
+    world.advance(100)
+    assert txns.decode(world.log[-1].data)[1] == txns.ErrorTxn(ErrorCode.NODE_EXISTS)
+
+
+def test_a_long_uncommitted_tail_is_applied_in_parts():
+    count = 2 * APPLY_CHANGES_MAX
+    world = Solo(outstanding_max=count)
+    client, replica = world.connect(), world.replica
+    world.disk_works = False
+    for number in range(count):
+        client.send(*create(f"/{number}"))
+    world.run()
+    give_up(world)
+    world.disk_works = True
+    counts = until_serving(world, lambda: replica.state.node_count)
+    assert counts[-1] - counts[0] == count
+    assert max(after - before for before, after in pairwise(counts)) <= APPLY_CHANGES_MAX
+
+
+def test_a_long_delete_of_keys_goes_on_in_parts(world):
+    keys = KeysClient(world)
+    for start in range(0, 4 * ROWS_A_PASS, 100):
+        puts = [pb.PutRequest(key=b"%06d" % each) for each in range(start, start + 100)]
+        keys.write(pb.TxnRequest(success=[pb.RequestOp(request_put=put) for put in puts]))
+    keys.keys.write(pb.DeleteRangeRequest(key=b"0", range_end=b"9"), world.now)
+    world.step()
+    give_up(world)
+    counts = until_serving(world, keys.keys.count)
+    assert counts[:5] == [4 * ROWS_A_PASS] * 5 and counts[-1] == 0
