@@ -3,7 +3,7 @@
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from zkpy.replica.leader.expiry import DUE_AT_ONCE, SessionExpiry
+from zkpy.replica.leader.expiry import DUE_AT_ONCE, INHERITED_AT_ONCE, SessionExpiry
 
 TICK = 1000
 ANN, BOB = 1, 2
@@ -149,6 +149,44 @@ def test_listing_by_deadline_omits_closed_sessions():
     expiry.track(3, 4600, 1, 0)
     expiry.forget(3)
     assert list(expiry.by_deadline().items()) == [(1000, [BOB]), (5000, [ANN])]
+
+
+def inheriting(count):
+    timeouts = dict.fromkeys(range(1, count + 1), 1500)
+    expiry = SessionExpiry(TICK)
+    expiry.inherit(timeouts, timeouts.get, 0)
+    return expiry, timeouts
+
+
+def test_many_sessions_are_inherited_in_parts_and_each_has_its_full_timeout():
+    last = 2 * INHERITED_AT_ONCE + 1
+    expiry, _ = inheriting(last)
+    assert expiry.by_deadline() == {2000: list(range(1, INHERITED_AT_ONCE + 1))}
+    assert last in expiry
+    for now, tracked in ((1000, last - 1), (9000, last)):
+        assert expiry.deadline() < now
+        assert due(expiry, now) == []
+        assert len(expiry._tracked) == tracked
+    assert expiry.time_left(last, 9000) == 1500
+    assert due(expiry, 9000)[0] == 1 and 1 not in expiry
+
+
+def test_a_session_that_is_resumed_or_closed_before_its_part_stays_so():
+    resumed, closed = INHERITED_AT_ONCE + 1, INHERITED_AT_ONCE + 2
+    expiry, timeouts = inheriting(closed)
+    expiry.track(resumed, 1500, 3, 0)
+    del timeouts[closed]
+    expiry.forget(closed)
+    due(expiry, 0)
+    assert expiry.owner_of(resumed) == 3 and closed not in expiry
+
+
+def test_sessions_of_later_parts_are_postponed_too():
+    last = INHERITED_AT_ONCE + 1
+    expiry, _ = inheriting(last)
+    expiry.postpone(60_000)
+    due(expiry, 0)
+    assert expiry.time_left(1, 0) == expiry.time_left(last, 0) == 60_000
 
 
 ACTIONS = st.one_of(

@@ -6,7 +6,9 @@ import pytest
 
 from tests.replica.keys.test_requests import KeysClient
 from tests.replica.test_long_txns import create
+from zkpy.replica.clients.local import LocalSessionRules
 from zkpy.replica.core import APPLY_CHANGES_MAX
+from zkpy.replica.leader.expiry import INHERITED_AT_ONCE
 from zkpy.replica.status import status_of
 from zkpy.simulator.single_server import Solo
 from zkpy.state.keys.work import ROWS_A_PASS
@@ -117,3 +119,32 @@ def test_a_long_delete_of_keys_goes_on_in_parts(world):
     give_up(world)
     counts = until_serving(world, keys.keys.count)
     assert counts[:5] == [4 * ROWS_A_PASS] * 5 and counts[-1] == 0
+
+
+@pytest.mark.parametrize("local", [None, LocalSessionRules()])
+def test_a_session_can_be_resumed_before_it_is_tracked_and_the_others_expire(local):
+    world = Solo(local_sessions=local)
+    replica = world.replica
+    last = [world.connect() for _ in range(INHERITED_AT_ONCE + 2)][-1].granted
+    give_up(world)
+    world.run()
+    deadlines = replica.clients.local.deadlines() if local else replica.backend.session_deadlines()
+    assert sum(map(len, deadlines.values())) == INHERITED_AT_ONCE
+    back = world.connect(session_id=last.session_id, password=last.password)
+    world.advance(last.timeout_ms - 1)
+    assert not back.create("/a").error and not replica.clients.counts.sessions_expired
+    world.advance(last.timeout_ms // 2)
+    assert replica.clients.counts.sessions_expired == INHERITED_AT_ONCE + 1 and not back.closed
+
+
+def test_a_new_leader_ends_the_leases_of_all_parts(world):
+    keys, count = KeysClient(world), INHERITED_AT_ONCE + 1
+    for lease in range(1, count + 1):
+        keys.grant(lease, 5)
+    give_up(world)
+    world.run()
+    assert keys.time_to_live(count).ttl == 5
+    world.advance(4999)
+    assert len(keys.keys.leases()) == count
+    world.advance(1000)
+    assert not keys.keys.leases()

@@ -63,6 +63,10 @@ class SessionTable:
     def get(self, session: int) -> Session | None:
         return self.sessions.get(session)
 
+    def timeout_of(self, session: int) -> int | None:
+        held = self.sessions.get(session)
+        return None if held is None else held.timeout_ms
+
     def add(self, session: int, timeout_ms: int, password: bytes) -> int:
         """Open a session; returns its digest term."""
         assert session not in self.sessions, f"session {session:#x} exists"

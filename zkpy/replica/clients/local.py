@@ -74,6 +74,7 @@ class LocalSessions(Upstream):
         self._sessions: dict[int, _Session] = {}
         self._upgraded: dict[int, _Session] = {}
         """Sessions that became global in this role, until they are closed."""
+        self._tick_ms = limits.tick_ms
         self._expiry = SessionExpiry(limits.tick_ms)
 
     def __len__(self) -> int:
@@ -91,8 +92,12 @@ class LocalSessions(Upstream):
         if serving:
             # The log in force has their outcome; an upgrade that it lacks was lost with its leader.
             self._upgraded.clear()
-            for session, held in self._sessions.items():
-                self._expiry.track(session, held.timeout_ms, self._server_id, backend.now)
+            self._expiry = SessionExpiry(self._tick_ms)
+            self._expiry.inherit(self._sessions, self._timeout_of, backend.now)
+
+    def _timeout_of(self, session: int) -> int | None:
+        held = self._sessions.get(session)
+        return None if held is None else held.timeout_ms
 
     # --- begin and end
 

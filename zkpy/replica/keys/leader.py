@@ -47,8 +47,9 @@ class LeaderKeys(KeysRole):
         self._compacting: dict[int, int] = {}
         """Keyspace -> the revision of the compaction that is proposed."""
         for space, keyspace in keys.spaces.items():
-            for lease, held in keyspace.leases.items():
-                self.granted(space, lease, held.ttl)
+            if keyspace.leases:
+                self._expiry[space] = expiry = SessionExpiry(TICK_MS)
+                expiry.inherit(keyspace.leases, keyspace.timeout_of, clock())
         self._all_read = not self._missing()
 
     # --- versions

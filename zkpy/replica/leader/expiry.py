@@ -1,7 +1,8 @@
 """When sessions expire: the leader's record of when each was last heard from.
 
 The sessions themselves are replicated (`state.sessions`); this record is not.  A new leader
-gives every session its full timeout (C11), and a role change drops the whole object.
+gives every session its full timeout (C11), and a role change drops the whole object.  It tracks
+the sessions in parts, each from the time of its part: so what was heard before need not be noted.
 
 Deadlines are rounded up to the next tick, as in ZooKeeper's ExpiryQueue.  One bucket holds the
 sessions of one tick, and a touch costs one assignment: a session moves to a later bucket only
@@ -9,10 +10,12 @@ when its bucket comes due.  A closed session leaves its bucket at once, because 
 days while sessions come and go by the second.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from itertools import islice
 from typing import Final
+
+from zkpy.wire.txn import LEADER
 
 
 @dataclass(eq=False, init=False, slots=True)
@@ -37,6 +40,13 @@ DUE_AT_ONCE: Final = 32
 if each has 500 ephemerals."""
 SEEN_AT_ONCE: Final = 500
 """Sessions that it looks at.  Most are alive, and only move to a later bucket."""
+INHERITED_AT_ONCE: Final = 2000
+"""Sessions of an earlier role that one step begins to track, in about 1 ms."""
+_Timeouts = Callable[[int], int | None]
+
+
+def _closed(session: int) -> int | None:
+    return None
 
 
 class SessionExpiry:
@@ -47,9 +57,32 @@ class SessionExpiry:
         self._tracked: dict[int, _Tracked] = {}
         self._buckets: dict[int, dict[int, None]] = {}
         self._next: int | None = None
+        self._inherited: list[int] = []
+        """Sessions that have still to be tracked, the last one first."""
+        self._timeout_of: _Timeouts = _closed
+        self._until = 0
+        """See `postpone`."""
 
     def __contains__(self, session: int) -> bool:
-        return session in self._tracked
+        """Whether an open session has not expired.  None does before all are tracked."""
+        return session in self._tracked or len(self._inherited) > 0
+
+    def inherit(self, sessions: Iterable[int], timeout_of: _Timeouts, now: int) -> None:
+        """Track these sessions, which have no owner; if they are many, `due` goes on with that.
+        `timeout_of(session)` is None for one that has been closed meanwhile."""
+        self._inherited, self._timeout_of = list(sessions), timeout_of
+        self._inherited.reverse()
+        self._inherit_more(now)
+
+    def _inherit_more(self, now: int) -> None:
+        inherited = self._inherited
+        for _ in range(min(len(inherited), INHERITED_AT_ONCE)):
+            session = inherited.pop()
+            timeout_ms = self._timeout_of(session)
+            if timeout_ms is not None and session not in self._tracked:
+                self.track(session, timeout_ms, LEADER, max(now, self._until - timeout_ms))
+        if inherited:
+            self._next = now
 
     def track(self, session: int, timeout_ms: int, owner: int, now: int) -> None:
         """Track a session from now on; an older record of it is replaced."""
@@ -89,6 +122,7 @@ class SessionExpiry:
     def postpone(self, until: int) -> None:
         """Let no session expire before `until`, unless its client comes back earlier and is tracked
         anew."""
+        self._until = until
         for tracked in self._tracked.values():
             tracked.heard_ms = max(tracked.heard_ms, until - tracked.timeout_ms)
 
@@ -114,6 +148,9 @@ class SessionExpiry:
         `heard(session)` is when its connection to this server last sent something, 0 if it has
         none.  It is asked only when a bucket comes due, so that a request costs nothing here.
         """
+        if self._inherited:
+            self._inherit_more(now)
+            return []
         expired: list[int] = []
         room = SEEN_AT_ONCE
         for at in sorted(at for at in self._buckets if at <= now):

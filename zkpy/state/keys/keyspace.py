@@ -325,6 +325,11 @@ class Keyspace:
 
     # --- leases
 
+    def timeout_of(self, lease: int) -> int | None:
+        """In ms."""
+        held = self.leases.get(lease)
+        return None if held is None else held.ttl * 1000
+
     def grant(self, lease: int, ttl: int) -> None:
         self._add_lease(lease, ttl)
         self.granted.append(lease)
