@@ -1,6 +1,7 @@
 """The keyspace beside a model that keeps a dictionary for each revision."""
 
 import random
+from contextlib import suppress
 
 import pytest
 
@@ -313,6 +314,27 @@ def test_the_index_of_earlier_keys_is_not_that_of_the_present_ones():
     earlier = keys.freeze()
     etcd.apply(keys, pb.PutRequest(key=b"a"))
     assert (keys.last_change(*asked), earlier.last_change(*asked)) == (3, 2)
+
+
+@pytest.mark.parametrize("descends", [False, True])
+@pytest.mark.parametrize("limit", [5, 10 * FEW])
+def test_no_pass_of_a_sort_looks_at_all_rows(descends, limit):
+    """Equal rows stay in their order."""
+    rows, looks = [b"%d %d" % (each % 7, each) for each in range(10 * FEW)], []
+
+    def first_byte(row):
+        looks[-1] += 1
+        return row[0]
+
+    keys, found = Keyspace(), None
+    keys.work = Work()
+    while found is None:
+        looks.append(0)
+        keys.work.begin(FEW)
+        with suppress(Later):
+            found = keys.sort(rows, first_byte, descends, limit)
+    assert max(looks) <= 2 * FEW, "a part, and a merge of so few that it is done at once"
+    assert found == sorted(rows, key=lambda row: row[0], reverse=descends)[:limit]
 
 
 def test_the_transactions_of_a_pass_share_its_room():

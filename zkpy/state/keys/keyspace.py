@@ -31,6 +31,8 @@ CHANGE_BYTES: Final = 88
 """Memory of a change beside its rows."""
 PIECE_MIN: Final = 1000
 """Rows that a read of an old revision looks at first."""
+MERGE_WEIGHT: Final = 2
+"""To merge a row takes as long as to look at so many."""
 RANGES_MAX: Final = 10_000
 """Ranges whose last change is remembered."""
 _REVISION: Final = 0x1000193B5C29A53
@@ -67,6 +69,11 @@ class _Size:
 
 def _add_sizes(changes: list[Change], size: _Size) -> None:
     size.bytes += sum([_size_of(change) for change in changes])
+
+
+def _add_next(part: list[bytes], made: tuple[Iterator[bytes], list[bytes]]) -> None:
+    """Add as many of the merged rows as the part has."""
+    made[1].extend(islice(made[0], len(part)))
 
 
 def place_since(changes: list[Change], revision: int) -> int:
@@ -484,13 +491,14 @@ class Keyspace:
     ) -> list[bytes]:
         """The first `limit` rows in order, or more.  Parts are sorted first, and then merged."""
 
-        def add(part: list[bytes], found: list[bytes]) -> None:
-            found += sorted(part, key=key, reverse=descends)[:limit]
+        def add(part: list[bytes], runs: list[list[bytes]]) -> None:
+            runs.append(sorted(part, key=key, reverse=descends)[:limit])
 
         if self._work_on(len(rows)) is None:
             return sorted(rows, key=key, reverse=descends)
-        parts = self.gather(rows, add, [])
-        return self._once(len(rows), lambda: sorted(parts, key=key, reverse=descends))
+        merged = merge(*self.gather(rows, add, []), key=key, reverse=descends)
+        found: list[bytes] = self.gather(rows, _add_next, (merged, []), MERGE_WEIGHT, end=limit)[1]
+        return found
 
     def _once(self, count: int, make: Callable[[], list[bytes]]) -> list[bytes]:
         """What `make` makes of so many rows in one go.  That is all the work of its pass."""
