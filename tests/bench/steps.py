@@ -364,7 +364,7 @@ def leaders(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
     for session in range(1, count + 1):
         state.open_session(1 << 56 | session, 1 << 30, bytes(16))
     yield f"a new leader has {count:,} sessions", world, lambda: lead_anew(world)
-    yield "it gives up", world, lambda: lead_anew(world)
+    yield "it gives up, and frees them", world, lambda: (lead_anew(world), world.advance(60_000))
     table = Keys()
     table.ask(b"Lease/LeaseGrant", etcd.LeaseGrantRequest(ID=1, TTL=1 << 20))
     for lease in range(2, count + 1):
@@ -401,7 +401,7 @@ class WithReader:
     def step(self) -> bool:
         """A pass of the reader, when the main process has nothing left to do."""
         while self.main.step() or self.main.replica.deadline() <= self.now:
-            pass
+            self.main.replica.handle_timer(self.now)
         for to, data in self.relay.take_frames():
             self.page[SENT] += to == EVERY
             self.frames += Frames().receive(data)

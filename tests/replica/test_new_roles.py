@@ -1,5 +1,6 @@
 """A role ends at once.  What is left to apply goes on in parts, and then the next role serves."""
 
+import gc
 from itertools import pairwise
 
 import pytest
@@ -7,8 +8,8 @@ import pytest
 from tests.replica.keys.test_requests import KeysClient
 from tests.replica.test_long_txns import create
 from zkpy.replica.clients.local import LocalSessionRules
-from zkpy.replica.core import APPLY_CHANGES_MAX
-from zkpy.replica.leader.expiry import INHERITED_AT_ONCE
+from zkpy.replica.core import APPLY_CHANGES_MAX, CHECK_MS
+from zkpy.replica.leader.expiry import FREED_AT_ONCE, INHERITED_AT_ONCE
 from zkpy.replica.status import status_of
 from zkpy.simulator.single_server import Solo
 from zkpy.state.keys.work import ROWS_A_PASS
@@ -148,3 +149,36 @@ def test_a_new_leader_ends_the_leases_of_all_parts(world):
     assert len(keys.keys.leases()) == count
     world.advance(1000)
     assert not keys.keys.leases()
+
+
+def test_a_leadership_leaves_no_cyclic_garbage(world, client):
+    """A server runs with the collector off, and the backend knows the whole state."""
+    KeysClient(world).grant(1, 5)
+    client.send(*CREATES)
+    client.send(*create("/behind"))
+    world.step()
+    gc.collect()
+    gc.disable()
+    try:
+        give_up(world)
+        world.run()
+        found = gc.collect()
+    finally:
+        gc.enable()
+    assert found == 0
+
+
+def test_the_sessions_of_a_leadership_are_freed_in_parts(world):
+    replica = world.replica
+    for session in range(1, FREED_AT_ONCE + 1):
+        replica.state.open_session(session, 1 << 30, bytes(16))
+    for _ in range(2):
+        give_up(world)
+        world.run()
+        world.advance(100)
+    left = [sum(map(len, replica._spent))]
+    for _ in range(5):
+        world.advance(CHECK_MS)
+        left.append(sum(map(len, replica._spent)))
+    assert left[0] > 0 and not replica._spent
+    assert max(before - after for before, after in pairwise(left)) <= FREED_AT_ONCE

@@ -122,6 +122,11 @@ class Backend(Upstream):
     def flush(self) -> None:
         """Give zab what was collected in this pass."""
 
+    def end(self) -> list[dict[int, Any]]:
+        """The role is over; only `applied` may follow.  Undo all cycles of references, since a
+        server collects no garbage.  Returns the tables that may take long to free."""
+        return []
+
 
 class ReaderProcesses(ReaderLinks):
     """The reader processes of this server: see `zkpy.replica.readers`."""

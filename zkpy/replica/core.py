@@ -48,6 +48,7 @@ from zkpy.replica.elapsed import ElapsedTime
 from zkpy.replica.keys.requests import KeyRequests, place_of
 from zkpy.replica.keys.roles import LearnerKeys
 from zkpy.replica.leader.backend import LeaderBackend
+from zkpy.replica.leader.expiry import free_some
 from zkpy.replica.leader.prepare import Rules
 from zkpy.replica.learner import LearnerBackend
 from zkpy.replica.long_txns import LongTxns
@@ -226,6 +227,9 @@ class Replica(ClientServer):
         """Requests on keys: what etcd's clients ask for."""
         self.clients.requests.keys = self.keys
         self.zab.member.ping_payload = self._ping_payload
+        self._spent: list[dict[int, Any]] = []
+        """Tables of earlier roles, of which `_check_machine` frees some each time."""
+        self.backend = self._look()
         self._change_role()
         self._apply_committed()
 
@@ -453,6 +457,7 @@ class Replica(ClientServer):
             self.withheld = False
         self.serving = serving = self._may_serve()
         role = self.zab.role if serving else Role.LOOKING
+        self._spent += self.backend.end()
         self.backend = _BACKENDS[role](self)
         self.backend.set_low_space(self.low_space)
         at_once = self.options.limits.operations_at_once
@@ -840,6 +845,7 @@ class Replica(ClientServer):
     def _check_machine(self) -> list[SnapshotStep]:
         """Check clock and disk, once a second."""
         self._check_at = self._now + CHECK_MS
+        free_some(self._spent)
         warning = self.zab.member.disk.take_warning()
         if warning is not None:
             self._warnings[warning] = None

@@ -6,7 +6,7 @@ because the history lies in the memory of every member.
 """
 
 from collections.abc import Callable, Iterable
-from typing import Final
+from typing import Any, Final
 
 from zkpy.replica.keys.roles import ENDED, READS_KEYS, KeysRole, has_mark
 from zkpy.replica.leader.expiry import SessionExpiry
@@ -51,6 +51,11 @@ class LeaderKeys(KeysRole):
                 self._expiry[space] = expiry = SessionExpiry(TICK_MS)
                 expiry.inherit(keyspace.leases, keyspace.timeout_of, clock())
         self._all_read = not self._missing()
+
+    def end(self) -> list[dict[int, Any]]:
+        """As `Backend.end`.  These four are methods of the backend, which has this object."""
+        self._propose = self._members = self._header = self._clock = _ended
+        return [table for expiry in self._expiry.values() for table in expiry.take_tables()]
 
     # --- versions
 
@@ -151,6 +156,10 @@ class LeaderKeys(KeysRole):
     def _submit_own(self, space: int, request: Write) -> None:
         header = TxnHeader(0, 0, LEADER, 0, NO_NUMBER, 0)
         self._propose(header, keyspaces.write(space, request))
+
+
+def _ended(*arguments: object) -> Any:
+    raise AssertionError("this member leads no more")
 
 
 def _never_heard(lease: int) -> int:

@@ -682,6 +682,11 @@ class LeaderBackend(Backend):
         self._leader_keys.compact()
         self._zab.time_proposals(self.now)
 
+    def end(self) -> list[dict[int, Any]]:
+        self._long_multi = None
+        self._behind.clear()
+        return self._expiry.take_tables() + self._leader_keys.end()
+
 
 _HANDLERS: Final[dict[type, Callable[[LeaderBackend, int, Any], None]]] = {
     forwarding.Forward: LeaderBackend._on_forward,

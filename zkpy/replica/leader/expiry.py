@@ -13,7 +13,7 @@ days while sessions come and go by the second.
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from itertools import islice
-from typing import Final
+from typing import Any, Final
 
 from zkpy.wire.txn import LEADER
 
@@ -42,7 +42,20 @@ SEEN_AT_ONCE: Final = 500
 """Sessions that it looks at.  Most are alive, and only move to a later bucket."""
 INHERITED_AT_ONCE: Final = 2000
 """Sessions of an earlier role that one step begins to track, in about 1 ms."""
+FREED_AT_ONCE: Final = 20_000
+"""Rows that `free_some` frees, in about 2 ms."""
 _Timeouts = Callable[[int], int | None]
+
+
+def free_some(tables: list[dict[int, Any]]) -> None:
+    """Empty and drop some of the tables from `take_tables`."""
+    for _ in range(FREED_AT_ONCE):
+        if not tables:
+            return
+        if tables[-1]:
+            tables[-1].popitem()
+        else:
+            tables.pop()
 
 
 def _closed(session: int) -> int | None:
@@ -166,6 +179,12 @@ class SessionExpiry:
                 del self._buckets[at]
         self._next = min(self._buckets, default=None)
         return expired
+
+    def take_tables(self) -> list[dict[int, Any]]:
+        """Forget all sessions; returns the tables that have held them."""
+        tables: list[dict[int, Any]] = [self._tracked, *self._buckets.values()]
+        self._tracked, self._buckets = {}, {}
+        return tables
 
     def by_deadline(self) -> dict[int, list[int]]:
         """Deadline -> sessions, as last scheduled; for the word `dump`."""
