@@ -279,6 +279,19 @@ def sessions(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
     assert not world.replica.state.tree.children_of("/s")
 
 
+def writers(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
+    world, _ = world_of()
+    clients = [world.connect() for _ in range(count * 3 // 4)]
+
+    def write() -> None:
+        for each in clients:
+            each.send(OpCode.SET_DATA, SetDataRequest("/", b"", -1))
+        while not all(each.replies for each in clients):
+            world.step()
+
+    yield f"{len(clients):,} clients write together", world, write
+
+
 def watchers(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
     world, client = world_of(frame_bytes_max=1 << 24)
     client.create("/w")
@@ -675,6 +688,7 @@ SCENES = {
     pipelines: 20,
     costly: 200,
     sessions: 20,
+    writers: 10,
     watchers: 4,
     reconfigs: 4,
     roles: 10,
