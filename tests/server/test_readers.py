@@ -19,7 +19,7 @@ from zkpy.server.http.step_runner import StepRunner
 from zkpy.server.readers.inquiries import Inquiries
 from zkpy.server.readers.moving import HOLD_S
 from zkpy.server.readers.process import ReaderProcess
-from zkpy.server.readers.reports import PATHS_AT_ONCE, SHARDS, Figures
+from zkpy.server.readers.reports import PATHS_AT_ONCE, SHARDS, Figures, WatchTable
 from zkpy.server.readers.supervisor import Line, Readers
 from zkpy.wire.client import ClientConnection, Request, Role
 from zkpy.wire.codes import OpCode
@@ -363,6 +363,25 @@ async def test_a_command_waits_as_long_as_pieces_of_a_report_come(monkeypatch):
     monkeypatch.setattr(asyncio, "wait", wait)
     await asking.refresh(["watches"])
     assert figures.listed.watches.by_link == {1: (2, ["/0", "/1", "/2"])}
+
+
+async def test_pieces_of_a_report_that_come_together_are_read_one_in_each_step(monkeypatch):
+    line = SimpleNamespace(number=1, is_ready=True, write=lambda data: None)
+    added, steps = [], []
+
+    async def wait(futures, **options):
+        for number in range(3):
+            asking.receive(1, NUMBER.pack(1) + b'["watches", [[1, 2, "/%d"]]]' % number)
+        asking.forget(1)
+
+    async def finish(work):
+        steps.extend(len(added) for _ in work)
+
+    asking = Inquiries({1: line}, Figures(None, None), None, SimpleNamespace(finish=finish))
+    monkeypatch.setattr(asyncio, "wait", wait)
+    monkeypatch.setattr(WatchTable, "add", lambda table, rows: added.append(rows))
+    await asking.refresh(["watches"])
+    assert steps == [1, 2, 3]
 
 
 async def test_the_watches_of_the_last_report_are_freed_in_steps():

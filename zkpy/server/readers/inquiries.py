@@ -36,8 +36,8 @@ class _Question:
     missing: dict[int, None]
     """The readers that have not answered."""
     answered: asyncio.Future[None]
-    listed: Listed = attrs.field(factory=Listed)
-    pieces: int = 0
+    pieces: list[bytes] = attrs.field(factory=list)
+    """Those of tables, as they came: one read from a line may bring a dozen."""
 
     def settle(self, reader: int) -> None:
         self.missing.pop(reader, None)
@@ -66,11 +66,14 @@ class Inquiries:
     async def refresh(self, tables: Sequence[str]) -> None:
         """Get the figures of all readers, and these tables."""
         asked = [line for line in self._lines.values() if line.is_ready]
-        listed = await self._ask(asked, tables) if asked else Listed()
+        pieces = await self._ask(asked, tables) if asked else []
+        listed = Listed()
+        if pieces:
+            await self._step_runner.finish(listed.read(pieces))
         self._figures.show(listed, tables)
         await self._step_runner.finish(listed.watches.free())
 
-    async def _ask(self, asked: list[Line], tables: Sequence[str]) -> Listed:
+    async def _ask(self, asked: list[Line], tables: Sequence[str]) -> list[bytes]:
         self._last_question += 1
         number = self._last_question
         missing = dict.fromkeys(line.number for line in asked)
@@ -79,24 +82,23 @@ class Inquiries:
             line.write(pack(Kind.REPORT, NUMBER.pack(number) + json.dumps(tables).encode()))
         seen = -1
         try:
-            while question.missing and question.pieces > seen:
-                seen = question.pieces
+            while question.missing and len(question.pieces) > seen:
+                seen = len(question.pieces)
                 await asyncio.wait([question.answered], timeout=REPORT_S)
         finally:  # an HTTP client that leaves cancels this
             del self._questions[number]
-        return question.listed
+        return question.pieces
 
     def receive(self, reader: int, body: bytes) -> None:
         """Take a piece of a reader's report."""
-        piece = json.loads(body[NUMBER.size :])
+        piece = body[NUMBER.size :]
         question = self._questions.get(NUMBER.unpack_from(body)[0])
-        if isinstance(piece, dict):  # the counts come last
-            self._figures.add(reader, piece)
+        if piece.startswith(b"{"):  # the counts come last
+            self._figures.add(reader, json.loads(piece))
             if question is not None:
                 question.settle(reader)
         elif question is not None:
-            question.listed.add(*piece)
-            question.pieces += 1
+            question.pieces.append(piece)
 
     def forget(self, reader: int) -> None:
         """The reader has ended."""

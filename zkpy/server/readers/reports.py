@@ -217,8 +217,12 @@ class Listed:
     connections: ConnectionTable = attrs.field(factory=ConnectionTable)
     watches: WatchTable = attrs.field(factory=WatchTable)
 
-    def add(self, name: str, rows: list[Any]) -> None:
-        (self.connections if name == CONNECTIONS else self.watches).add(rows)
+    def read(self, pieces: list[bytes]) -> Generator[None, None, None]:
+        """Add the rows of these pieces, one piece in each step."""
+        for piece in use_up(pieces):
+            name, rows = json.loads(piece)
+            (self.connections if name == CONNECTIONS else self.watches).add(rows)
+            yield
 
 
 class Figures:
