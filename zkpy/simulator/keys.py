@@ -13,6 +13,7 @@ a keyspace; `tests/state/keys` compares that with a model of etcd's rules.  So e
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 import attrs
@@ -233,7 +234,7 @@ class KeysClient:
         if not self.watch.is_alive or self._rng.random() < 0.05:
             port = self._rng.choice(self._ports)
             if port.member.alive:
-                port.give(lambda: self.watch.move(port))
+                port.give(partial(self.watch.move, port))
         if not self.asks or not self._port.member.alive:
             self._rest()
             return
