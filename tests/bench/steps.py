@@ -623,6 +623,10 @@ def leases(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
         table.world,
         lambda: table.ask(b"Lease/LeaseRevoke", etcd.LeaseRevokeRequest(ID=1)),
     )
+    table.ask(b"Lease/LeaseGrant", etcd.LeaseGrantRequest(ID=1, TTL=1 << 30))
+    table.fill(count, lease=1)
+    most = etcd.DeleteRangeRequest(key=b"k/%010d" % 1, range_end=b"k0")
+    yield "all but one are deleted", table.world, lambda: table.ask(b"KV/DeleteRange", most)
 
 
 def old_watches(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:

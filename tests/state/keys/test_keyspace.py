@@ -369,6 +369,21 @@ def test_a_compaction_in_several_passes_keeps_the_later_changes(revision):
     assert keys.history_bytes == each_bytes * len(keys.history)
 
 
+def test_a_lease_that_keeps_a_key_loses_the_others_of_a_long_delete_in_parts():
+    spaces, header = Keyspaces(), TxnHeader(0, 0, LEADER, 0, 0, 0)
+    spaces.apply(header, write(ETCD, pb.LeaseGrantRequest(ID=1, TTL=10)))
+    for key in [b"kept", *(b"%04d" % number for number in range(3 * FEW))]:
+        spaces.apply(header, write(ETCD, pb.PutRequest(key=key, lease=1)))
+    held, counts = spaces.get(ETCD).leases[1], {}
+    while spaces.count > 1:
+        assert spaces.count == 3 * FEW + 1
+        spaces.room = FEW
+        with suppress(Later):
+            spaces.apply(header, write(ETCD, pb.DeleteRangeRequest(key=b"0", range_end=b"9")))
+        counts[len(held.keys) - 1] = None
+    assert list(counts) == [3 * FEW, 2 * FEW, FEW, 0] and list(held.keys) == [b"kept"]
+
+
 def test_the_lists_of_a_long_write_are_freed_one_in_each_later_pass():
     spaces, header = Keyspaces(), TxnHeader(0, 0, LEADER, 0, 0, 0)
     spaces.apply(header, write(ETCD, pb.LeaseGrantRequest(ID=1, TTL=10)))

@@ -92,15 +92,15 @@ def place_since(changes: list[Change], revision: int) -> int:
 class _Gone:
     """Rows that are about to be removed."""
 
-    __slots__ = ("changes", "leased", "size", "terms")
+    __slots__ = ("changes", "detaches", "size", "terms")
 
-    def __init__(self) -> None:
+    def __init__(self, detaches: bool) -> None:
+        self.detaches = detaches
+        """Whether their leases go on without them."""
         self.changes: list[Change] = []
         self.size: i64 = 0
         self.terms: i64 = 0
         """Those of the digest."""
-        self.leased: dict[int, int] = {}
-        """Lease -> how many of its keys are among them."""
 
 
 class Lease:
@@ -257,12 +257,15 @@ class Keyspace:
     def delete_range(self, start: bytes, end: bytes | None) -> list[bytes]:
         """Remove the keys of a range, as `delete` does one after the other; returns their rows."""
         rows = self.read(start, end, ALL)
-        self._remove(rows)
+        self._remove(rows, True)
         return rows
 
-    def _remove(self, rows: list[bytes]) -> None:
-        """Remove rows, which are in order."""
-        gone: _Gone = self.gather(rows, self._prepare_removal, _Gone())
+    def _remove(self, rows: list[bytes], detaches: bool) -> None:
+        """Remove rows, which are in order.
+
+        Their leases lose them in the passes before, when the removal is certain.  So the list of a
+        lease's keys may lack some that a read still finds."""
+        gone: _Gone = self.gather(rows, self._prepare_removal, _Gone(detaches))
         if not rows:
             return
         self.changed = True
@@ -274,21 +277,6 @@ class Keyspace:
         self.row_bytes -= gone.size
         terms: int = gone.terms  # with an i64, the sum would be one
         self._sum -= terms
-        kept: dict[int, dict[bytes, None]] = {}
-        """The keys of each lease that keeps some."""
-        for lease, count in gone.leased.items():
-            held = self.leases[lease]
-            if count == len(held.keys):
-                if count > FEW and self.work is not None:
-                    self.work.task(held.keys)  # for `retire`
-                held.keys = {}
-            else:
-                kept[lease] = held.keys
-        if kept:
-            for row in rows:
-                keys = kept.get(number_of(row, LEASE))
-                if keys is not None:
-                    del keys[key_of(row)]
         if self.index is not None:
             for row in rows:
                 self.index.replace(row, None)
@@ -299,9 +287,8 @@ class Keyspace:
             gone.changes.append(Change(revision, row, None))
             gone.size += len(row)
             gone.terms += term_of_row(row)
-            lease = number_of(row, LEASE) if self.leases else 0
-            if lease:
-                gone.leased[lease] = gone.leased.get(lease, 0) + 1
+            if gone.detaches and self.leases:
+                self._detach(key_of(row), row)
 
     def _attach(self, key: bytes, row: bytes) -> None:
         lease = number_of(row, LEASE) if self.leases else 0
@@ -353,7 +340,9 @@ class Keyspace:
         gone = self.leases[lease]
         keys = self._once(len(gone.keys), lambda: list(gone.keys))
         runs = self.gather(keys, lambda part, found: found.append(sorted(part)), [])
-        self._remove(self.gather(keys, self._add_rows, (merge(*runs), []))[1])
+        self._remove(self.gather(keys, self._add_rows, (merge(*runs), []))[1], False)
+        if len(keys) > FEW and self.work is not None:
+            self.work.task(gone.keys)  # for `retire`
         self._remove_lease(lease)
         self.ended.append((lease, gone.ttl))
 
