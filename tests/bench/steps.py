@@ -61,7 +61,15 @@ from zkpy.wire.records import (
 
 EPHEMERAL = 1
 CONTENT = literal(b"content-type", b"application/grpc")
-STEPS = ("receive_client", "receive_peer", "ready", "saved", "handle_timer", "client_down")
+STEPS = (
+    "receive_client",
+    "receive_peer",
+    "ready",
+    "saved",
+    "handle_timer",
+    "client_down",
+    "link_down",
+)
 """The calls of a replica that do the work of a server."""
 KEY_STEPS = ("write", "read", "watch", "unwatch", "take_watches", "read_watch", "take_answers")
 """Those of its keys."""
@@ -360,6 +368,14 @@ def roles(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
         lead_anew(world)
         assert replica.zxid == window.last
 
+    def leave() -> None:
+        world.connect().send(OpCode.MULTI, MultiRequest(creates("d")))
+        while replica.backend._long_multi is None:
+            world.step()
+        replica.link_down(2, world.now)
+        world.advance(1000)
+
+    yield "a member leaves while a multi is checked", world, leave
     multi = OpCode.MULTI, MultiRequest(creates("a")), lambda: replica.amid_multi
     yield f"a new role amid a multi of {count:,}", world, partial(amid, *multi)
     reads = [(OpCode.GET_DATA, GetDataRequest(f"/a{number:x}", True)) for number in range(count)]

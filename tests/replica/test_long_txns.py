@@ -10,7 +10,7 @@ from zkpy.simulator.single_server import Solo
 from zkpy.state.table import PART
 from zkpy.wire.codes import XID_PING, CreateMode, ErrorCode, EventType, OpCode, WatchMode
 from zkpy.wire.etcd import PutRequest
-from zkpy.wire.forwarding import Claim
+from zkpy.wire.forwarding import Claim, Forward, ForwardedWrite, Sync
 from zkpy.wire.operations import MultiRequest
 from zkpy.wire.records import (
     OPEN_ACL,
@@ -292,6 +292,25 @@ def test_a_session_that_moves_meanwhile_leaves_the_write_behind(world, client):
     world.advance(100)
     assert client.closed
     assert not world.replica.state.tree.children_of("/parent")
+
+
+def test_a_server_that_leaves_meanwhile_takes_along_what_it_has_sent_behind_it(world, client):
+    """Its next process may use the same numbers."""
+    client.create("/parent")
+    multi = client.send(OpCode.MULTI, create_all())
+    backend = world.replica.backend
+    for server in (OTHER_SERVER, OTHER_SERVER + 1):
+        write = ForwardedWrite(-1, OpCode.CREATE, 99, 1, create(f"/of-{server}")[1], ())
+        backend.receive(server, Forward(7, [write]))
+        backend.receive(server, Sync(2))
+    last = world.replica.zab.member.window.last
+    world.replica.link_down(OTHER_SERVER, world.now)
+    assert world.replica.zab.member.window.last == last, "the check goes on in parts"
+    assert [server for server, _ in backend._behind] == [OTHER_SERVER + 1] * 2
+    wait(world, client, multi)
+    world.advance(100)
+    nodes = world.replica.state.tree.nodes
+    assert "/of-3" in nodes and "/of-2" not in nodes and not client.reply(multi).error
 
 
 def test_a_znode_whose_life_it_prolongs_stays():

@@ -172,8 +172,8 @@ class LeaderBackend(Backend):
         """A multi that is checked in parts: see `_check_in_parts`."""
         self._operations = 0
         """Those of all multis of this pass."""
-        self._behind: deque[Callable[[], None]] = deque()
-        """Writes and syncs that came after it."""
+        self._behind: deque[tuple[int, Callable[[], None]]] = deque()
+        """Writes and syncs that came after it, each with its server."""
         self._reconfigs: list[tuple[TxnHeader, object, Identities]] = []
         """Reconfigs that wait for the one before them."""
         self._syncs: deque[tuple[int, int, int, int]] = deque()
@@ -210,7 +210,8 @@ class LeaderBackend(Backend):
         if not self._zab.serving:
             return
         if self._long_multi is not None:
-            self._behind.append(partial(self.submit, header, opcode, body, identities))
+            later = partial(self.submit, header, opcode, body, identities)
+            self._behind.append((header.origin, later))
             return
         if self._low_space and opcode in _NEED_ROOM:
             self._refuse(header)
@@ -278,7 +279,7 @@ class LeaderBackend(Backend):
     def _accept_waiting(self) -> None:
         """Up to the next long multi."""
         while self._behind and self._long_multi is None:
-            self._behind.popleft()()
+            self._behind.popleft()[1]()
 
     def _propose(self, header: TxnHeader, txn: Txn, data: bytes) -> int:
         self._last_size = size = len(data)
@@ -499,8 +500,7 @@ class LeaderBackend(Backend):
                 self._zab.send(server, forwarding.encode(forwarding.Claimed(link, session, 0)))
 
     def gone(self, sid: int) -> None:
-        while self._long_multi is not None:  # the server's syncs may be behind it
-            self._check_more()
+        self._behind = deque([each for each in self._behind if each[0] != sid])
         self._syncs = deque(each for each in self._syncs if each[2] != sid)
         self._ends.gone(sid)
         self._without_room.pop(sid, None)
@@ -566,7 +566,7 @@ class LeaderBackend(Backend):
             return
         is_of_keys = number > FIRST_KEYS_NUMBER
         if self._long_multi is not None and not is_of_keys:
-            self._behind.append(partial(self._note_sync, server, number))
+            self._behind.append((server, partial(self._note_sync, server, number)))
             return
         log, token = self._zab.member.window, self._zab.confirm_leadership()
         # A read of keys waits for no write under way, since no client has been told of its effect.
