@@ -159,11 +159,11 @@ def inheriting(count):
 
 
 def test_many_sessions_are_inherited_in_parts_and_each_has_its_full_timeout():
-    last = 2 * INHERITED_AT_ONCE + 1
+    last = 3 * INHERITED_AT_ONCE
     expiry, _ = inheriting(last)
-    assert expiry.by_deadline() == {2000: list(range(1, INHERITED_AT_ONCE + 1))}
+    assert expiry.by_deadline() == {2002: list(range(1, INHERITED_AT_ONCE + 1))}
     assert last in expiry
-    for now, tracked in ((1000, last - 1), (9000, last)):
+    for now, tracked in ((1000, 2 * INHERITED_AT_ONCE), (9000, last)):
         assert expiry.deadline() < now
         assert due(expiry, now) == []
         assert len(expiry._tracked) == tracked

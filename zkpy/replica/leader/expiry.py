@@ -40,7 +40,7 @@ DUE_AT_ONCE: Final = 32
 if each has 500 ephemerals."""
 SEEN_AT_ONCE: Final = 500
 """Sessions that it looks at.  Most are alive, and only move to a later bucket."""
-INHERITED_AT_ONCE: Final = 2000
+INHERITED_AT_ONCE: Final = 1000
 """Sessions of an earlier role that one step begins to track, in about 1 ms."""
 FREED_AT_ONCE: Final = 20_000
 """Rows that `free_some` frees, in about 2 ms."""
@@ -201,7 +201,9 @@ class SessionExpiry:
 
     def _schedule(self, session: int, tracked: _Tracked) -> None:
         deadline = tracked.heard_ms + tracked.timeout_ms
-        tracked.bucket = bucket = (deadline // self._tick_ms + 1) * self._tick_ms
+        bucket = (deadline // self._tick_ms + 1) * self._tick_ms
+        # A bucket for each inherited part: one for all would grow in the same steps as `_tracked`.
+        tracked.bucket = bucket = bucket + len(self._inherited) // INHERITED_AT_ONCE
         self._buckets.setdefault(bucket, {})[session] = None
         if self._next is None or bucket < self._next:
             self._next = bucket
