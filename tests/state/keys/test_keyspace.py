@@ -1,6 +1,7 @@
 """The keyspace beside a model that keeps a dictionary for each revision."""
 
 import random
+from contextlib import suppress
 
 import pytest
 
@@ -315,6 +316,27 @@ def test_the_index_of_earlier_keys_is_not_that_of_the_present_ones():
     assert (keys.last_change(*asked), earlier.last_change(*asked)) == (3, 2)
 
 
+@pytest.mark.parametrize("descends", [False, True])
+@pytest.mark.parametrize("limit", [5, 10 * FEW])
+def test_no_pass_of_a_sort_looks_at_all_rows(descends, limit):
+    """Equal rows stay in their order."""
+    rows, looks = [b"%d %d" % (each % 7, each) for each in range(10 * FEW)], []
+
+    def first_byte(row):
+        looks[-1] += 1
+        return row[0]
+
+    keys, found = Keyspace(), None
+    keys.work = Work()
+    while found is None:
+        looks.append(0)
+        keys.work.begin(FEW)
+        with suppress(Later):
+            found = keys.sort(rows, first_byte, descends, limit)
+    assert max(looks) <= 2 * FEW, "a part, and a merge of so few that it is done at once"
+    assert found == sorted(rows, key=lambda row: row[0], reverse=descends)[:limit]
+
+
 def test_the_transactions_of_a_pass_share_its_room():
     spaces, header, count = Keyspaces(), TxnHeader(0, 0, LEADER, 0, 0, 0), 2 * FEW
     for number in range(count):
@@ -345,6 +367,21 @@ def test_a_compaction_in_several_passes_keeps_the_later_changes(revision):
     assert list(iter(spaces.free, False))
     assert [each.revision for each in keys.history] == list(range(revision, 5 * FEW + 2))
     assert keys.history_bytes == each_bytes * len(keys.history)
+
+
+def test_a_lease_that_keeps_a_key_loses_the_others_of_a_long_delete_in_parts():
+    spaces, header = Keyspaces(), TxnHeader(0, 0, LEADER, 0, 0, 0)
+    spaces.apply(header, write(ETCD, pb.LeaseGrantRequest(ID=1, TTL=10)))
+    for key in [b"kept", *(b"%04d" % number for number in range(3 * FEW))]:
+        spaces.apply(header, write(ETCD, pb.PutRequest(key=key, lease=1)))
+    held, counts = spaces.get(ETCD).leases[1], {}
+    while spaces.count > 1:
+        assert spaces.count == 3 * FEW + 1
+        spaces.room = FEW
+        with suppress(Later):
+            spaces.apply(header, write(ETCD, pb.DeleteRangeRequest(key=b"0", range_end=b"9")))
+        counts[len(held.keys) - 1] = None
+    assert list(counts) == [3 * FEW, 2 * FEW, FEW, 0] and list(held.keys) == [b"kept"]
 
 
 def test_the_lists_of_a_long_write_are_freed_one_in_each_later_pass():

@@ -31,6 +31,8 @@ CHANGE_BYTES: Final = 88
 """Memory of a change beside its rows."""
 PIECE_MIN: Final = 1000
 """Rows that a read of an old revision looks at first."""
+MERGE_WEIGHT: Final = 2
+"""To merge a row takes as long as to look at so many."""
 RANGES_MAX: Final = 10_000
 """Ranges whose last change is remembered."""
 _REVISION: Final = 0x1000193B5C29A53
@@ -69,6 +71,11 @@ def _add_sizes(changes: list[Change], size: _Size) -> None:
     size.bytes += sum([_size_of(change) for change in changes])
 
 
+def _add_next(part: list[bytes], made: tuple[Iterator[bytes], list[bytes]]) -> None:
+    """Add as many of the merged rows as the part has."""
+    made[1].extend(islice(made[0], len(part)))
+
+
 def place_since(changes: list[Change], revision: int) -> int:
     """Where the changes of `revision` and later begin."""
     low: i64 = 0
@@ -85,15 +92,15 @@ def place_since(changes: list[Change], revision: int) -> int:
 class _Gone:
     """Rows that are about to be removed."""
 
-    __slots__ = ("changes", "leased", "size", "terms")
+    __slots__ = ("changes", "detaches", "size", "terms")
 
-    def __init__(self) -> None:
+    def __init__(self, detaches: bool) -> None:
+        self.detaches = detaches
+        """Whether their leases go on without them."""
         self.changes: list[Change] = []
         self.size: i64 = 0
         self.terms: i64 = 0
         """Those of the digest."""
-        self.leased: dict[int, int] = {}
-        """Lease -> how many of its keys are among them."""
 
 
 class Lease:
@@ -250,12 +257,15 @@ class Keyspace:
     def delete_range(self, start: bytes, end: bytes | None) -> list[bytes]:
         """Remove the keys of a range, as `delete` does one after the other; returns their rows."""
         rows = self.read(start, end, ALL)
-        self._remove(rows)
+        self._remove(rows, True)
         return rows
 
-    def _remove(self, rows: list[bytes]) -> None:
-        """Remove rows, which are in order."""
-        gone: _Gone = self.gather(rows, self._prepare_removal, _Gone())
+    def _remove(self, rows: list[bytes], detaches: bool) -> None:
+        """Remove rows, which are in order.
+
+        Their leases lose them in the passes before, when the removal is certain.  So the list of a
+        lease's keys may lack some that a read still finds."""
+        gone: _Gone = self.gather(rows, self._prepare_removal, _Gone(detaches))
         if not rows:
             return
         self.changed = True
@@ -267,21 +277,6 @@ class Keyspace:
         self.row_bytes -= gone.size
         terms: int = gone.terms  # with an i64, the sum would be one
         self._sum -= terms
-        kept: dict[int, dict[bytes, None]] = {}
-        """The keys of each lease that keeps some."""
-        for lease, count in gone.leased.items():
-            held = self.leases[lease]
-            if count == len(held.keys):
-                if count > FEW and self.work is not None:
-                    self.work.task(held.keys)  # for `retire`
-                held.keys = {}
-            else:
-                kept[lease] = held.keys
-        if kept:
-            for row in rows:
-                keys = kept.get(number_of(row, LEASE))
-                if keys is not None:
-                    del keys[key_of(row)]
         if self.index is not None:
             for row in rows:
                 self.index.replace(row, None)
@@ -292,9 +287,8 @@ class Keyspace:
             gone.changes.append(Change(revision, row, None))
             gone.size += len(row)
             gone.terms += term_of_row(row)
-            lease = number_of(row, LEASE) if self.leases else 0
-            if lease:
-                gone.leased[lease] = gone.leased.get(lease, 0) + 1
+            if gone.detaches and self.leases:
+                self._detach(key_of(row), row)
 
     def _attach(self, key: bytes, row: bytes) -> None:
         lease = number_of(row, LEASE) if self.leases else 0
@@ -325,6 +319,11 @@ class Keyspace:
 
     # --- leases
 
+    def timeout_of(self, lease: int) -> int | None:
+        """In ms."""
+        held = self.leases.get(lease)
+        return None if held is None else held.ttl * 1000
+
     def grant(self, lease: int, ttl: int) -> None:
         self._add_lease(lease, ttl)
         self.granted.append(lease)
@@ -341,7 +340,9 @@ class Keyspace:
         gone = self.leases[lease]
         keys = self._once(len(gone.keys), lambda: list(gone.keys))
         runs = self.gather(keys, lambda part, found: found.append(sorted(part)), [])
-        self._remove(self.gather(keys, self._add_rows, (merge(*runs), []))[1])
+        self._remove(self.gather(keys, self._add_rows, (merge(*runs), []))[1], False)
+        if len(keys) > FEW and self.work is not None:
+            self.work.task(gone.keys)  # for `retire`
         self._remove_lease(lease)
         self.ended.append((lease, gone.ttl))
 
@@ -479,13 +480,14 @@ class Keyspace:
     ) -> list[bytes]:
         """The first `limit` rows in order, or more.  Parts are sorted first, and then merged."""
 
-        def add(part: list[bytes], found: list[bytes]) -> None:
-            found += sorted(part, key=key, reverse=descends)[:limit]
+        def add(part: list[bytes], runs: list[list[bytes]]) -> None:
+            runs.append(sorted(part, key=key, reverse=descends)[:limit])
 
         if self._work_on(len(rows)) is None:
             return sorted(rows, key=key, reverse=descends)
-        parts = self.gather(rows, add, [])
-        return self._once(len(rows), lambda: sorted(parts, key=key, reverse=descends))
+        merged = merge(*self.gather(rows, add, []), key=key, reverse=descends)
+        found: list[bytes] = self.gather(rows, _add_next, (merged, []), MERGE_WEIGHT, end=limit)[1]
+        return found
 
     def _once(self, count: int, make: Callable[[], list[bytes]]) -> list[bytes]:
         """What `make` makes of so many rows in one go.  That is all the work of its pass."""
