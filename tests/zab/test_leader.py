@@ -479,6 +479,9 @@ def test_a_slow_learner_costs_limited_memory():
     assert 3 < frames < 12
     assert driver.zab.member.window.held_bytes <= 2 * 20_000 + 1_000
     assert driver.closed == [3] and driver.zab.serving
+    (warning,) = driver.zab.member.take_warnings()
+    assert warning.startswith("server 3 is too far behind")
+    assert driver.zab.member.take_warnings() == []
 
 
 @pytest.mark.parametrize("windows", [3, 15, 17])

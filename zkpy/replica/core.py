@@ -846,8 +846,7 @@ class Replica(ClientServer):
         """Check clock and disk, once a second."""
         self._check_at = self._now + CHECK_MS
         free_some(self._spent)
-        warning = self.zab.member.disk.take_warning()
-        if warning is not None:
+        for warning in self.zab.member.take_warnings():
             self._warnings[warning] = None
             self.clients.notices.append(warning)
         self._elapsed.watch(self._wall_clock(), self._now)

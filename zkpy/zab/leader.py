@@ -748,6 +748,10 @@ class Leading(ActiveRole):
             self._begin_snapshot(sid)
         is_last = self.voted_out or self.resigns is not None
         for sid in self._stream.send(self.progress, digest_zxid, digest, is_last):
+            self.member.warning = (
+                f"server {sid} is too far behind and needs a snapshot; its clients must connect "
+                "again: check its disk, network and load"
+            )
             self.drop(sid)
         self._stream.trim(self.progress)
         if self.full and self.window.committed == self.window.last:

@@ -252,6 +252,8 @@ class Member:
         self.snaps: list[SnapEvent] = []
         self.digests: dict[int, int] = {}
         self.halt: str | None = None
+        self.warning: str | None = None
+        """See `take_warnings`."""
         self.ping_payload: Callable[[], bytes] = no_payload
         self.staging: Staging | None = None
         self._steps: list[DiskStep] = []
@@ -595,6 +597,11 @@ class Member:
         self.watch_disk(now)
         if self.back_at <= now:
             self.back_at = 0
+
+    def take_warnings(self) -> list[str]:
+        """Lines for the operator's log, each once."""
+        warning, self.warning = self.warning, None
+        return [each for each in (self.disk.take_warning(), warning) if each is not None]
 
     def watch_disk(self, now: int, stood_still: bool = False) -> None:
         number = self._batch.number if self._batch is not None else 0
