@@ -102,3 +102,10 @@ def test_many_operations_and_events_take_many_steps():
     assert len([*read_json(TxnRequest, text)]) > 100
     event = Event(kv=pack(b"a", 1, 1, 1, b"", 0)).encode()
     assert len([*to_pieces(WatchResponse(events=[event] * 500))]) > 2
+
+
+def test_a_short_message_of_many_events_is_one_piece():
+    """A piece becomes a chunk of HTTP, and etcd3gw takes each chunk for a whole message."""
+    event = Event(kv=pack(b"a", 1, 1, 1, b"b", 0)).encode()
+    (text,) = filter(None, to_pieces(WatchResponse(events=[event] * 500)))
+    assert len(json.loads(text)["events"]) == 500

@@ -22,7 +22,7 @@ from zkpy.wire.protobuf_message import Message, layout_of
 
 PIECE_SIZE: Final = 64 * 1024
 PARTS_MAX: Final = 3000
-"""Names, values and brackets in one piece."""
+"""Names, values and brackets that are written in one step."""
 BASE64_BYTES: Final = 3 * 64 * 1024
 """So many bytes are encoded or decoded in one step, of less than a millisecond.  Base64 can be cut
 behind each three bytes, which are four characters."""
@@ -44,14 +44,17 @@ class JsonError(Exception):
 
 def to_pieces(message: Message, head: str = "", tail: str = "") -> Iterator[bytes]:
     """The message's text between `head` and `tail`: one piece, or some that take a millisecond each
-    where it has very many keys or long values."""
+    where it has very many keys or long values.  An empty piece only ends a step: a short text is
+    not cut, since etcd3gw takes each chunk of a watch for a whole message."""
     text, count = head, 0
     for part in _write(layout_of(type(message)), message):
         text += part
         count += 1
-        if len(text) > PIECE_SIZE or count == PARTS_MAX:
+        if len(text) > PIECE_SIZE:
             yield text.encode()
             text, count = "", 0
+        elif count % PARTS_MAX == 0:
+            yield b""
     yield (text + tail).encode()
 
 
