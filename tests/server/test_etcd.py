@@ -24,6 +24,8 @@ from zkpy.catalog.steps import finish
 from zkpy.etcd.methods import BY_ROUTE
 from zkpy.server.etcd.gateway import GatewaySite, JsonCall, decode_parts
 from zkpy.server.etcd.port import BYTES_AT_ONCE, WRITES_AT_ONCE, EtcdConnection, EtcdPort
+from zkpy.server.http import step_runner
+from zkpy.server.http.step_runner import StepRunner
 from zkpy.testing.realserver import HOST, RealServer, free_ports
 from zkpy.wire.etcd import (
     Event,
@@ -353,3 +355,18 @@ def test_a_stream_ends_if_its_client_leaves_amid_many_requests():
     with pytest.raises(asyncio.CancelledError):
         asyncio.run(site._call(BY_ROUTE["/watch"], request))
     api.end.assert_called_once_with(api.open_stream.call_args.args[0])
+
+
+async def test_long_bodies_are_read_one_at_a_time(monkeypatch):
+    """While it is read, a body may take 50 times its size."""
+    monkeypatch.setattr(step_runner, "SLICE_NS", 1)
+    site = GatewaySite(Mock(), HOST, 1, Mock(), StepRunner(asyncio.get_running_loop()))
+    steps = []
+
+    def read(name):
+        for _ in range(2):
+            steps.append(name)
+            yield
+
+    await asyncio.gather(*[site._take(Mock(body=bytes(5000)), read(name)) for name in "ab"])
+    assert steps == [*"aabb"]

@@ -100,6 +100,8 @@ class GatewaySite:
         self._host = host
         self._on_input = on_input
         self.connections_max = connections_max
+        self._taking = asyncio.Lock()
+        """One long body at a time: its objects may take 50 times its size."""
 
     def body_bytes_max(self, request: Request) -> int:
         return BODY_BYTES_MAX
@@ -167,7 +169,8 @@ class GatewaySite:
         """Do work that grows with the request's body."""
         if len(request.body) <= SHORT_BYTES:
             return finish(work)
-        return await self._step_runner.finish(work)
+        async with self._taking:
+            return await self._step_runner.finish(work)
 
     async def _stream(self, call: JsonCall) -> AsyncIterator[bytes]:
         try:
