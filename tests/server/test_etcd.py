@@ -22,15 +22,17 @@ from tests.real_ensemble import RealEnsemble
 from tests.server.authority import Authority, lines_of
 from zkpy.catalog.steps import finish
 from zkpy.etcd.methods import BY_ROUTE
-from zkpy.server.etcd.gateway import GatewaySite, JsonCall, decode_parts
+from zkpy.server.etcd.gateway import GatewaySite, JsonCall, _pass_on, decode_parts
 from zkpy.server.etcd.port import BYTES_AT_ONCE, WRITES_AT_ONCE, EtcdConnection, EtcdPort
 from zkpy.server.http import step_runner
 from zkpy.server.http.step_runner import StepRunner
+from zkpy.state.keys.refusals import NO_LEADER, Refusal
 from zkpy.testing.realserver import HOST, RealServer, free_ports
 from zkpy.wire.etcd import (
     Event,
     KeyValue,
     LeaseGrantRequest,
+    LeaseKeepAliveRequest,
     LeaseTimeToLiveRequest,
     PutRequest,
     RangeRequest,
@@ -370,3 +372,16 @@ async def test_long_bodies_are_read_one_at_a_time(monkeypatch):
 
     await asyncio.gather(*[site._take(Mock(body=bytes(5000)), read(name)) for name in "ab"])
     assert steps == [*"aabb"]
+
+
+def test_no_request_is_passed_on_behind_the_end_of_its_call():
+    """Renewals that were refused get no answers, so later ones must get none."""
+    scene, call = Scene(), JsonCall(Mock(headers={}))
+    scene.api.open_stream(call, BY_ROUTE["/lease/keepalive"].stream)
+    steps = _pass_on(call, [LeaseKeepAliveRequest(ID=1), LeaseKeepAliveRequest(ID=2)])
+    next(steps)
+    _, renewal = scene.api.waiting.popitem()
+    renewal.answered(Refusal(*NO_LEADER))
+    finish(steps)
+    scene.run()
+    assert (call.messages, call.status) == ([], NO_LEADER)

@@ -195,13 +195,16 @@ class GatewaySite:
             self._api.end(call)
 
 
-def _pass_on(call: Call, requests: list[Message]) -> Steps[None]:
+def _pass_on(call: JsonCall, requests: list[Message]) -> Steps[None]:
+    """The call may fail between two steps, for example without a leader."""
+    stream = call.running
     for each in requests:
-        if isinstance(call.running, Stream):
-            call.running.receive(each)
+        if not isinstance(stream, Stream) or call.status is not None:
+            return
+        stream.receive(each)
         yield
-    if isinstance(call.running, Stream):
-        call.running.client_done()
+    if isinstance(stream, Stream):
+        stream.client_done()
 
 
 def decode_parts(parts: list[bytes]) -> Steps[WatchResponse]:
