@@ -330,7 +330,7 @@ def test_a_stream_of_json_that_goes_on_asks_for_a_pass():
         site = GatewaySite(api, HOST, 1, on_input, AsyncMock())
         return [piece async for piece in site._stream(call)]
 
-    assert asyncio.run(read()) == [b'{"result":{}}\n'] and on_input.called
+    assert asyncio.run(read()) == [b"", b'{"result":{}}\n'] and on_input.called
 
 
 def test_a_long_message_of_a_watch_is_decoded_part_by_part():
@@ -385,3 +385,14 @@ def test_no_request_is_passed_on_behind_the_end_of_its_call():
     finish(steps)
     scene.run()
     assert (call.messages, call.status) == ([], NO_LEADER)
+
+
+async def test_a_stream_ends_if_its_client_leaves_before_the_first_message():
+    api = Scene().api
+    site = GatewaySite(api, HOST, 1, Mock(), AsyncMock())
+    answer = await site._call(BY_ROUTE["/watch"], Mock(headers={}, body=b'{"createRequest":{}}'))
+    assert api.watches
+    del answer  # as a lost connection does
+    for _ in range(3):
+        await asyncio.sleep(0)
+    assert not api.watches

@@ -151,7 +151,8 @@ class GatewaySite:
             self._api.start(call, method.handler, messages[0])
         self._on_input()
         if method.answers_often:
-            return Response(200, JSON, self._stream(call))
+            await anext(lines := self._stream(call))
+            return Response(200, JSON, lines)
         try:
             while call.status is None:
                 await call.wait()
@@ -174,6 +175,7 @@ class GatewaySite:
 
     async def _stream(self, call: JsonCall) -> AsyncIterator[bytes]:
         try:
+            yield b""  # `_call` takes this: a generator that never began would skip `finally`
             while True:
                 await call.wait()
                 if not call.messages:
