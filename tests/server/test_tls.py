@@ -424,9 +424,11 @@ def test_files_are_read_again_when_they_change(authority, issued, tmp_path, capl
     assert shown(found.context, client) == der(other)
 
 
-@pytest.mark.parametrize("has_child", [True, False])
+@pytest.mark.parametrize(
+    "python", [sys.executable, "", None, "true"], ids=["found", "empty", "unknown", "silent"]
+)
 def test_a_changed_pkcs12_store_is_read_by_a_child(
-    authority, issued, tmp_path, monkeypatch, caplog, has_child
+    authority, issued, tmp_path, monkeypatch, caplog, python
 ):
     """In a thread, that would stop the event loop."""
     path, other = tmp_path / "server.p12", authority.issue("CN=other")
@@ -434,8 +436,8 @@ def test_a_changed_pkcs12_store_is_read_by_a_child(
     lines = [f"ssl.keyStore.location={path}", "ssl.keyStore.password=secret"]
     found = Certificates(read_tls(*lines, f"ssl.trustStore.location={authority.path}"))
     monkeypatch.setattr(stores, "_read_pkcs12", here := Mock(wraps=stores._read_pkcs12))
-    if not has_child:
-        monkeypatch.setattr(sys, "executable", str(tmp_path / "missing"))
+    has_child = python == sys.executable
+    monkeypatch.setattr(sys, "executable", python)
     with ThreadPoolExecutor(1) as thread:
         for number, password in enumerate(("secret", "wrong")):
             path.write_bytes(other.pkcs12(password))

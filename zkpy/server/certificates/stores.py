@@ -112,7 +112,7 @@ def _read_in_child(data: bytes, password: str) -> Contents:
             check=True,
         )
         found: Contents = pickle.loads(child.stdout)
-    except (OSError, subprocess.SubprocessError, pickle.UnpicklingError):
+    except Exception:  # `sys.executable` may be None, or a program that prints anything
         return _read_pkcs12(data, password)
     return found
 
