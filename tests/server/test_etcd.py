@@ -374,11 +374,12 @@ async def test_long_bodies_are_read_one_at_a_time(monkeypatch):
     assert steps == [*"aabb"]
 
 
-def test_no_request_is_passed_on_behind_the_end_of_its_call():
+@pytest.mark.parametrize("count", [1, 2])
+def test_no_request_is_passed_on_behind_the_end_of_its_call(count):
     """Renewals that were refused get no answers, so later ones must get none."""
     scene, call = Scene(), JsonCall(Mock(headers={}))
     scene.api.open_stream(call, BY_ROUTE["/lease/keepalive"].stream)
-    steps = _pass_on(call, [LeaseKeepAliveRequest(ID=1), LeaseKeepAliveRequest(ID=2)])
+    steps = _pass_on(call, [LeaseKeepAliveRequest(ID=1)] * count)
     next(steps)
     _, renewal = scene.api.waiting.popitem()
     renewal.answered(Refusal(*NO_LEADER))

@@ -71,7 +71,7 @@ class JsonCall(Call):
         self._wake()
 
     def finish(self, code: int = 0, text: str = "") -> None:
-        self.status = code, text
+        self.status = self.status or (code, text)  # a refusal may precede `client_done`
         self._wake()
 
     @property
