@@ -334,7 +334,7 @@ async def delete(reader: Reader, path: str, version: object) -> dict[str, Any]:
 
 
 async def read_data(reader: Reader, data: object) -> bytes:
-    """A megabyte takes 4 ms, and so does the request that it goes into."""
+    """Decode base64 in a step of its own: a megabyte takes 4 ms, and so does its request."""
     await reader.rest()
     try:
         decoded = base64.b64decode(data if isinstance(data, str) else "?", validate=True)

@@ -45,7 +45,7 @@ COPIED_MAX: Final = 256 * 1024
 COPIED_ROW_MAX: Final = 256
 """Bytes from which a message of a watch is long, and a row in it."""
 LONG_ROW_BYTES: Final = 16 * 1024
-"""A row of more is long in any message: each of hundreds of watches would copy it."""
+"""A longer row is not copied even into a short message: hundreds of watches may get it."""
 
 _EVENTS: Final = 11 << 3 | 2
 """The tag of an event in `WatchResponse`."""

@@ -205,7 +205,7 @@ class Driver:
         self._queued = False
         """The event loop will call `_pass_if_due`."""
         self._after_commit = False
-        """The last pass followed a saved batch."""
+        """A batch was saved since the last call of `_pass_if_due`."""
         self._passes = 0
         """Passes that wrote to clients."""
         self._inbox: list[tuple[Link, bytes]] = []

@@ -56,7 +56,7 @@ class JsonCall(Call):
             needs_leader=headers.get("grpc-metadata-hasleader") == "true",
         )
         self.messages: list[Message | list[bytes]] = []
-        """A long one of a watch stays in its parts until the client takes it."""
+        """A watch's long message stays in its parts until the client takes it."""
         self.status: tuple[int, str] | None = None
         """The end of the call."""
         self._changed: asyncio.Future[None] | None = None

@@ -29,7 +29,7 @@ FOREVER_S: Final = 9_000_000_000
 ENTRY_WEIGHT: Final = 10
 """To make an entry takes 2 to 4 us."""
 COPIED_MAX: Final = 4096
-"""Bytes of a row from which an answer refers to it."""
+"""An answer refers to a row of this size or more, and does not copy it."""
 _LEASE_MAX: Final = (1 << 62) - 1
 
 
