@@ -22,13 +22,17 @@ from tests.real_ensemble import RealEnsemble
 from tests.server.authority import Authority, lines_of
 from zkpy.catalog.steps import finish
 from zkpy.etcd.methods import BY_ROUTE
-from zkpy.server.etcd.gateway import GatewaySite, JsonCall, decode_parts
+from zkpy.server.etcd.gateway import GatewaySite, JsonCall, _pass_on, decode_parts
 from zkpy.server.etcd.port import BYTES_AT_ONCE, WRITES_AT_ONCE, EtcdConnection, EtcdPort
+from zkpy.server.http import step_runner
+from zkpy.server.http.step_runner import StepRunner
+from zkpy.state.keys.refusals import NO_LEADER, Refusal
 from zkpy.testing.realserver import HOST, RealServer, free_ports
 from zkpy.wire.etcd import (
     Event,
     KeyValue,
     LeaseGrantRequest,
+    LeaseKeepAliveRequest,
     LeaseTimeToLiveRequest,
     PutRequest,
     RangeRequest,
@@ -326,7 +330,7 @@ def test_a_stream_of_json_that_goes_on_asks_for_a_pass():
         site = GatewaySite(api, HOST, 1, on_input, AsyncMock())
         return [piece async for piece in site._stream(call)]
 
-    assert asyncio.run(read()) == [b'{"result":{}}\n'] and on_input.called
+    assert asyncio.run(read()) == [b"", b'{"result":{}}\n'] and on_input.called
 
 
 def test_a_long_message_of_a_watch_is_decoded_part_by_part():
@@ -353,3 +357,43 @@ def test_a_stream_ends_if_its_client_leaves_amid_many_requests():
     with pytest.raises(asyncio.CancelledError):
         asyncio.run(site._call(BY_ROUTE["/watch"], request))
     api.end.assert_called_once_with(api.open_stream.call_args.args[0])
+
+
+async def test_long_bodies_are_read_one_at_a_time(monkeypatch):
+    """While it is read, a body may take 50 times its size."""
+    monkeypatch.setattr(step_runner, "SLICE_NS", 1)
+    site = GatewaySite(Mock(), HOST, 1, Mock(), StepRunner(asyncio.get_running_loop()))
+    steps = []
+
+    def read(name):
+        for _ in range(2):
+            steps.append(name)
+            yield
+
+    await asyncio.gather(*[site._take(Mock(body=bytes(5000)), read(name)) for name in "ab"])
+    assert steps == [*"aabb"]
+
+
+@pytest.mark.parametrize("count", [1, 2])
+def test_no_request_is_passed_on_behind_the_end_of_its_call(count):
+    """Renewals that were refused get no answers, so later ones must get none."""
+    scene, call = Scene(), JsonCall(Mock(headers={}))
+    scene.api.open_stream(call, BY_ROUTE["/lease/keepalive"].stream)
+    steps = _pass_on(call, [LeaseKeepAliveRequest(ID=1)] * count)
+    next(steps)
+    _, renewal = scene.api.waiting.popitem()
+    renewal.answered(Refusal(*NO_LEADER))
+    finish(steps)
+    scene.run()
+    assert (call.messages, call.status) == ([], NO_LEADER)
+
+
+async def test_a_stream_ends_if_its_client_leaves_before_the_first_message():
+    api = Scene().api
+    site = GatewaySite(api, HOST, 1, Mock(), AsyncMock())
+    answer = await site._call(BY_ROUTE["/watch"], Mock(headers={}, body=b'{"createRequest":{}}'))
+    assert api.watches
+    del answer  # as a lost connection does
+    for _ in range(3):
+        await asyncio.sleep(0)
+    assert not api.watches

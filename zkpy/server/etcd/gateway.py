@@ -56,7 +56,7 @@ class JsonCall(Call):
             needs_leader=headers.get("grpc-metadata-hasleader") == "true",
         )
         self.messages: list[Message | list[bytes]] = []
-        """A long one of a watch stays in its parts until the client takes it."""
+        """A watch's long message stays in its parts until the client takes it."""
         self.status: tuple[int, str] | None = None
         """The end of the call."""
         self._changed: asyncio.Future[None] | None = None
@@ -71,7 +71,7 @@ class JsonCall(Call):
         self._wake()
 
     def finish(self, code: int = 0, text: str = "") -> None:
-        self.status = code, text
+        self.status = self.status or (code, text)  # a refusal may precede `client_done`
         self._wake()
 
     @property
@@ -100,6 +100,8 @@ class GatewaySite:
         self._host = host
         self._on_input = on_input
         self.connections_max = connections_max
+        self._taking = asyncio.Lock()
+        """One long body at a time: its objects may take 50 times its size."""
 
     def body_bytes_max(self, request: Request) -> int:
         return BODY_BYTES_MAX
@@ -149,7 +151,8 @@ class GatewaySite:
             self._api.start(call, method.handler, messages[0])
         self._on_input()
         if method.answers_often:
-            return Response(200, JSON, self._stream(call))
+            await anext(lines := self._stream(call))
+            return Response(200, JSON, lines)
         try:
             while call.status is None:
                 await call.wait()
@@ -167,10 +170,12 @@ class GatewaySite:
         """Do work that grows with the request's body."""
         if len(request.body) <= SHORT_BYTES:
             return finish(work)
-        return await self._step_runner.finish(work)
+        async with self._taking:
+            return await self._step_runner.finish(work)
 
     async def _stream(self, call: JsonCall) -> AsyncIterator[bytes]:
         try:
+            yield b""  # `_call` takes this: a generator that never began would skip `finally`
             while True:
                 await call.wait()
                 if not call.messages:
@@ -192,13 +197,16 @@ class GatewaySite:
             self._api.end(call)
 
 
-def _pass_on(call: Call, requests: list[Message]) -> Steps[None]:
+def _pass_on(call: JsonCall, requests: list[Message]) -> Steps[None]:
+    """The call may fail between two steps, for example without a leader."""
+    stream = call.running
     for each in requests:
-        if isinstance(call.running, Stream):
-            call.running.receive(each)
+        if not isinstance(stream, Stream) or call.status is not None:
+            return
+        stream.receive(each)
         yield
-    if isinstance(call.running, Stream):
-        call.running.client_done()
+    if isinstance(stream, Stream):
+        stream.client_done()
 
 
 def decode_parts(parts: list[bytes]) -> Steps[WatchResponse]:
