@@ -84,6 +84,16 @@ def test_its_status_has_no_mode_meanwhile(world, client):
     assert status_of(world.replica).mode == "standalone"
 
 
+def test_etcds_clients_are_told_of_no_leader_meanwhile(world, client):
+    """Health checks and readiness probes go by that."""
+    amid_multi(world, client)
+    give_up(world)
+    until_elected(world)
+    status = world.replica.keys.status
+    *waiting, serving = until_serving(world, lambda: status().leader)
+    assert set(waiting) == {0} and serving == status().member_id
+
+
 def test_a_learners_write_waits_and_is_checked_against_the_whole_multi(world, client):
     amid_multi(world, client)
     give_up(world)

@@ -45,7 +45,7 @@ from zkpy.replica.clients.connections import Clients
 from zkpy.replica.clients.identities import Authenticator
 from zkpy.replica.clients.local import LocalSessionRules
 from zkpy.replica.elapsed import ElapsedTime
-from zkpy.replica.keys.requests import KeyRequests, place_of
+from zkpy.replica.keys.requests import KeyRequests, Place, place_of
 from zkpy.replica.keys.roles import LearnerKeys
 from zkpy.replica.leader.backend import LeaderBackend
 from zkpy.replica.leader.expiry import free_some
@@ -219,7 +219,7 @@ class Replica(ClientServer):
         self.keys = KeyRequests(
             options.server_id,
             self.incarnation,
-            partial(place_of, self.zab),
+            self.find_place,
             self._state,
             options.limits,
             self._advance,
@@ -261,6 +261,10 @@ class Replica(ClientServer):
     def digest(self) -> int:
         """The digest of the state at `zxid`."""
         return self._state.digest
+
+    def find_place(self) -> Place:
+        """It names no leader before this member serves: health checks go by that."""
+        return place_of(self.zab, self.serving)
 
     # --- clients ---
 

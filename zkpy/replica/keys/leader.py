@@ -64,10 +64,6 @@ class LeaderKeys(KeysRole):
         return self._keys.in_use or self._all_read
 
     @property
-    def has_leader(self) -> bool:
-        return True
-
-    @property
     def mark(self) -> bytes:
         return READS_KEYS if self.ready else b""
 

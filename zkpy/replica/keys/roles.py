@@ -41,11 +41,6 @@ class KeysRole:
         return False
 
     @property
-    def has_leader(self) -> bool:
-        """Whether there is a leader to ask."""
-        return False
-
-    @property
     def mark(self) -> bytes:
         """What ends this member's pings."""
         return READS_KEYS
@@ -111,10 +106,6 @@ class LearnerKeys(KeysRole):
     @property
     def ready(self) -> bool:
         return self._keys.in_use or self._all_read
-
-    @property
-    def has_leader(self) -> bool:
-        return True
 
     def hear(self, sid: int, payload: bytes) -> bool:
         self._all_read = has_mark(payload)

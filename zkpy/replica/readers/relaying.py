@@ -13,7 +13,6 @@ Nothing counts from a reader that has not entered the present role.
 """
 
 from collections.abc import Callable, Sequence
-from functools import partial
 from hmac import compare_digest
 from typing import Final
 
@@ -23,7 +22,7 @@ from zkpy.replica.clients.links import ClientLink
 from zkpy.replica.clients.local import LocalSessions
 from zkpy.replica.clients.outstanding import Outstanding
 from zkpy.replica.core import Replica
-from zkpy.replica.keys.requests import Place, place_of
+from zkpy.replica.keys.requests import Place
 from zkpy.replica.keys.roles import FIRST_KEYS_NUMBER, KeysRole
 from zkpy.replica.readers.reader import READER_BITS, Copy
 from zkpy.state.apply import ReplicatedState
@@ -44,7 +43,7 @@ _CLOSE_SESSION: Final = int(OpCode.CLOSE_SESSION)
 def open_relay(replica: Replica) -> "Relay":
     """From now on, this member has readers.  They go on from `Relay.begin_copy`."""
     clients = replica.clients
-    relay = Relay(clients.requests.outstanding, clients.local, partial(place_of, replica.zab))
+    relay = Relay(clients.requests.outstanding, clients.local, replica.find_place)
     clients.add_readers(relay, replica.backend)
     return relay
 
@@ -94,8 +93,9 @@ class Relay(ReaderProcesses):
 
     def _pack_role(self) -> bytes:
         place = self._find_place()
-        leader = place.leader if self._keys.has_leader else -1
-        return ROLE.pack(self._serving, self._read_only, leader, place.epoch, place.cluster_id)
+        return ROLE.pack(
+            self._serving, self._read_only, place.leader, place.epoch, place.cluster_id
+        )
 
     # --- to the readers ---
 
