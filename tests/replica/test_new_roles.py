@@ -1,12 +1,15 @@
 """A role ends at once.  What is left to apply goes on in parts, and then the next role serves."""
 
 import gc
+from dataclasses import replace
 from itertools import pairwise
 
 import pytest
 
 from tests.replica.keys.test_requests import KeysClient
 from tests.replica.test_long_txns import create
+from tests.replica.test_reconfig import ONE, TWO, reconfig
+from zkpy.membership import parse_configuration
 from zkpy.replica.clients.local import LocalSessionRules
 from zkpy.replica.core import APPLY_CHANGES_MAX, CHECK_MS
 from zkpy.replica.leader.expiry import FREED_AT_ONCE, INHERITED_AT_ONCE
@@ -18,6 +21,7 @@ from zkpy.wire import forwarding
 from zkpy.wire import txn as txns
 from zkpy.wire.codes import ErrorCode, OpCode
 from zkpy.wire.operations import MultiRequest
+from zkpy.wire.records import AuthPacket
 
 AT_ONCE = 3
 PATHS = [f"/n{number}" for number in range(20 * AT_ONCE)]
@@ -92,6 +96,25 @@ def test_etcds_clients_are_told_of_no_leader_meanwhile(world, client):
     status = world.replica.keys.status
     *waiting, serving = until_serving(world, lambda: status().leader)
     assert set(waiting) == {0} and serving == status().member_id
+
+
+def test_the_log_says_that_it_serves_only_when_it_does():
+    """A voter set among the entries makes it describe its role again."""
+    world = Solo(membership=parse_configuration(ONE), operations_at_once=AT_ONCE)
+    replica, client, writer = world.replica, world.connect(), world.connect()
+    replica.options = replace(replica.options, standalone=False)
+    client.ask(OpCode.AUTH, AuthPacket(0, "digest", b"super:test"))
+    world.disk_works = False
+    client.send(OpCode.RECONFIG, reconfig(TWO))
+    world.run()
+    world.save()  # the joint set; the final one follows
+    writer.send(*CREATES)
+    world.advance(100)
+    give_up(world)
+    replica.take_notices()
+    world.disk_works = True
+    *waiting, serving = until_serving(world, lambda: str(replica.take_notices()))
+    assert ": serving" in serving and ": serving" not in "".join(waiting)
 
 
 def test_a_learners_write_waits_and_is_checked_against_the_whole_multi(world, client):

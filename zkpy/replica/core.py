@@ -498,7 +498,7 @@ class Replica(ClientServer):
 
     def _tell_role(self) -> None:
         """Log the role if it changed; a standalone server has none."""
-        text = describe_role(self.zab)
+        text = describe_role(self.zab, self.serving)
         if text != self._told and not self.options.standalone:
             self.clients.notices.append(text)
             if self._told and self.zab.role is Role.LOOKING:

@@ -121,14 +121,14 @@ def describe_voters(voters: VoterSet) -> str:
     return f"{version_of(voters):x}: voters {list(members.voters)}{observers}"
 
 
-def describe_role(zab: Zab) -> str:
+def describe_role(zab: Zab, serving: bool) -> str:
     """The role, for the operator."""
     if zab.role is Role.LOOKING:
         return f"looking for a leader: {zab.why_looking}"
     verb = f"{zab.role.name.lower()}" + (
         "" if zab.leader == zab.member.me else f" server {zab.leader}"
     )
-    if not zab.serving:
+    if not serving:
         return f"{verb}: not serving yet"
     version = version_of(zab.member.configured)
     unnamed = (
