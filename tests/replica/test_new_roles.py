@@ -215,3 +215,13 @@ def test_the_sessions_of_a_leadership_are_freed_in_parts(world):
         left.append(sum(map(len, replica._spent)))
     assert left[0] > 0 and not replica._spent
     assert max(before - after for before, after in pairwise(left)) <= FREED_AT_ONCE
+
+
+def test_leaderships_in_quick_succession_do_not_pile_up_their_sessions(world):
+    replica, count = world.replica, INHERITED_AT_ONCE
+    for session in range(1, count + 1):
+        replica.state.open_session(session, 1 << 30, bytes(16))
+    for _ in range(10):
+        give_up(world)
+        world.run()
+    assert sum(map(len, replica._spent)) == 2 * count

@@ -228,7 +228,8 @@ class Replica(ClientServer):
         self.clients.requests.keys = self.keys
         self.zab.member.ping_payload = self._ping_payload
         self._spent: list[dict[int, Any]] = []
-        """Tables of earlier roles, of which `_check_machine` frees some each time."""
+        """Tables of the last leadership.  `_check_machine` frees some rows each second, and the end
+        of the next leadership the rest."""
         self.backend = self._look()
         self._change_role()
         self._apply_committed()
@@ -461,7 +462,7 @@ class Replica(ClientServer):
             self.withheld = False
         self.serving = serving = self._may_serve()
         role = self.zab.role if serving else Role.LOOKING
-        self._spent += self.backend.end()
+        self._spent = self.backend.end() or self._spent
         self.backend = _BACKENDS[role](self)
         self.backend.set_low_space(self.low_space)
         at_once = self.options.limits.operations_at_once
