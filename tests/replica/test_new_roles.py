@@ -155,6 +155,24 @@ def test_a_long_delete_of_keys_goes_on_in_parts(world):
     assert counts[:5] == [4 * ROWS_A_PASS] * 5 and counts[-1] == 0
 
 
+def test_the_keys_of_a_lease_show_no_half_of_a_long_delete(world):
+    """At a follower, the answer to a sync may come when a later delete has begun."""
+    keys, count, syncs = KeysClient(world), 4 * ROWS_A_PASS, []
+    keys.grant(1, 60)
+    for start in range(0, count, 100):
+        puts = [pb.PutRequest(key=b"%06d" % each, lease=1) for each in range(start, start + 100)]
+        keys.write(pb.TxnRequest(success=[pb.RequestOp(request_put=put) for put in puts]))
+    keys.keys._sync = syncs.append
+    asked, renewed = keys.keys.time_to_live(1, world.now), keys.keys.renew(1, world.now)
+    keys.keys.write(pb.DeleteRangeRequest(key=b"0", range_end=b"9"), world.now)
+    while len(keys.keys.keys_of(1)) == count:
+        world.step()
+    keys.keys.answer(syncs[0], forwarding.Synced(syncs[0], 0))
+    assert keys.wait(renewed).ttl == 60
+    world.advance(100)
+    assert not keys.wait(asked).keys
+
+
 @pytest.mark.parametrize("local", [None, LocalSessionRules()])
 def test_a_session_can_be_resumed_before_it_is_tracked_and_the_others_expire(local):
     world = Solo(local_sessions=local)

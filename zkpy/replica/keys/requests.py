@@ -208,7 +208,7 @@ class KeyRequests(KeysListener):
         self.coming = 0
         """In a reader process: the last zxid that other readers may have shown."""
         self._behind: list[tuple[int, _Question]] = []
-        """Stale reads that wait for such a zxid; with 0, any reads that wait for another pass."""
+        """Questions that wait for a zxid, as stale reads do for `coming`; with 0, for a pass."""
         self._answered_rows = 0
         """Rows in the answers to reads since the last `flush`."""
         self._syncing: dict[int, list[_Question]] = {}
@@ -429,7 +429,10 @@ class KeyRequests(KeysListener):
         """Answer a read from the present state."""
         keys, request = self._state.keys.get(question.space), question.request
         if request is None:
-            self._answer(question.number, self._time_of(question))
+            if keys.is_removing and not question.renew:  # the answer lists the lease's keys
+                self._behind.append((self._state.zxid + 1, question))
+            else:
+                self._answer(question.number, self._time_of(question))
             return
         if self._is_full:
             self._behind.append((0, question))

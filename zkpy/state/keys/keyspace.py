@@ -136,6 +136,7 @@ class Keyspace:
         "history",
         "history_bytes",
         "index",
+        "is_removing",
         "leases",
         "revision",
         "row_bytes",
@@ -156,6 +157,8 @@ class Keyspace:
         self.leases: dict[int, Lease] = {}
         self.changed = False
         """Whether the present transaction has changed something."""
+        self.is_removing = False
+        """Whether a long removal has begun, so that leases may lack keys of the table."""
         self.granted: list[int] = []
         """Leases that the present or last transaction has granted."""
         self.ended: list[tuple[int, int]] = []
@@ -263,9 +266,10 @@ class Keyspace:
     def _remove(self, rows: list[bytes], detaches: bool) -> None:
         """Remove rows, which are in order.
 
-        Their leases lose them in the passes before, when the removal is certain.  So the list of a
-        lease's keys may lack some that a read still finds."""
+        Their leases lose them in the passes before: see `is_removing`."""
+        self.is_removing = True
         gone: _Gone = self.gather(rows, self._prepare_removal, _Gone(detaches))
+        self.is_removing = False
         if not rows:
             return
         self.changed = True
