@@ -323,7 +323,7 @@ class Invariants(Watcher):
             seen.touched.clear()
         if replica.zab.serving:
             seen.served = member.clock.now_ms()
-            if seen.serves_since is None:
+            if seen.serves_since is None and replica.serving:
                 seen.serves_since = seen.served
 
     # --- applied: A2, A3, A4, A5, A9, A11, A12

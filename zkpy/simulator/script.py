@@ -167,7 +167,7 @@ class Stage:
         return self.ensemble.leader() is not None
 
     def all_serve(self) -> bool:
-        return all(member.replica.zab.serving for member in self.ensemble.alive)
+        return all(member.replica.serving for member in self.ensemble.alive)
 
     def all_equal(self) -> bool:
         states = [member.replica.state for member in self.ensemble.alive]

@@ -368,7 +368,7 @@ class Simulation:
 
     def _all_serve(self) -> bool:
         members = self.ensemble.members.values()
-        return all(member.alive and member.replica.zab.serving for member in members)
+        return all(member.alive and member.replica.serving for member in members)
 
     def _probe_writes(self) -> bool:
         """Its session may be new, and so may be the znode."""

@@ -208,7 +208,7 @@ class StartsRun:
         )
 
     def _serves(self, sid: int) -> bool:
-        return self.members[sid].alive and self.members[sid].replica.zab.serving
+        return self.members[sid].alive and self.members[sid].replica.serving
 
     def _check_end(self) -> None:
         if not self._is_whole():
