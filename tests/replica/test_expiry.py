@@ -137,7 +137,7 @@ def test_session_can_move_to_another_owner():
     expiry = SessionExpiry(TICK)
     expiry.track(ANN, 500, 1, 0)
     assert expiry.owner_of(ANN) == 1
-    expiry.move(ANN, 3)
+    expiry.track(ANN, 500, 3, 0)
     assert expiry.owner_of(ANN) == 3
     assert due(expiry, 1000) == [ANN]
 

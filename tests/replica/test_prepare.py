@@ -664,7 +664,7 @@ def test_unknown_session_is_expired():
 def test_writes_come_only_through_the_sessions_server(leader):
     txn = leader.propose(ask.create("/a"), server=2)
     assert txn == ErrorTxn(ErrorCode.SESSION_MOVED)
-    leader.expiry.move(ANN, 2)
+    leader.expiry.track(ANN, 4000, 2, 0)
     assert code_of(leader.propose(ask.create("/a"), server=2)) == ErrorCode.OK
     assert leader.propose(CLOSE, server=LEADER) == CloseSessionTxn()
 

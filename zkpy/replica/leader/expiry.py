@@ -111,10 +111,6 @@ class SessionExpiry:
             tracked.heard_ms = now
         return tracked is not None
 
-    def move(self, session: int, owner: int) -> None:
-        """The session's connection is on another server now."""
-        self._tracked[session].owner = owner
-
     def owner_of(self, session: int) -> int | None:
         tracked = self._tracked.get(session)
         return tracked.owner if tracked is not None else None
