@@ -194,7 +194,7 @@ class Replica(ClientServer):
             self._time_slice,
         )
         self.serving = False
-        """Whether the backend is that of a role with a quorum.  It follows `zab.serving`."""
+        """Whether the present role has begun: later than `zab.serving`, see `_may_serve`."""
         self._welcome = False
         """Whether the present role serves clients."""
         self._idle_since: int | None = None
@@ -451,8 +451,10 @@ class Replica(ClientServer):
             self._enter_backend()
 
     def _may_serve(self) -> bool:
-        """A leader checks writes against the state and its own proposals, and would miss the
-        entries between.  A learner waits for no later entries: there may always be more."""
+        """Whether the entries are applied that were committed when zab began to serve.
+
+        A leader checks writes against the state and its own proposals, and would miss those
+        entries.  A learner waits for no later ones: there may always be more."""
         is_applied = self._long is None and self._state.zxid >= self._serves_from
         return is_applied and self.zab.serving and not self._diverged
 
@@ -598,7 +600,8 @@ class Replica(ClientServer):
         if self.clients.requests.is_reading:
             self._behind = True
             return
-        if may_pause and self._long is not None:  # or mypyc would take it for None below
+        # Without `may_pause` in this test, mypyc would take `_long` for None below.
+        if may_pause and self._long is not None:
             self._apply_more()
             return  # also behind the last part: snapshots go on between two of them
         steps = 2 if self._behind else 1  # a follower with many readers must keep up

@@ -108,7 +108,7 @@ class ReaderProcess:
         while self.stream:
             for frame in self._pull():
                 self.core.take(*frame)
-        self.core.take(Kind.MOVE, b"")  # as any frame, it ends a transaction that is in parts
+        self.core.take(Kind.MOVE, b"")  # this finishes the backlog
         self.core.tell_heard()
         self._send()
         self.alive = False

@@ -53,7 +53,7 @@ class LeaderKeys(KeysRole):
         self._all_read = not self._missing()
 
     def end(self) -> list[dict[int, Any]]:
-        """As `Backend.end`.  These four are methods of the backend, which has this object."""
+        """See `Backend.end`.  The four callbacks refer to the backend, which refers to this."""
         self._propose = self._members = self._header = self._clock = _ended
         return [table for expiry in self._expiry.values() for table in expiry.take_tables()]
 

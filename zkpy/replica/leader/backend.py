@@ -442,7 +442,7 @@ class LeaderBackend(Backend):
     # --- sessions ---
 
     def _opened(self, header: TxnHeader, txn: CreateSessionTxn) -> None:
-        """Track an opened session.  Only one from before this leadership is not tracked yet."""
+        """The timeout of a new session begins again when its client can be told of it."""
         self._pending.opening.pop(header.session, None)
         if not self._expiry.touch(header.session, self.now):
             self._expiry.track(header.session, txn.timeout_ms, LEADER, self.now)

@@ -1,8 +1,8 @@
 """When sessions expire: the leader's record of when each was last heard from.
 
 The sessions themselves are replicated (`state.sessions`); this record is not.  A new leader
-gives every session its full timeout (C11), and a role change drops the whole object.  It tracks
-the sessions in parts, each from the time of its part: so what was heard before need not be noted.
+gives every session its full timeout (C11), and a role change drops the whole object.  The leader
+begins to track them in parts.  A timeout begins with its part, so earlier touches do not matter.
 
 Deadlines are rounded up to the next tick, as in ZooKeeper's ExpiryQueue.  One bucket holds the
 sessions of one tick, and a touch costs one assignment: a session moves to a later bucket only
@@ -77,7 +77,7 @@ class SessionExpiry:
         """See `postpone`."""
 
     def __contains__(self, session: int) -> bool:
-        """Whether an open session has not expired.  None does before all are tracked."""
+        """Whether an open session is still alive.  No session expires before all are tracked."""
         return session in self._tracked or len(self._inherited) > 0
 
     def inherit(self, sessions: Iterable[int], timeout_of: _Timeouts, now: int) -> None:
@@ -198,7 +198,8 @@ class SessionExpiry:
     def _schedule(self, session: int, tracked: _Tracked) -> None:
         deadline = tracked.heard_ms + tracked.timeout_ms
         bucket = (deadline // self._tick_ms + 1) * self._tick_ms
-        # A bucket for each inherited part: one for all would grow in the same steps as `_tracked`.
+        # Inherited parts get buckets 1 ms apart.  A single one would be resized in the same step as
+        # `_tracked`, and double that pause.
         tracked.bucket = bucket = bucket + len(self._inherited) // INHERITED_AT_ONCE
         self._buckets.setdefault(bucket, {})[session] = None
         if self._next is None or bucket < self._next:
