@@ -1,12 +1,15 @@
 """A role ends at once.  What is left to apply goes on in parts, and then the next role serves."""
 
 import gc
+from dataclasses import replace
 from itertools import pairwise
 
 import pytest
 
 from tests.replica.keys.test_requests import KeysClient
 from tests.replica.test_long_txns import create
+from tests.replica.test_reconfig import ONE, TWO, reconfig
+from zkpy.membership import parse_configuration
 from zkpy.replica.clients.local import LocalSessionRules
 from zkpy.replica.core import APPLY_CHANGES_MAX, CHECK_MS
 from zkpy.replica.leader.expiry import FREED_AT_ONCE, INHERITED_AT_ONCE
@@ -18,6 +21,7 @@ from zkpy.wire import forwarding
 from zkpy.wire import txn as txns
 from zkpy.wire.codes import ErrorCode, OpCode
 from zkpy.wire.operations import MultiRequest
+from zkpy.wire.records import AuthPacket
 
 AT_ONCE = 3
 PATHS = [f"/n{number}" for number in range(20 * AT_ONCE)]
@@ -84,6 +88,35 @@ def test_its_status_has_no_mode_meanwhile(world, client):
     assert status_of(world.replica).mode == "standalone"
 
 
+def test_etcds_clients_are_told_of_no_leader_meanwhile(world, client):
+    """Health checks and readiness probes go by that."""
+    amid_multi(world, client)
+    give_up(world)
+    until_elected(world)
+    status = world.replica.keys.status
+    *waiting, serving = until_serving(world, lambda: status().leader)
+    assert set(waiting) == {0} and serving == status().member_id
+
+
+def test_the_log_says_that_it_serves_only_when_it_does():
+    """A voter set among the entries makes it describe its role again."""
+    world = Solo(membership=parse_configuration(ONE), operations_at_once=AT_ONCE)
+    replica, client, writer = world.replica, world.connect(), world.connect()
+    replica.options = replace(replica.options, standalone=False)
+    client.ask(OpCode.AUTH, AuthPacket(0, "digest", b"super:test"))
+    world.disk_works = False
+    client.send(OpCode.RECONFIG, reconfig(TWO))
+    world.run()
+    world.save()  # the joint set; the final one follows
+    writer.send(*CREATES)
+    world.advance(100)
+    give_up(world)
+    replica.take_notices()
+    world.disk_works = True
+    *waiting, serving = until_serving(world, lambda: str(replica.take_notices()))
+    assert ": serving" in serving and ": serving" not in "".join(waiting)
+
+
 def test_a_learners_write_waits_and_is_checked_against_the_whole_multi(world, client):
     amid_multi(world, client)
     give_up(world)
@@ -120,6 +153,24 @@ def test_a_long_delete_of_keys_goes_on_in_parts(world):
     give_up(world)
     counts = until_serving(world, keys.keys.count)
     assert counts[:5] == [4 * ROWS_A_PASS] * 5 and counts[-1] == 0
+
+
+def test_the_keys_of_a_lease_show_no_half_of_a_long_delete(world):
+    """At a follower, the answer to a sync may come when a later delete has begun."""
+    keys, count, syncs = KeysClient(world), 4 * ROWS_A_PASS, []
+    keys.grant(1, 60)
+    for start in range(0, count, 100):
+        puts = [pb.PutRequest(key=b"%06d" % each, lease=1) for each in range(start, start + 100)]
+        keys.write(pb.TxnRequest(success=[pb.RequestOp(request_put=put) for put in puts]))
+    keys.keys._sync = syncs.append
+    asked, renewed = keys.keys.time_to_live(1, world.now), keys.keys.renew(1, world.now)
+    keys.keys.write(pb.DeleteRangeRequest(key=b"0", range_end=b"9"), world.now)
+    while len(keys.keys.keys_of(1)) == count:
+        world.step()
+    keys.keys.answer(syncs[0], forwarding.Synced(syncs[0], 0))
+    assert keys.wait(renewed).ttl == 60
+    world.advance(100)
+    assert not keys.wait(asked).keys
 
 
 @pytest.mark.parametrize("local", [None, LocalSessionRules()])
@@ -182,3 +233,13 @@ def test_the_sessions_of_a_leadership_are_freed_in_parts(world):
         left.append(sum(map(len, replica._spent)))
     assert left[0] > 0 and not replica._spent
     assert max(before - after for before, after in pairwise(left)) <= FREED_AT_ONCE
+
+
+def test_leaderships_in_quick_succession_do_not_pile_up_their_sessions(world):
+    replica, count = world.replica, INHERITED_AT_ONCE
+    for session in range(1, count + 1):
+        replica.state.open_session(session, 1 << 30, bytes(16))
+    for _ in range(10):
+        give_up(world)
+        world.run()
+    assert sum(map(len, replica._spent)) == 2 * count

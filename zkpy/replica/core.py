@@ -45,7 +45,7 @@ from zkpy.replica.clients.connections import Clients
 from zkpy.replica.clients.identities import Authenticator
 from zkpy.replica.clients.local import LocalSessionRules
 from zkpy.replica.elapsed import ElapsedTime
-from zkpy.replica.keys.requests import KeyRequests, place_of
+from zkpy.replica.keys.requests import KeyRequests, Place, place_of
 from zkpy.replica.keys.roles import LearnerKeys
 from zkpy.replica.leader.backend import LeaderBackend
 from zkpy.replica.leader.expiry import free_some
@@ -194,7 +194,7 @@ class Replica(ClientServer):
             self._time_slice,
         )
         self.serving = False
-        """Whether the backend is that of a role with a quorum.  It follows `zab.serving`."""
+        """Whether the present role has begun: later than `zab.serving`, see `_may_serve`."""
         self._welcome = False
         """Whether the present role serves clients."""
         self._idle_since: int | None = None
@@ -219,7 +219,7 @@ class Replica(ClientServer):
         self.keys = KeyRequests(
             options.server_id,
             self.incarnation,
-            partial(place_of, self.zab),
+            self.find_place,
             self._state,
             options.limits,
             self._advance,
@@ -228,7 +228,8 @@ class Replica(ClientServer):
         self.clients.requests.keys = self.keys
         self.zab.member.ping_payload = self._ping_payload
         self._spent: list[dict[int, Any]] = []
-        """Tables of earlier roles, of which `_check_machine` frees some each time."""
+        """Tables of the last leadership.  `_check_machine` frees some rows each second, and the end
+        of the next leadership the rest."""
         self.backend = self._look()
         self._change_role()
         self._apply_committed()
@@ -261,6 +262,10 @@ class Replica(ClientServer):
     def digest(self) -> int:
         """The digest of the state at `zxid`."""
         return self._state.digest
+
+    def find_place(self) -> Place:
+        """It names no leader before this member serves: health checks go by that."""
+        return place_of(self.zab, self.serving)
 
     # --- clients ---
 
@@ -446,8 +451,10 @@ class Replica(ClientServer):
             self._enter_backend()
 
     def _may_serve(self) -> bool:
-        """A leader checks writes against the state and its own proposals, and would miss the
-        entries between.  A learner waits for no later entries: there may always be more."""
+        """Whether the entries are applied that were committed when zab began to serve.
+
+        A leader checks writes against the state and its own proposals, and would miss those
+        entries.  A learner waits for no later ones: there may always be more."""
         is_applied = self._long is None and self._state.zxid >= self._serves_from
         return is_applied and self.zab.serving and not self._diverged
 
@@ -457,7 +464,7 @@ class Replica(ClientServer):
             self.withheld = False
         self.serving = serving = self._may_serve()
         role = self.zab.role if serving else Role.LOOKING
-        self._spent += self.backend.end()
+        self._spent = self.backend.end() or self._spent
         self.backend = _BACKENDS[role](self)
         self.backend.set_low_space(self.low_space)
         at_once = self.options.limits.operations_at_once
@@ -494,7 +501,7 @@ class Replica(ClientServer):
 
     def _tell_role(self) -> None:
         """Log the role if it changed; a standalone server has none."""
-        text = describe_role(self.zab)
+        text = describe_role(self.zab, self.serving)
         if text != self._told and not self.options.standalone:
             self.clients.notices.append(text)
             if self._told and self.zab.role is Role.LOOKING:
@@ -593,7 +600,8 @@ class Replica(ClientServer):
         if self.clients.requests.is_reading:
             self._behind = True
             return
-        if may_pause and self._long is not None:  # or mypyc would take it for None below
+        # Without `may_pause` in this test, mypyc would take `_long` for None below.
+        if may_pause and self._long is not None:
             self._apply_more()
             return  # also behind the last part: snapshots go on between two of them
         steps = 2 if self._behind else 1  # a follower with many readers must keep up
