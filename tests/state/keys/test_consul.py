@@ -8,7 +8,7 @@ import pytest
 from tests.state.keys.test_keyspace import load
 from zkpy.state.keys import consul
 from zkpy.state.keys.keyspace import Keyspace
-from zkpy.state.keys.work import FEW, ROWS_A_PASS, Later, Work
+from zkpy.state.keys.work import ALL, FEW, ROWS_A_PASS, Later, Work
 from zkpy.wire.consul import ConsulRequest, Operation, Verb
 
 ONE, TWO = "11111111-aaaa-4bbb-8ccc-000000000001", "22222222-aaaa-4bbb-8ccc-000000000002"
@@ -213,3 +213,49 @@ def test_a_member_that_has_loaded_many_lock_delays_knows_them_all(store):
         with suppress(Later):
             locked = store.works(Verb.LOCK, names[0], session=TWO)
     assert not locked
+
+
+def many_locks(count, deletes):
+    """Session ONE holds them, beside as many lock delays that are over."""
+    store = Store()
+    store.open(ONE, lock_delay_ms=5000, deletes=deletes)
+    store.open(TWO, lock_delay_ms=1)
+    names = [b"%05d" % (number * 7919 % 10_007) for number in range(2 * count)]
+    for session, keys in ((ONE, names[:count]), (TWO, names[count:])):
+        store.do(*[{"verb": Verb.LOCK, "key": key, "session": session} for key in keys])
+    assert store.works(Verb.DESTROY_SESSION, session=TWO)
+    store.time += 1
+    return store
+
+
+def visible(keys):
+    """What reads, watches and snapshots can find."""
+    return (
+        keys.table.between(b"", None, ALL),
+        [(each.revision, each.before, each.after) for each in keys.history],
+        {lease: sorted(held.keys) for lease, held in keys.leases.items()},
+        (keys.digest, keys.revision, keys.row_bytes, keys.history_bytes, keys.table.count),
+    )
+
+
+@pytest.mark.parametrize("fails", [False, True])
+@pytest.mark.parametrize("deletes", [False, True])
+@pytest.mark.parametrize("count", [FEW // 2, FEW + 1])
+def test_a_session_with_many_locks_ends_in_passes_and_shows_only_in_the_last(count, deletes, fails):
+    store, at_once = many_locks(count, deletes), many_locks(count, deletes)
+    operations = [{"verb": Verb.DESTROY_SESSION, "session": ONE}]
+    operations += [{"verb": Verb.GET, "key": b"none"}] * fails
+    before, copies, answer = visible(store.keys), [], None
+    store.keys.work = Work()
+    while answer is None:
+        assert visible(store.keys) == before
+        copies.append(store.keys.freeze())
+        store.keys.work.begin(ROWS_A_PASS)
+        with suppress(Later):
+            answer = store.do(*operations)
+    assert len(copies) >= count // 100
+    assert answer == at_once.do(*operations) and bool(answer.errors) == fails
+    assert visible(store.keys) == visible(at_once.keys)
+    assert store.keys.index.times == at_once.keys.index.times
+    store.do(*[{"verb": Verb.SET, "key": b"%05d" % number} for number in range(0, 10_000, 9)])
+    assert all(each.table.between(b"", None, ALL) == before[0] for each in copies)

@@ -28,6 +28,8 @@ _TIME: Final = struct.Struct(">Q")
 FOREVER_S: Final = 9_000_000_000
 ENTRY_WEIGHT: Final = 10
 """To make an entry takes 2 to 4 us."""
+RELEASE_WEIGHT: Final = 15
+"""To release a lock and note its delay takes 7 to 15 us."""
 COPIED_MAX: Final = 4096
 """Bytes of a row from which an answer refers to it."""
 _LEASE_MAX: Final = (1 << 62) - 1
@@ -80,15 +82,20 @@ def end_session(keys: Keyspace, lease: int, time_ms: int) -> None:
     """End the session with its locks, if it is there."""
     if lease not in keys.leases:
         return
-    held = sorted(keys.leases[lease].keys)
-    (own,) = [key for key in held if key.startswith(SESSIONS)]
+    held = keys.keys_of(lease)
+    own = held[-1]
     row = keys.table.get(own)
-    assert row is not None
+    assert row is not None and own.startswith(SESSIONS)
     rules = _entry_of(row).flags
-    _forget_delays(keys, time_ms)
-    for key in held:
-        if key != own:
-            _release(keys, key, time_ms, delay_ms=rules >> 1, deletes=bool(rules & 1))
+
+    def change(keyspace: Keyspace, key: bytes) -> None:
+        if key.startswith(_DELAYS):
+            keyspace.delete(key)
+        elif key != own:
+            _release(keyspace, key, time_ms, delay_ms=rules >> 1, deletes=bool(rules & 1))
+
+    keys.change_each(_past_delays(keys, time_ms) + held, change, RELEASE_WEIGHT)
+    keys.leases[lease].keys = {own: None}
     keys.revoke(lease)
 
 
@@ -358,8 +365,11 @@ def _is_delayed(keys: Keyspace, key: bytes, time_ms: int) -> bool:
     return max(delays.times.get(key, ()), default=0) > time_ms
 
 
-def _forget_delays(keys: Keyspace, time_ms: int) -> None:
-    keys.delete_range(_DELAYS, _DELAYS + _TIME.pack(time_ms + 1))
+def _past_delays(keys: Keyspace, time_ms: int) -> list[bytes]:
+    """The keys of those that are over."""
+    rows = keys.read(_DELAYS, _DELAYS + _TIME.pack(time_ms + 1), ALL)
+    past: list[bytes] = keys.gather(rows, lambda part, found: found.extend(map(key_of, part)), [])
+    return past
 
 
 # --- indexes

@@ -290,6 +290,30 @@ class Keyspace:
             if gone.detaches and self.leases:
                 self._detach(key_of(row), row)
 
+    def change_each(
+        self, keys: list[bytes], act: Callable[["Keyspace", bytes], None], weight: int
+    ) -> None:
+        """Have `act(keyspace, key)` make changes for each key.  The caller sees to the leases.
+
+        Many changes are made in a draft, whose table takes the place of this one in the last pass.
+        Only the index hears of them earlier, and no read looks at that."""
+        if self._work_on(weight * len(keys)) is None:
+            for key in keys:
+                act(self, key)
+            return
+        draft: Keyspace = self.go_through(keys, act, self._draft, weight)
+        self.table, draft.table = draft.table, self.table  # for `retire`
+        self.changed = draft.changed
+        self.history += draft.history
+        self.history_bytes += draft.history_bytes
+        self.row_bytes += draft.row_bytes
+        self._sum += draft._sum
+
+    def _draft(self) -> "Keyspace":
+        draft = Keyspace()
+        draft.table, draft.revision, draft.index = self.table.freeze(), self.revision, self.index
+        return draft
+
     def _attach(self, key: bytes, row: bytes) -> None:
         lease = number_of(row, LEASE) if self.leases else 0
         if lease:
@@ -334,6 +358,11 @@ class Keyspace:
 
     def _remove_lease(self, lease: int) -> None:
         self._sum -= term_of_lease(lease, self.leases.pop(lease).ttl)
+
+    def keys_of(self, lease: int) -> list[bytes]:
+        """In byte order."""
+        keys = self.leases[lease].keys
+        return self.sort(self._once(len(keys), lambda: list(keys)))
 
     def revoke(self, lease: int) -> None:
         """End a lease, with its keys in byte order."""
@@ -469,6 +498,25 @@ class Keyspace:
             behind = task.at + (work.take(weight * (end - task.at)) + weight - 1) // weight
             act(rows[task.at : behind], task.made)
             task.at = behind
+        return task.made
+
+    def go_through(
+        self,
+        rows: list[bytes],
+        act: Callable[[Any, bytes], None],
+        make: Callable[[], Any],
+        weight: int,
+    ) -> Any:
+        """Like `gather`, where even a few rows take long: `act(made, row)` is called for each, with
+        what `make` has returned."""
+        work = self._work_on(weight * len(rows)) or Work()
+        task = work.task(None)
+        if task.made is None:
+            task.made = make()
+        while task.at < len(rows):
+            work.take(weight)
+            act(task.made, rows[task.at])
+            task.at += 1
         return task.made
 
     def sort(

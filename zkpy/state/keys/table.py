@@ -197,8 +197,9 @@ class Table:
         return number
 
     def freeze(self) -> "Table":
-        """The table as it is now."""
+        """The table as it is now.  A change of one of the two does not show in the other."""
         frozen = Table()
+        frozen._age = 1
         frozen.count = self.count
         frozen._blocks = [_Block(rows, 0) for rows in self.copy()]
         frozen._lasts = self._lasts.copy()

@@ -6,8 +6,8 @@ when the pass has done enough.  In the next pass the same request is carried out
 beginning and on the same rows: it is given what it had made, and gets further.
 
 That is possible as long as a request has changed nothing.  So the first change of a write comes
-behind all of this work, and other clients never see a half of it.  The one exception is in
-`Keyspace._remove`.
+behind all of this work, and other clients never see a half of it.  The exceptions are in
+`Keyspace._remove` and `Keyspace.change_each`.
 """
 
 from typing import Any, Final
