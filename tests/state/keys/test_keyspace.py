@@ -12,7 +12,7 @@ from zkpy.state.keys.keyspaces import ETCD, Keyspaces, write
 from zkpy.state.keys.row import Fields, key_of, pack, without_value
 from zkpy.state.keys.snapshot import KeysReader, KeysWriter
 from zkpy.state.keys.table import BLOCK, Table
-from zkpy.state.keys.work import FEW, Later, Work
+from zkpy.state.keys.work import FEW, ROWS_A_PASS, Later, Work
 from zkpy.wire import etcd as pb
 from zkpy.wire.txn import LEADER, TxnHeader
 
@@ -335,6 +335,28 @@ def test_no_pass_of_a_sort_looks_at_all_rows(descends, limit):
             found = keys.sort(rows, first_byte, descends, limit)
     assert max(looks) <= 2 * FEW, "a part, and a merge of so few that it is done at once"
     assert found == sorted(rows, key=lambda row: row[0], reverse=descends)[:limit]
+
+
+@pytest.mark.parametrize("order", [pb.SortOrder.ASCEND, pb.SortOrder.DESCEND])
+@pytest.mark.parametrize("limit", [0, 5])
+def test_a_few_long_values_are_sorted_in_several_passes(order, limit):
+    """Equal ones stay in the order of their keys."""
+    keys = Keyspace()
+    values = {b"%02d" % each: bytes(400_000) + b"%d" % (each * 3 % 7) for each in range(20)}
+    for key, value in values.items():
+        etcd.apply(keys, pb.PutRequest(key=key, value=value))
+    request = pb.RangeRequest(
+        key=b"0", range_end=b"9", limit=limit, sort_order=order, sort_target=pb.SortTarget.VALUE
+    )
+    keys.work, passes, found = Work(), 0, None
+    while found is None:
+        keys.work.begin(ROWS_A_PASS)
+        passes += 1
+        with suppress(Later):
+            found = etcd.read(keys, request)
+    wanted = sorted(values, key=values.get, reverse=order == pb.SortOrder.DESCEND)
+    assert [key_of(row) for row in found.kvs] == wanted[: limit or None]
+    assert found.more == bool(limit) and passes >= 10
 
 
 def test_the_transactions_of_a_pass_share_its_room():

@@ -9,7 +9,9 @@ anything has changed.
 """
 
 import operator
+from bisect import insort_left, insort_right
 from collections.abc import Callable
+from functools import partial
 from typing import Any, Final, TypeAlias
 
 from mypy_extensions import i64
@@ -84,6 +86,12 @@ Response: TypeAlias = (
 LEASE_TTL_MIN: Final = 2
 LEASE_TTL_MAX: Final = 9_000_000_000
 """Seconds; both as in etcd."""
+SORTED_BYTES_MAX: Final = 2 << 20
+LONG_ROW_BYTES: Final = 4096
+INSERTED_MAX: Final = 10_000
+"""More bytes, in up to so many rows that are so long on average, are sorted by insertion."""
+INSERTED_BYTES: Final = 256
+"""To insert so many bytes takes as long as to look at a row."""
 _NO_END: Final = b"\0"
 _EMPTY: Final = pack(b"", 0, 0, 0, b"", 0)
 """What a missing key is compared as."""
@@ -178,7 +186,18 @@ def _pick(keys: Keyspace, rows: list[bytes], request: RangeRequest, limit: int) 
         rows = keys.gather(rows, add, [])
     # Equal rows stay in the order of their keys, whichever way the others go.
     descends = request.sort_order == SortOrder.DESCEND
+    if request.sort_target == SortTarget.VALUE and len(rows) <= INSERTED_MAX and not keys.changed:
+        size = sum([len(row) for row in rows])
+        if size > max(SORTED_BYTES_MAX, LONG_ROW_BYTES * len(rows)):
+            return _sort_long_values(keys, rows, descends, size // len(rows))
     return keys.sort(rows, _SORT_KEYS.get(request.sort_target, key_of), descends, limit)
+
+
+def _sort_long_values(keys: Keyspace, rows: list[bytes], descends: bool, size: int) -> list[bytes]:
+    """Insert one row after the other: a sort or a merge would begin with a copy of many values."""
+    insert = partial(insort_left if descends else insort_right, key=value_of)
+    found: list[bytes] = keys.go_through(rows, insert, list, size // INSERTED_BYTES)
+    return found[::-1] if descends else found
 
 
 def _is_between(row: bytes, oldest: tuple[i64, i64], newest: tuple[i64, i64]) -> bool:
