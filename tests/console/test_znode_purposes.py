@@ -85,6 +85,34 @@ def test_the_revision_in_force_of_a_configuration_is_named():
     assert ["rate", "30"] in found.rows and ["hosts", '["a"]'] in found.rows
 
 
+def test_a_long_configuration_is_read_with_rests():
+    values = {f'key,"{number}': {"values": {"é": [number, "}}"]}} for number in range(500)}
+    tree = Tree({"/c": encode_document(Document(7, "0" * 32, 1, "", ',"values":', values))})
+    found = tree.find("/c")
+    assert found.rows[1] == ['key,"0', '{"values": {"é": [0, "}}"]}}']
+    assert found.more == 500 - ROWS_MAX and tree.rests >= 499
+
+
+@pytest.mark.parametrize(
+    ("end", "rows"),
+    [
+        (',"values":{}}', []),
+        (',"values":{"a":1,"a":2}}', [["a", "2"]]),
+        (',"values":{"a": 1, "b" :2} }', [["a", "1"], ["b", "2"]]),
+        (',"values":{"a":1},"more":{"b":2}}', [["a", "1"]]),
+        (',"more":{"b":2,"values":{"a":1}}', None),
+        (',"values":{"a":1{"b":2}}', None),
+        (',"values":{"a",1}}', None),
+        (',"values":{"a":1,}}', None),
+        (',"values":{"a":{}}', None),
+        (',"values":{"a":1}}}', None),
+    ],
+)
+def test_a_configuration_is_any_sound_json(end, rows):
+    found = Tree({"/c": b'{"format":1,"revision":7' + end.encode()}).find("/c")
+    assert (found and found.rows) == rows
+
+
 def test_instances_out_of_service_are_counted():
     znodes = {}
     for number, status in enumerate(("UP", "OUT_OF_SERVICE")):

@@ -8,6 +8,7 @@ import json
 import re
 from bisect import insort
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from itertools import islice
 from typing import Any, Final, Protocol
 from urllib.parse import unquote
@@ -170,7 +171,7 @@ async def _find_members(
 async def _find_configuration(
     source: Source, path: str, data: bytes, names: Sequence[str]
 ) -> Purpose | None:
-    found = _load(data) if data.startswith(b'{"format":1') else {}
+    found = await _load_configuration(source, data) if data.startswith(b'{"format":1') else {}
     revision, values = found.get("revision"), found.get("values")
     if not isinstance(revision, int) or not isinstance(values, dict):
         return None
@@ -184,6 +185,25 @@ async def _find_configuration(
         purpose.rows.insert(0, ["(published)", {"at": at}])
     purpose.more = max(0, len(values) - ROWS_MAX)
     return purpose
+
+
+async def _load_configuration(source: Source, data: bytes) -> Mapping[str, Any]:
+    """The same as `_load`.  What has the layout of the recipe is read one setting after the other:
+    a megabyte of them takes 15 ms."""
+    read = json.JSONDecoder().raw_decode
+    values: dict[str, Any] = {}
+    with suppress(ValueError, RecursionError):
+        head, _, text = data.decode().partition(',"values":')
+        at = 0
+        while text.startswith(',"' if at else '{"', at):
+            key, at = read(text, at + 1)
+            if not text.startswith(":", at):
+                break
+            values[key], at = read(text, at + 1)
+            if at == len(text) - 2 and text.endswith("}}"):
+                return {**json.loads(head + "}"), "values": values}
+            await source.rest()
+    return _load(data)
 
 
 def _brief(value: object) -> str:
