@@ -3,6 +3,7 @@
 import random
 
 import attrs
+import pytest
 
 from tests.catalog.trees import Tree
 from zkpy.catalog import definitions, registration_paths
@@ -12,6 +13,7 @@ from zkpy.catalog.instances import encode
 from zkpy.catalog.model import Catalog
 from zkpy.catalog.steps import finish
 from zkpy.formats.instances import DUBBO
+from zkpy.state.listing import WIDE
 from zkpy.state.tree import LARGE_PARENT_BYTES
 from zkpy.wire.records import ACL
 
@@ -35,6 +37,19 @@ def test_instances_of_zookeepers_clients_are_listed_by_id():
     assert ids(catalog.entries(tree.data, "orders")) == ["a", "b"]
     assert ids(catalog.entries(tree.data, "shop/billing")) == ["c"]
     assert {"orders", "shop/billing"} <= {*finish(catalog.names(tree.data))}
+
+
+@pytest.mark.parametrize("count", [10, WIDE + 10])
+def test_services_may_come_and_go_while_their_names_are_listed(count):
+    tree, names = Tree(), [f"s{number:04}" for number in range(count)]
+    for name in names:
+        tree.create(f"/services/{name}/a")
+    steps = Catalog("/services").names(tree.data)
+    next(steps)
+    tree.delete(f"/services/{names[-1]}/a")
+    tree.delete(f"/services/{names[-1]}")
+    tree.create("/services/new/a")
+    assert finish(steps) == names[:-1]
 
 
 def test_a_large_instance_is_not_lost_if_it_is_noted_amid_a_multi_below_it():

@@ -153,6 +153,30 @@ def test_a_long_answer_is_made_in_short_steps(site, target):
     assert sum(1 for _ in queries.respond(query, view, *queries.find_route(query))) >= 300
 
 
+@pytest.mark.parametrize("target", ["state/any", "state/critical", "node/10.0.0.5"])
+def test_a_step_looks_at_the_checks_of_one_instance_even_if_none_is_shown(site, target):
+    looks = [0]
+
+    class Checks(tuple):
+        def __iter__(self):
+            looks[-1] += 1
+            return super().__iter__()
+
+    site.tree.create("/services/db/a", instance("db", "a"))
+    entry = next(e for e in site.catalog.entries(site.tree.data, "db") if e.service.id == "a")
+
+    class Many(View):
+        def everything(self):
+            yield
+            return [attrs.evolve(entry, checks=Checks(entry.checks))] * 100
+
+    query = queries.parse_query(f"/v1/health/{target}")
+    view = Many(site.catalog, site.tree.data, (), ENSEMBLE)
+    for _ in queries.respond(query, view, *queries.find_route(query)):
+        looks.append(0)
+    assert sum(looks) >= 100 and max(looks) == 1
+
+
 def test_a_step_shows_one_instance_of_the_agent_at_most(site, monkeypatch):
     for number in range(5):
         site.change(None, attrs.evolve(site.service, id=f"a{number}", checks=()))

@@ -37,6 +37,7 @@ from zkpy.hosts import is_loopback
 from zkpy.state import paths
 from zkpy.state import znode as zn
 from zkpy.state.acl import Identity, allowed
+from zkpy.state.listing import Listing
 from zkpy.state.tree import DataTree
 from zkpy.wire.codes import Perm
 
@@ -272,7 +273,9 @@ class Catalog:
                 found[unquote(each)] = None
             yield
         prefix = self.base + "/"
-        pending = yield from collect(prefix + each for each in [*tree.children_of(self.base)])
+        below = tree.children_of(self.base)  # a Listing may change during an iteration
+        top = below if isinstance(below, Listing) else [*below]
+        pending = yield from collect(prefix + each for each in top)
         while pending:
             path = pending.pop()
             if path in tree.children:
@@ -283,7 +286,12 @@ class Catalog:
         for each in (yield from sort([*found])):
             spellings[each.lower()] = each
             yield
-        return (yield from sort([*spellings.values()]))
+        found.clear()  # to free all of it at the end takes long
+        yield
+        names = [*spellings.values()]
+        yield
+        spellings.clear()
+        return (yield from sort(names))
 
     def is_suffix(self, name: str) -> bool:
         """Whether the name of a service ends with a dot and this."""

@@ -289,25 +289,28 @@ def _own_checks(entries: Iterable[Entry]) -> Iterable[tuple[Entry, Health]]:
 def _state(query: Query, view: View, state: str) -> Steps[Answer]:
     index, nodes = view.catalog.latest, (yield from _by_node(view))
     wanted = STATUSES if state == "any" else (state,)
-    checks = ((entry, check) for entry, check in _checks_of(nodes) if check.status in wanted)
+    checks = use_up((yield from _checks_of(nodes, lambda check: check.status in wanted)))
     return Answer((yield from _show_checks(query, checks)), index)
 
 
 def _health_of_node(query: Query, view: View, name: str) -> Steps[Answer]:
     index, nodes = view.catalog.latest, (yield from _by_node(view))
     found = {name: nodes[name]} if name in nodes else {}
-    return Answer((yield from _show_checks(query, _checks_of(found))), index)
+    checks = use_up((yield from _checks_of(found)))
+    return Answer((yield from _show_checks(query, checks)), index)
 
 
-def _checks_of(nodes: Mapping[str, list[Entry]]) -> Iterable[tuple[Entry, Health]]:
-    """Each check of a node once."""
-    return (
-        (entry, check)
-        for entries in nodes.values()
-        for number, entry in enumerate(entries)
-        for check in entry.checks
-        if not check.is_nodes or number == 0
-    )
+def _checks_of(
+    nodes: Mapping[str, list[Entry]], is_wanted: Callable[[Health], bool] = lambda _: True
+) -> Steps[list[tuple[Entry, Health]]]:
+    """Each wanted check of a node once.  This uses up the lists."""
+    found = []
+    for entries in nodes.values():
+        for number, entry in enumerate(use_up(entries)):
+            own = [check for check in entry.checks if not check.is_nodes or number == 0]
+            found += [(entry, check) for check in own if is_wanted(check)]
+            yield
+    return found
 
 
 # --- agent
