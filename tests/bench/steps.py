@@ -612,6 +612,23 @@ def keys(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
     )
 
 
+def long_values(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
+    table = Keys()
+    for each in range(count):
+        table.keys.write(
+            etcd.PutRequest(key=b"k/%d" % each, value=bytes(1_500_000)), table.world.now
+        )
+        table.run()
+    assert table.keys.count() == count
+    by_value = {"sort_target": etcd.SortTarget.VALUE, "sort_order": etcd.SortOrder.DESCEND}
+    wanted = etcd.RangeRequest(key=b"k/", range_end=b"k0", keys_only=True, **by_value)
+    yield (
+        f"{count} values of 1.5 MB are sorted",
+        table.world,
+        lambda: table.ask(b"KV/Range", wanted),
+    )
+
+
 def key_roles(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
     table = Keys()
     table.fill(count)
@@ -698,6 +715,15 @@ def lock_delays(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
         table.world,
         lambda: write(ConsulRequest(operations=locks)),
     )
+    many = 5 * count // 2
+    for session in ("e" * 36, "d" * 36):  # the end of the second forgets the delays of the first
+        ask(Verb.CREATE_SESSION, session=session, lock_delay_ms=1)
+        for each in range(many):
+            ask(Verb.LOCK, key=b"held%d" % (each * 7919 % many), session=session)
+        end = partial(ask, Verb.DESTROY_SESSION, session=session)
+        yield f"a session with {many:,} locks ends", table.world, end
+        table.world.wall += 10
+        table.world.advance(10)
 
 
 SCENES = {
@@ -717,6 +743,7 @@ SCENES = {
     readers: 4,
     containers: 1,
     keys: 1,
+    long_values: 6500,
     key_roles: 1,
     leases: 2,
     old_watches: 20,
