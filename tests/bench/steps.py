@@ -60,6 +60,7 @@ from zkpy.wire.records import (
 )
 
 EPHEMERAL = 1
+FRAME_BYTES = 16_384
 CONTENT = literal(b"content-type", b"application/grpc")
 STEPS = (
     "receive_client",
@@ -548,7 +549,9 @@ class Keys:
         head = literal(b":path", b"/etcdserverpb." + path) + CONTENT
         data = frame(HEADERS, END_HEADERS, self.stream, head)
         framed = b"\0" + len(body).to_bytes(4, "big") + body
-        data += frame(DATA, END_STREAM if ends else 0, self.stream, framed)
+        for start in range(0, len(framed), FRAME_BYTES):
+            flags = END_STREAM if ends and start + FRAME_BYTES >= len(framed) else 0
+            data += frame(DATA, flags, self.stream, framed[start : start + FRAME_BYTES])
         self.stream += 2
         self.step("receive", self.grpc.receive, data)
         self.run()
@@ -597,6 +600,15 @@ def keys(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
         table.world,
         lambda: table.ask(b"KV/Txn", etcd.TxnRequest(compare=compares)),
     )
+    puts = [etcd.RequestOp(request_put=etcd.PutRequest(key=b"n/%d" % at)) for at in range(3600)]
+    sixties = [etcd.TxnRequest(success=puts[at : at + 60]) for at in range(0, len(puts), 60)]
+    read = etcd.RequestOp(request_range=etcd.RangeRequest(**every, keys_only=True))
+    for what, operations in (
+        ("a Txn that reads them behind a put", [puts[0], read]),
+        ("nested Txns with 3,600 puts", [etcd.RequestOp(request_txn=each) for each in sixties]),
+    ):
+        txn = etcd.TxnRequest(success=operations)
+        yield what, table.world, lambda r=txn: table.ask(b"KV/Txn", r)
     watch = etcd.WatchRequest(create_request=etcd.WatchCreateRequest(**every))
     table.ask(b"Watch/Watch", watch, ends=False)
     yield (

@@ -257,5 +257,6 @@ def test_a_session_with_many_locks_ends_in_passes_and_shows_only_in_the_last(cou
     assert answer == at_once.do(*operations) and bool(answer.errors) == fails
     assert visible(store.keys) == visible(at_once.keys)
     assert store.keys.index.times == at_once.keys.index.times
+    store.keys.work = None
     store.do(*[{"verb": Verb.SET, "key": b"%05d" % number} for number in range(0, 10_000, 9)])
     assert all(each.table.between(b"", None, ALL) == before[0] for each in copies)

@@ -429,7 +429,7 @@ class KeyRequests(KeysListener):
         """Answer a read from the present state."""
         keys, request = self._state.keys.get(question.space), question.request
         if request is None:
-            if keys.is_removing and not question.renew:  # the answer lists the lease's keys
+            if keys.leases_differ and not question.renew:  # the answer lists the lease's keys
                 self._behind.append((self._state.zxid + 1, question))
             else:
                 self._answer(question.number, self._time_of(question))

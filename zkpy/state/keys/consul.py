@@ -32,6 +32,7 @@ RELEASE_WEIGHT: Final = 15
 """To release a lock and note its delay takes 7 to 15 us."""
 COPIED_MAX: Final = 4096
 """An answer refers to a row of this size or more, and does not copy it."""
+_CHANGE_LEASES: Final = (int(Verb.CREATE_SESSION), int(Verb.DESTROY_SESSION))
 _LEASE_MAX: Final = (1 << 62) - 1
 
 
@@ -166,17 +167,33 @@ def _without_value(entry: Entry) -> Entry:
 
 
 def _carry_out(keys: Keyspace, request: ConsulRequest, time_ms: int) -> ConsulResponse:
-    work = _Work(keys, time_ms)
+    def act(keyspace: Keyspace, operation: Operation) -> tuple[str, list[Entry]]:
+        work = _Work(keyspace, time_ms)
+        return work.do(operation), work.entries
+
+    operations = list(request.operations)
+    if any(each.verb in _CHANGE_LEASES for each in operations):
+        results = [act(keys, each) for each in operations]
+    else:
+        results = keys.carry_out_each(operations, act, _weigh)
+    entries: list[Entry] = []
     errors: list[ConsulError] = []
-    for number, operation in enumerate(request.operations):
-        wrong = work.do(operation)
+    for number, (wrong, found) in enumerate(results):
+        entries += found
         if wrong:
             errors.append(ConsulError(operation=number, what=wrong))
-    return ConsulResponse(entries=[] if errors else work.entries, errors=errors)
+    return ConsulResponse(entries=[] if errors else entries, errors=errors)
+
+
+def _weigh(keys: Keyspace, op: Operation) -> int:
+    if op.verb != Verb.GET_TREE and op.verb != Verb.DELETE_TREE:
+        return ENTRY_WEIGHT
+    start = stored_key(op.key)
+    return ENTRY_WEIGHT * (1 + keys.table.number(start, after_prefix(start)))
 
 
 class _Work:
-    """A request that is being carried out.
+    """An operation that is being carried out.
 
     There is a method for each verb.  It gets the operation and the entry of its key, adds entries
     to the answer, and returns what went wrong."""

@@ -92,6 +92,8 @@ INSERTED_MAX: Final = 10_000
 """More bytes, in up to so many rows that are so long on average, are sorted by insertion."""
 INSERTED_BYTES: Final = 256
 """To insert so many bytes takes as long as to look at a row."""
+OPERATION_WEIGHT: Final = 10
+"""An operation of a transaction takes 3 to 7 us."""
 _NO_END: Final = b"\0"
 _EMPTY: Final = pack(b"", 0, 0, 0, b"", 0)
 """What a missing key is compared as."""
@@ -284,7 +286,10 @@ def _txn(keys: Keyspace, request: TxnRequest) -> TxnResponse:
     path: list[bool] = []
     _choose(keys, request, path)
     _check(keys, request, iter(path))
-    return _carry_out(keys, request, iter(path))
+    operations: list[RequestOp] = []
+    _flatten(request, iter(path), operations)
+    responses = keys.carry_out_each(operations, _carry_out, _weigh)
+    return _nest(request, iter(path), iter(responses), _header(keys))
 
 
 def _choose(keys: Keyspace, request: TxnRequest, path: list[bool]) -> None:
@@ -310,14 +315,35 @@ def _check(keys: Keyspace, request: TxnRequest, path: Any) -> None:
             _check(keys, operation.request_txn, path)
 
 
-def _carry_out(keys: Keyspace, request: TxnRequest, path: Any) -> TxnResponse:
-    succeeded = next(path)
-    operations = request.success if succeeded else request.failure
-    responses = [_carry_out_one(keys, operation, path) for operation in operations]
-    return TxnResponse(header=_header(keys), succeeded=succeeded, responses=responses)
+def _nested(operation: RequestOp) -> TxnRequest | None:
+    other = operation.request_range or operation.request_put or operation.request_delete_range
+    return operation.request_txn if other is None else None
 
 
-def _carry_out_one(keys: Keyspace, operation: RequestOp, path: Any) -> ResponseOp:
+def _flatten(request: TxnRequest, path: Any, operations: list[RequestOp]) -> None:
+    """Add the operations of the chosen branches."""
+    for operation in request.success if next(path) else request.failure:
+        nested = _nested(operation)
+        if nested is None:
+            operations.append(operation)
+        else:
+            _flatten(nested, path, operations)
+
+
+def _weigh(keys: Keyspace, operation: RequestOp) -> int:
+    read = operation.request_range
+    asked = read or operation.request_delete_range
+    rows = 0
+    if asked is not None and asked.range_end:
+        rows = keys.table.number(asked.key, end_of(asked.key, asked.range_end))
+    if read is not None and read.limit > 0 and not (read.sort_order or _has_filter(read)):
+        rows = min(rows, read.limit)
+    if read is not None and read.revision > 0:
+        rows += len(keys.history) - keys.since(read.revision + 1)
+    return OPERATION_WEIGHT + rows
+
+
+def _carry_out(keys: Keyspace, operation: RequestOp) -> ResponseOp:
     if operation.request_range is not None:
         return ResponseOp(response_range=_range(keys, operation.request_range))
     if operation.request_put is not None:
@@ -325,11 +351,20 @@ def _carry_out_one(keys: Keyspace, operation: RequestOp, path: Any) -> ResponseO
     if operation.request_delete_range is not None:
         deleted = _delete_range(keys, operation.request_delete_range)
         return ResponseOp(response_delete_range=deleted)
-    if operation.request_txn is not None:
-        response = _carry_out(keys, operation.request_txn, path)
-        response.header = ResponseHeader()  # as in etcd
-        return ResponseOp(response_txn=response)
     return ResponseOp()
+
+
+def _nest(request: TxnRequest, path: Any, flat: Any, header: ResponseHeader) -> TxnResponse:
+    """The answer, of those to the operations.  A nested one has an empty header, as in etcd."""
+    succeeded = next(path)
+    responses: list[ResponseOp] = []
+    for operation in request.success if succeeded else request.failure:
+        nested = _nested(operation)
+        if nested is None:
+            responses.append(next(flat))
+        else:
+            responses.append(ResponseOp(response_txn=_nest(nested, path, flat, ResponseHeader())))
+    return TxnResponse(header=header, succeeded=succeeded, responses=responses)
 
 
 def _holds(keys: Keyspace, compare: Compare) -> bool:

@@ -126,6 +126,7 @@ class Keyspace:
 
     __slots__ = (
         "_forgotten",
+        "_is_draft",
         "_last_changes",
         "_spent",
         "_sum",
@@ -136,8 +137,8 @@ class Keyspace:
         "history",
         "history_bytes",
         "index",
-        "is_removing",
         "leases",
+        "leases_differ",
         "revision",
         "row_bytes",
         "table",
@@ -157,8 +158,8 @@ class Keyspace:
         self.leases: dict[int, Lease] = {}
         self.changed = False
         """Whether the present transaction has changed something."""
-        self.is_removing = False
-        """Whether a long removal has begun, so that leases may lack keys of the table."""
+        self.leases_differ = False
+        """Whether a long write has begun, and leases have the keys of its result already."""
         self.granted: list[int] = []
         """Leases that the present or last transaction has granted."""
         self.ended: list[tuple[int, int]] = []
@@ -171,6 +172,7 @@ class Keyspace:
         """The same, where each one is so large that it is freed in a pass of its own."""
         self._last_changes: dict[tuple[bytes, bytes], tuple[int, int]] = {}
         """Range -> (its last change, the revision up to which that is known)."""
+        self._is_draft = False
         self._sum = 0
 
     @property
@@ -266,10 +268,10 @@ class Keyspace:
     def _remove(self, rows: list[bytes], detaches: bool) -> None:
         """Remove rows, which are in order.
 
-        Their leases lose them in the passes before: see `is_removing`."""
-        self.is_removing = True
+        Their leases lose them in the passes before: see `leases_differ`."""
+        self.leases_differ = True
         gone: _Gone = self.gather(rows, self._prepare_removal, _Gone(detaches))
-        self.is_removing = False
+        self.leases_differ = False
         if not rows:
             return
         self.changed = True
@@ -294,29 +296,67 @@ class Keyspace:
             if gone.detaches and self.leases:
                 self._detach(key_of(row), row)
 
+    # --- many changes: in a draft, which takes the place of table and history in the last pass
+
     def change_each(
         self, keys: list[bytes], act: Callable[["Keyspace", bytes], None], weight: int
     ) -> None:
-        """Have `act(keyspace, key)` make changes for each key.  The caller sees to the leases.
-
-        Many changes are made in a draft, whose table takes the place of this one in the last pass.
-        Only the index hears of them earlier, and no read looks at that."""
+        """Have `act(keyspace, key)` make changes for each key.  The caller sees to the leases."""
         if self._work_on(weight * len(keys)) is None:
             for key in keys:
                 act(self, key)
-            return
-        draft: Keyspace = self.go_through(keys, act, self._draft, weight)
-        self.table, draft.table = draft.table, self.table  # for `retire`
-        self.changed = draft.changed
-        self.history += draft.history
+        else:
+            self._adopt(self.go_through(keys, act, self._draft, weight))
+
+    def carry_out_each(
+        self,
+        operations: list[Any],
+        act: Callable[["Keyspace", Any], Any],
+        weigh: Callable[["Keyspace", Any], int],
+    ) -> list[Any]:
+        """The results of `act(keyspace, operation)`, which may raise `Later` before its own first
+        change, and neither grants nor ends a lease.  `weigh` says how many rows it looks at."""
+        work = self.work
+        weights = [weigh(self, each) for each in operations] if len(operations) > 1 else []
+        if work is None or sum(weights) <= ROWS_A_PASS:
+            return [act(self, each) for each in operations]
+        results: list[Any] = work.task([]).made
+        task = work.task(None)
+        if task.made is None:
+            task.made = self._draft()
+        draft: Keyspace = task.made
+        draft.leases = self.leases
+        for at in range(len(results), len(operations)):
+            work.take(0)
+            draft.work = own = draft.work or Work()
+            own.begin(work.room)
+            try:
+                results.append(act(draft, operations[at]))
+            finally:
+                work.room = own.room
+                self.leases_differ |= draft.changed or draft.leases_differ
+            work.room -= min(weights[at], FEW)  # so few rows take no room themselves
+            draft._spent += own.all_made()
+            draft.work = None
+        if draft.changed:
+            self._adopt(draft)
+        return results
+
+    def _draft(self) -> "Keyspace":
+        """Its changes reach the index at once: no read looks at that."""
+        draft = self.freeze()
+        draft.index, draft._is_draft = self.index, True
+        return draft
+
+    def _adopt(self, draft: "Keyspace") -> None:
+        assert self.work is not None
+        for spent in (self.table, self.history, *draft._spent):
+            self.work.task(spent)  # for `retire`
+        self.table, self.history = draft.table, draft.history
+        self.changed, self.leases_differ = draft.changed, False
         self.history_bytes += draft.history_bytes
         self.row_bytes += draft.row_bytes
         self._sum += draft._sum
-
-    def _draft(self) -> "Keyspace":
-        draft = Keyspace()
-        draft.table, draft.revision, draft.index = self.table.freeze(), self.revision, self.index
-        return draft
 
     def _attach(self, key: bytes, row: bytes) -> None:
         lease = number_of(row, LEASE) if self.leases else 0
@@ -477,7 +517,7 @@ class Keyspace:
 
     def _work_on(self, count: int) -> Work | None:
         """None if so many rows are done at once."""
-        return None if count <= FEW or self.changed else self.work
+        return None if count <= FEW or (self.changed and not self._is_draft) else self.work
 
     def gather(
         self,

@@ -6,8 +6,8 @@ when the pass has done enough.  In the next pass the same request is carried out
 beginning and on the same rows: it is given what it had made, and gets further.
 
 That is possible as long as a request has changed nothing.  So the first change of a write comes
-behind all of this work, and other clients never see a half of it.  Only leases and the index change
-earlier: see `Keyspace.is_removing` and `Keyspace.change_each`.
+behind all of this work, or it makes its changes in a draft, and other clients never see a half of
+it.  Only the index and the keys of leases change earlier: see `Keyspace.leases_differ`.
 """
 
 from typing import Any, Final
