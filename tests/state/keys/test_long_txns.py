@@ -8,6 +8,7 @@ import pytest
 from tests.state.keys.test_consul import ONE, Store, visible
 from zkpy.state.keys import etcd
 from zkpy.state.keys.keyspace import Keyspace
+from zkpy.state.keys.keyspaces import ETCD, Keyspaces, write
 from zkpy.state.keys.work import FEW, ROWS_A_PASS, Later, Work
 from zkpy.wire.consul import Verb
 from zkpy.wire.etcd import (
@@ -18,9 +19,11 @@ from zkpy.wire.etcd import (
     RequestOp,
     TxnRequest,
 )
+from zkpy.wire.txn import LEADER, TxnHeader
 
 COUNT = 2 * ROWS_A_PASS
 LEASE = 7
+HEADER = TxnHeader(0, 0, LEADER, 0, 0, 0)
 
 
 def name(number):
@@ -133,3 +136,16 @@ def test_consul_deletes_a_tree_behind_a_write_in_passes(fails):
     assert passes > 2 and bool(answer.errors) == fails
     assert answer == at_once.do(*operations)
     assert visible(store.keys) == visible(at_once.keys)
+
+
+def test_the_first_transaction_of_a_keyspace_adds_the_same_to_the_digest_in_passes():
+    puts = [nest([put(60 * row + each) for each in range(60)]) for row in range(10)]
+    spaces, txn, added = Keyspaces(), write(ETCD, TxnRequest(success=puts)), None
+    in_use = []
+    while added is None:
+        in_use.append(spaces.in_use)
+        spaces.room = ROWS_A_PASS
+        with suppress(Later):
+            added = spaces.apply(HEADER, txn)
+    assert added == Keyspaces().apply(HEADER, txn) == spaces.get(ETCD).digest
+    assert len(in_use) > 1 and not any(in_use), "a snapshot would have the empty keyspace"

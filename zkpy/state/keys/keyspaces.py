@@ -13,7 +13,7 @@ from mypy_extensions import mypyc_attr
 from zkpy.state.keys import consul, etcd
 from zkpy.state.keys.keyspace import Keyspace
 from zkpy.state.keys.refusals import MALFORMED, Refusal
-from zkpy.state.keys.work import ALL, Work
+from zkpy.state.keys.work import ALL, Later, Work
 from zkpy.wire.consul import ConsulRequest, ConsulResponse
 from zkpy.wire.errors import RemoteProtocolError
 from zkpy.wire.etcd import (
@@ -127,6 +127,7 @@ class Keyspaces:
 
         With more work than there is room for, it raises `Later` and has changed nothing."""
         keys = self.spaces.get(txn.space)
+        is_new = keys is None
         if keys is None:
             self.spaces[txn.space] = keys = Keyspace()
             before = 0
@@ -141,6 +142,10 @@ class Keyspaces:
             answer = refusal.with_traceback(None)
         except RemoteProtocolError:
             answer = Refusal(*MALFORMED)
+        except Later:
+            if is_new:  # even an empty keyspace adds to the digest
+                del self.spaces[txn.space]
+            raise
         finally:
             keys.work = None
         self.room = self._work.room
