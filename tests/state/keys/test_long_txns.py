@@ -6,6 +6,7 @@ from contextlib import suppress
 import pytest
 
 from tests.state.keys.test_consul import ONE, Store, visible
+from zkpy.replica.keys.watches import KeyWatches
 from zkpy.state.keys import etcd
 from zkpy.state.keys.keyspace import Keyspace
 from zkpy.state.keys.keyspaces import ETCD, Keyspaces, write
@@ -149,3 +150,16 @@ def test_the_first_transaction_of_a_keyspace_adds_the_same_to_the_digest_in_pass
             added = spaces.apply(HEADER, txn)
     assert added == Keyspaces().apply(HEADER, txn) == spaces.get(ETCD).digest
     assert len(in_use) > 1 and not any(in_use), "a snapshot would have the empty keyspace"
+
+
+def test_a_compaction_may_follow_a_transaction_that_has_used_up_the_pass():
+    spaces = Keyspaces()
+    watches = KeyWatches(spaces)
+    watch = watches.watch(ETCD, name(0), name(COUNT), 0)
+    puts = [nest([put(43 * row + each) for each in range(43)]) for row in range(7)]
+    spaces.room = ROWS_A_PASS + 1
+    spaces.apply(HEADER, write(ETCD, TxnRequest(success=puts)))
+    with pytest.raises(Later):
+        watches.save_before(ETCD, 2)
+    assert watches.take() == [watch] and len(watches.read(watch, COUNT).changes) == 7 * 43
+    assert spaces.room == 0

@@ -335,7 +335,7 @@ class Keyspace:
             finally:
                 work.room = own.room
                 self.leases_differ |= draft.changed or draft.leases_differ
-            work.room -= min(weights[at], FEW)  # so few rows take no room themselves
+            work.room -= min(weights[at], FEW, work.room)  # so few rows take no room themselves
             draft._spent += own.all_made()
             draft.work = None
         if draft.changed:
