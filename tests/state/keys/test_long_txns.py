@@ -1,7 +1,9 @@
 """A transaction with much work takes several passes, and shows only in the last one."""
 
 import random
+import sys
 from contextlib import suppress
+from itertools import pairwise
 
 import pytest
 
@@ -163,3 +165,16 @@ def test_a_compaction_may_follow_a_transaction_that_has_used_up_the_pass():
         watches.save_before(ETCD, 2)
     assert watches.take() == [watch] and len(watches.read(watch, COUNT).changes) == 7 * 43
     assert spaces.room == 0
+
+
+def test_the_lists_of_a_draft_are_freed_one_in_each_later_pass():
+    spaces = Keyspaces()
+    spaces.spaces[ETCD] = keys = filled()
+    row = keys.table.get(name(FEW))
+    gone = RequestOp(request_delete_range=DeleteRangeRequest(key=name(0), range_end=name(COUNT)))
+    spaces.apply(HEADER, write(ETCD, TxnRequest(success=[put(COUNT), gone])))
+    holders, is_more = [sys.getrefcount(row)], True
+    while is_more:
+        is_more = spaces.free()
+        holders.append(sys.getrefcount(row))
+    assert {before - after for before, after in pairwise(holders)} == {0, 1}

@@ -352,6 +352,7 @@ class Keyspace:
         assert self.work is not None
         for spent in (self.table, self.history, *draft._spent):
             self.work.task(spent)  # for `retire`
+        draft._spent = []
         self.table, self.history = draft.table, draft.history
         self.changed, self.leases_differ = draft.changed, False
         self.history_bytes += draft.history_bytes
