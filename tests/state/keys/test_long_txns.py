@@ -15,6 +15,8 @@ from zkpy.state.keys.keyspaces import ETCD, Keyspaces, write
 from zkpy.state.keys.work import FEW, ROWS_A_PASS, Later, Work
 from zkpy.wire.consul import Verb
 from zkpy.wire.etcd import (
+    Compare,
+    CompareResult,
     DeleteRangeRequest,
     LeaseGrantRequest,
     PutRequest,
@@ -178,3 +180,50 @@ def test_the_lists_of_a_draft_are_freed_one_in_each_later_pass():
         is_more = spaces.free()
         holders.append(sys.getrefcount(row))
     assert {before - after for before, after in pairwise(holders)} == {0, 1}
+
+
+class Counted(list):
+    """Counts the items that loops take from it."""
+
+    taken = 0
+
+    def __iter__(self):
+        for each in super().__iter__():
+            self.taken += 1
+            yield each
+
+
+def test_a_transaction_chooses_its_operations_in_the_first_pass_alone():
+    def taken(count):
+        keys, puts = filled(), Counted(put(number) for number in range(count))
+        holds = Compare(key=name(0), range_end=name(COUNT), result=CompareResult.GREATER)
+        request = TxnRequest(compare=[holds], success=puts)
+        assert in_passes(keys, lambda: etcd.apply(keys, request))[0].succeeded
+        return puts.taken / count
+
+    assert taken(ROWS_A_PASS) == taken(1)
+
+
+def test_operations_are_not_all_weighed_in_each_pass():
+    keys, weighed = Keyspace(), []
+
+    def weigh(keyspace, operation):
+        weighed.append(operation)
+        return FEW
+
+    results, passes = in_passes(keys, lambda: keys.carry_out_each([*range(99)], noted, weigh))
+    assert results == [*range(99)] and len(weighed) < 10 * passes
+
+
+def noted(keyspace, operation):
+    return operation
+
+
+def test_a_request_is_decoded_in_its_first_pass_alone():
+    puts = [nest([put(60 * row + each) for each in range(60)]) for row in range(10)]
+    spaces, txn = Keyspaces(), write(ETCD, TxnRequest(success=puts))
+    spaces.room = ROWS_A_PASS
+    with pytest.raises(Later):
+        spaces.apply(HEADER, txn)
+    spaces.apply(HEADER, write(ETCD, TxnRequest()))  # it stands for the same, and is not read
+    assert spaces.count == 600

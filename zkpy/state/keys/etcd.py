@@ -39,7 +39,7 @@ from zkpy.state.keys.row import (
     value_of,
     without_value,
 )
-from zkpy.state.keys.work import ALL
+from zkpy.state.keys.work import ALL, Later, Work
 from zkpy.wire.etcd import (
     CompactionRequest,
     CompactionResponse,
@@ -283,13 +283,25 @@ def _delete_range(keys: Keyspace, request: DeleteRangeRequest) -> DeleteRangeRes
 
 def _txn(keys: Keyspace, request: TxnRequest) -> TxnResponse:
     """All compares, nested ones too, and all checks come before the first change."""
+    work = keys.work or Work()
+    path, operations = _plan(keys, request) if work.plan is None else work.plan
+    tasks = work.tasks_met
+    try:
+        responses = keys.carry_out_each(operations, _carry_out, _weigh)
+    except Later:
+        work.keep((path, operations), tasks)
+        raise
+    return _nest(request, iter(path), iter(responses), _header(keys))
+
+
+def _plan(keys: Keyspace, request: TxnRequest) -> tuple[list[bool], list[RequestOp]]:
+    """Which branches are taken, and their operations."""
     path: list[bool] = []
     _choose(keys, request, path)
     _check(keys, request, iter(path))
     operations: list[RequestOp] = []
     _flatten(request, iter(path), operations)
-    responses = keys.carry_out_each(operations, _carry_out, _weigh)
-    return _nest(request, iter(path), iter(responses), _header(keys))
+    return path, operations
 
 
 def _choose(keys: Keyspace, request: TxnRequest, path: list[bool]) -> None:

@@ -317,8 +317,7 @@ class Keyspace:
         """The results of `act(keyspace, operation)`, which may raise `Later` before its own first
         change, and neither grants nor ends a lease.  `weigh` says how many rows it looks at."""
         work = self.work
-        weights = [weigh(self, each) for each in operations] if len(operations) > 1 else []
-        if work is None or sum(weights) <= ROWS_A_PASS:
+        if work is None or len(operations) < 2 or self._fit_a_pass(operations, weigh):
             return [act(self, each) for each in operations]
         results: list[Any] = work.task([]).made
         task = work.task(None)
@@ -328,6 +327,7 @@ class Keyspace:
         draft.leases = self.leases
         for at in range(len(results), len(operations)):
             work.take(0)
+            weight = weigh(draft, operations[at])
             draft.work = own = draft.work or Work()
             own.begin(work.room)
             try:
@@ -335,12 +335,20 @@ class Keyspace:
             finally:
                 work.room = own.room
                 self.leases_differ |= draft.changed or draft.leases_differ
-            work.room -= min(weights[at], FEW, work.room)  # so few rows take no room themselves
+            work.room -= min(weight, FEW, work.room)  # so few rows take no room themselves
             draft._spent += own.all_made()
             draft.work = None
         if draft.changed:
             self._adopt(draft)
         return results
+
+    def _fit_a_pass(self, operations: list[Any], weigh: Callable[["Keyspace", Any], int]) -> bool:
+        rows = 0
+        for each in operations:
+            rows += weigh(self, each)
+            if rows > ROWS_A_PASS:
+                return False
+        return True
 
     def _draft(self) -> "Keyspace":
         """Its changes reach the index at once: no read looks at that."""

@@ -94,7 +94,7 @@ class KeysListener(ABC):
 class Keyspaces:
     """Number -> keyspace, in order of their first transactions."""
 
-    __slots__ = ("_empty", "_work", "listener", "room", "spaces")
+    __slots__ = ("_empty", "_request", "_work", "listener", "room", "spaces")
 
     def __init__(self) -> None:
         self._empty = Keyspace()
@@ -104,6 +104,8 @@ class Keyspaces:
         """So many rows may transactions still look at in this pass: see `zkpy.state.keys.work`."""
         self._work = Work()
         """That of the transaction to be applied next."""
+        self._request: Write | None = None
+        """Its request, if an earlier pass has decoded it."""
 
     @property
     def in_use(self) -> bool:
@@ -148,7 +150,7 @@ class Keyspaces:
             raise
         finally:
             keys.work = None
-        self.room = self._work.room
+        self.room, self._request = self._work.room, None
         if self._work.has_begun:
             keys.retire(self._work)
             self._work = Work()
@@ -157,7 +159,8 @@ class Keyspaces:
         return keys.digest - before
 
     def _decide(self, keys: Keyspace, header: TxnHeader, txn: KeysTxn) -> Response:
-        request, listener = request_of(txn), self.listener
+        self._request = request = self._request or request_of(txn)
+        listener = self.listener
         if listener is not None and not self._work.has_begun:
             listener.deciding(txn.space, request)
         keys.begin()

@@ -40,12 +40,15 @@ class Task:
 class Work:
     """What a request has made in earlier passes."""
 
-    __slots__ = ("_next", "_tasks", "room")
+    __slots__ = ("_first", "_next", "_tasks", "plan", "room")
 
     def __init__(self) -> None:
         self._tasks: list[Task] = []
         """In the order in which the request comes to them, which is the same each time."""
+        self._first: i64 = 0
         self._next: i64 = 0
+        self.plan: Any = None
+        """See `keep`."""
         self.room: i64 = ALL
         """So many rows may still be looked at in this pass."""
 
@@ -55,8 +58,17 @@ class Work:
 
     def begin(self, room: i64) -> None:
         """The request is carried out from its beginning."""
-        self._next = 0
+        self._next = self._first
         self.room = room
+
+    @property
+    def tasks_met(self) -> i64:
+        """How many tasks the request has come to so far."""
+        return self._next
+
+    def keep(self, plan: Any, tasks: i64) -> None:
+        """The request has made `plan` with its first tasks.  In later passes it skips them."""
+        self.plan, self._first = plan, tasks
 
     def task(self, made: Any) -> Task:
         """The request's next task; `made` is what it has if it is new."""
