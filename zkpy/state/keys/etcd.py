@@ -367,7 +367,8 @@ def _carry_out(keys: Keyspace, operation: RequestOp) -> ResponseOp:
 
 
 def _nest(request: TxnRequest, path: Any, flat: Any, header: ResponseHeader) -> TxnResponse:
-    """The answer, of those to the operations.  A nested one has an empty header, as in etcd."""
+    """Build the answer from `flat`, the answers to the operations.  That of a nested transaction
+    has an empty header, as in etcd."""
     succeeded = next(path)
     responses: list[ResponseOp] = []
     for operation in request.success if succeeded else request.failure:

@@ -159,7 +159,8 @@ class Keyspace:
         self.changed = False
         """Whether the present transaction has changed something."""
         self.leases_differ = False
-        """Whether a long write has begun, and leases have the keys of its result already."""
+        """Whether a long write has begun, so that leases may have gained or lost keys that the
+        table does not show yet."""
         self.granted: list[int] = []
         """Leases that the present or last transaction has granted."""
         self.ended: list[tuple[int, int]] = []
@@ -181,7 +182,7 @@ class Keyspace:
         return (self._sum + self.revision * _REVISION + self.compacted * _COMPACTED) & MASK
 
     def freeze(self) -> "Keyspace":
-        """The keys as they are now, for reads; without leases."""
+        """The keys as they are now, for a read or a draft; without leases."""
         frozen = Keyspace()
         frozen.table = self.table.freeze()
         frozen.history = self.history.copy()
@@ -301,7 +302,9 @@ class Keyspace:
     def change_each(
         self, keys: list[bytes], act: Callable[["Keyspace", bytes], None], weight: int
     ) -> None:
-        """Have `act(keyspace, key)` make changes for each key.  The caller sees to the leases."""
+        """Have `act(keyspace, key)` make changes for each key.
+
+        A draft knows no leases here, so the caller has to correct their keys afterwards."""
         if self._work_on(weight * len(keys)) is None:
             for key in keys:
                 act(self, key)
@@ -314,8 +317,10 @@ class Keyspace:
         act: Callable[["Keyspace", Any], Any],
         weigh: Callable[["Keyspace", Any], int],
     ) -> list[Any]:
-        """The results of `act(keyspace, operation)`, which may raise `Later` before its own first
-        change, and neither grants nor ends a lease.  `weigh` says how many rows it looks at."""
+        """Call `act(keyspace, operation)` for each operation; returns the results.
+
+        `act` may raise `Later` before its own first change, and must neither grant nor end a lease.
+        `weigh` says about how many rows an operation looks at."""
         work = self.work
         if work is None or len(operations) < 2 or self._fit_a_pass(operations, weigh):
             return [act(self, each) for each in operations]
@@ -335,7 +340,7 @@ class Keyspace:
             finally:
                 work.room = own.room
                 self.leases_differ |= draft.changed or draft.leases_differ
-            work.room -= min(weight, FEW, work.room)  # so few rows take no room themselves
+            work.room -= min(weight, FEW, work.room)  # `act` counts only longer lists
             draft._spent += own.all_made()
             draft.work = None
         if draft.changed:
@@ -351,7 +356,7 @@ class Keyspace:
         return True
 
     def _draft(self) -> "Keyspace":
-        """Its changes reach the index at once: no read looks at that."""
+        """A copy to make changes in.  They reach the index at once, but only writes use that."""
         draft = self.freeze()
         draft.index, draft._is_draft = self.index, True
         return draft

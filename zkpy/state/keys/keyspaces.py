@@ -127,7 +127,8 @@ class Keyspaces:
     def apply(self, header: TxnHeader, txn: KeysTxn) -> int:
         """Carry out a committed transaction; returns what it adds to the state's digest.
 
-        With more work than there is room for, it raises `Later` and has changed nothing."""
+        With more work than there is room for, it raises `Later`, and has changed nothing but
+        the keys of leases.  The next call has to be for the same transaction."""
         keys = self.spaces.get(txn.space)
         is_new = keys is None
         if keys is None:
