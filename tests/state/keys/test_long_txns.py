@@ -160,13 +160,13 @@ def test_a_compaction_may_follow_a_transaction_that_has_used_up_the_pass():
     spaces = Keyspaces()
     watches = KeyWatches(spaces)
     watch = watches.watch(ETCD, name(0), name(COUNT), 0)
-    puts = [nest([put(43 * row + each) for each in range(43)]) for row in range(7)]
-    spaces.room = ROWS_A_PASS + 1
-    spaces.apply(HEADER, write(ETCD, TxnRequest(success=puts)))
+    spaces.apply(HEADER, write(ETCD, TxnRequest(success=[put(each) for each in range(100)])))
+    each = etcd.OPERATION_WEIGHT + 100
+    spaces.room = 30 * each + 1
+    spaces.apply(HEADER, write(ETCD, TxnRequest(success=[get(0, 100)] * 31)))
     with pytest.raises(Later):
         watches.save_before(ETCD, 2)
-    assert watches.take() == [watch] and len(watches.read(watch, COUNT).changes) == 7 * 43
-    assert spaces.room == 0
+    assert watches.take() == [watch] and len(watches.read(watch, COUNT).changes) == 100
 
 
 def test_the_lists_of_a_draft_are_freed_one_in_each_later_pass():
