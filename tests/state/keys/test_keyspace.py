@@ -415,3 +415,11 @@ def test_the_lists_of_a_long_write_are_freed_one_in_each_later_pass():
     spaces.apply(header, write(ETCD, pb.LeaseRevokeRequest(ID=1)))
     assert spaces.count == 0
     assert 3 <= len(list(iter(spaces.free, False))) <= 10
+
+
+def test_a_count_looks_at_no_block_before_its_range():
+    """A transaction counts each range once more, to weigh it: also that of etcd's mutex."""
+    table = Table()
+    table.extend([pack(b"%04d" % number, 1, 1, 1, b"", 0) for number in range(3 * BLOCK)])
+    table._blocks[0] = None
+    assert table.number(b"%04d" % (BLOCK + 1), b"%04d" % (2 * BLOCK + 2)) == BLOCK + 1

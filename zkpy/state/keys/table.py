@@ -180,20 +180,21 @@ class Table:
         return found
 
     def number(self, start: bytes, end: bytes | None) -> int:
-        """How many rows `between` would find: a look at each block, not at each row."""
-        number = (self.count if end is None else self._before(end)) - self._before(start)
-        return max(number, 0)
+        """How many rows `between` would find: a look at each of their blocks, not at each row."""
+        if end is not None and end <= start:
+            return 0
+        first = bisect_left(self._lasts, start)
+        return self._before(end, first) - self._before(start, first)
 
-    def _before(self, key: bytes) -> int:
-        """How many rows have a lower key."""
-        at = bisect_left(self._lasts, key)
-        if at == len(self._lasts):
-            return self.count
-        number: i64 = _place(self._blocks[at].rows, key)
-        i: i64 = 0
-        while i < at:
-            number += len(self._blocks[i].rows)
-            i += 1
+    def _before(self, key: bytes | None, first: i64) -> int:
+        """How many rows have a lower key, from the block `first` on.  None is behind all keys."""
+        at: i64 = len(self._lasts) if key is None else bisect_left(self._lasts, key)
+        number: i64 = 0
+        if key is not None and at < len(self._lasts):
+            number = _place(self._blocks[at].rows, key)
+        while first < at:
+            number += len(self._blocks[first].rows)
+            first += 1
         return number
 
     def freeze(self) -> "Table":
