@@ -1,16 +1,22 @@
 """A transaction with much work takes several passes, and shows only in the last one."""
 
 import random
+import sys
 from contextlib import suppress
+from itertools import pairwise
 
 import pytest
 
 from tests.state.keys.test_consul import ONE, Store, visible
+from zkpy.replica.keys.watches import KeyWatches
 from zkpy.state.keys import etcd
 from zkpy.state.keys.keyspace import Keyspace
+from zkpy.state.keys.keyspaces import ETCD, Keyspaces, write
 from zkpy.state.keys.work import FEW, ROWS_A_PASS, Later, Work
 from zkpy.wire.consul import Verb
 from zkpy.wire.etcd import (
+    Compare,
+    CompareResult,
     DeleteRangeRequest,
     LeaseGrantRequest,
     PutRequest,
@@ -18,9 +24,11 @@ from zkpy.wire.etcd import (
     RequestOp,
     TxnRequest,
 )
+from zkpy.wire.txn import LEADER, TxnHeader
 
 COUNT = 2 * ROWS_A_PASS
 LEASE = 7
+HEADER = TxnHeader(0, 0, LEADER, 0, 0, 0)
 
 
 def name(number):
@@ -133,3 +141,89 @@ def test_consul_deletes_a_tree_behind_a_write_in_passes(fails):
     assert passes > 2 and bool(answer.errors) == fails
     assert answer == at_once.do(*operations)
     assert visible(store.keys) == visible(at_once.keys)
+
+
+def test_the_first_transaction_of_a_keyspace_adds_the_same_to_the_digest_in_passes():
+    puts = [nest([put(60 * row + each) for each in range(60)]) for row in range(10)]
+    spaces, txn, added = Keyspaces(), write(ETCD, TxnRequest(success=puts)), None
+    in_use = []
+    while added is None:
+        in_use.append(spaces.in_use)
+        spaces.room = ROWS_A_PASS
+        with suppress(Later):
+            added = spaces.apply(HEADER, txn)
+    assert added == Keyspaces().apply(HEADER, txn) == spaces.get(ETCD).digest
+    assert len(in_use) > 1 and not any(in_use), "a snapshot would have the empty keyspace"
+
+
+def test_a_compaction_may_follow_a_transaction_that_has_used_up_the_pass():
+    spaces = Keyspaces()
+    watches = KeyWatches(spaces)
+    watch = watches.watch(ETCD, name(0), name(COUNT), 0)
+    spaces.apply(HEADER, write(ETCD, TxnRequest(success=[put(each) for each in range(100)])))
+    each = etcd.OPERATION_WEIGHT + 100
+    spaces.room = 30 * each + 1
+    spaces.apply(HEADER, write(ETCD, TxnRequest(success=[get(0, 100)] * 31)))
+    with pytest.raises(Later):
+        watches.save_before(ETCD, 2)
+    assert watches.take() == [watch] and len(watches.read(watch, COUNT).changes) == 100
+
+
+def test_the_lists_of_a_draft_are_freed_one_in_each_later_pass():
+    spaces = Keyspaces()
+    spaces.spaces[ETCD] = keys = filled()
+    row = keys.table.get(name(FEW))
+    gone = RequestOp(request_delete_range=DeleteRangeRequest(key=name(0), range_end=name(COUNT)))
+    spaces.apply(HEADER, write(ETCD, TxnRequest(success=[put(COUNT), gone])))
+    holders, is_more = [sys.getrefcount(row)], True
+    while is_more:
+        is_more = spaces.free()
+        holders.append(sys.getrefcount(row))
+    assert {before - after for before, after in pairwise(holders)} == {0, 1}
+
+
+class Counted(list):
+    """Counts the items that loops take from it."""
+
+    taken = 0
+
+    def __iter__(self):
+        for each in super().__iter__():
+            self.taken += 1
+            yield each
+
+
+def test_a_transaction_chooses_its_operations_in_the_first_pass_alone():
+    def taken(count):
+        keys, puts = filled(), Counted(put(number) for number in range(count))
+        holds = Compare(key=name(0), range_end=name(COUNT), result=CompareResult.GREATER)
+        request = TxnRequest(compare=[holds], success=puts)
+        assert in_passes(keys, lambda: etcd.apply(keys, request))[0].succeeded
+        return puts.taken / count
+
+    assert taken(ROWS_A_PASS) == taken(1)
+
+
+def test_operations_are_not_all_weighed_in_each_pass():
+    keys, weighed = Keyspace(), []
+
+    def weigh(keyspace, operation):
+        weighed.append(operation)
+        return FEW
+
+    results, passes = in_passes(keys, lambda: keys.carry_out_each([*range(99)], noted, weigh))
+    assert results == [*range(99)] and len(weighed) < 10 * passes
+
+
+def noted(keyspace, operation):
+    return operation
+
+
+def test_a_request_is_decoded_in_its_first_pass_alone():
+    puts = [nest([put(60 * row + each) for each in range(60)]) for row in range(10)]
+    spaces, txn = Keyspaces(), write(ETCD, TxnRequest(success=puts))
+    spaces.room = ROWS_A_PASS
+    with pytest.raises(Later):
+        spaces.apply(HEADER, txn)
+    spaces.apply(HEADER, write(ETCD, TxnRequest()))  # it stands for the same, and is not read
+    assert spaces.count == 600

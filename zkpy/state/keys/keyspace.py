@@ -159,7 +159,8 @@ class Keyspace:
         self.changed = False
         """Whether the present transaction has changed something."""
         self.leases_differ = False
-        """Whether a long write has begun, and leases have the keys of its result already."""
+        """Whether a long write has begun, so that leases may have gained or lost keys that the
+        table does not show yet."""
         self.granted: list[int] = []
         """Leases that the present or last transaction has granted."""
         self.ended: list[tuple[int, int]] = []
@@ -181,7 +182,7 @@ class Keyspace:
         return (self._sum + self.revision * _REVISION + self.compacted * _COMPACTED) & MASK
 
     def freeze(self) -> "Keyspace":
-        """The keys as they are now, for reads; without leases."""
+        """The keys as they are now, for a read or a draft; without leases."""
         frozen = Keyspace()
         frozen.table = self.table.freeze()
         frozen.history = self.history.copy()
@@ -301,7 +302,9 @@ class Keyspace:
     def change_each(
         self, keys: list[bytes], act: Callable[["Keyspace", bytes], None], weight: int
     ) -> None:
-        """Have `act(keyspace, key)` make changes for each key.  The caller sees to the leases."""
+        """Have `act(keyspace, key)` make changes for each key.
+
+        A draft knows no leases here, so the caller has to correct their keys afterwards."""
         if self._work_on(weight * len(keys)) is None:
             for key in keys:
                 act(self, key)
@@ -314,11 +317,12 @@ class Keyspace:
         act: Callable[["Keyspace", Any], Any],
         weigh: Callable[["Keyspace", Any], int],
     ) -> list[Any]:
-        """The results of `act(keyspace, operation)`, which may raise `Later` before its own first
-        change, and neither grants nor ends a lease.  `weigh` says how many rows it looks at."""
+        """Call `act(keyspace, operation)` for each operation; returns the results.
+
+        `act` may raise `Later` before its own first change, and must neither grant nor end a lease.
+        `weigh` says about how many rows an operation looks at."""
         work = self.work
-        weights = [weigh(self, each) for each in operations] if len(operations) > 1 else []
-        if work is None or sum(weights) <= ROWS_A_PASS:
+        if work is None or len(operations) < 2 or self._fit_a_pass(operations, weigh):
             return [act(self, each) for each in operations]
         results: list[Any] = work.task([]).made
         task = work.task(None)
@@ -328,6 +332,7 @@ class Keyspace:
         draft.leases = self.leases
         for at in range(len(results), len(operations)):
             work.take(0)
+            weight = weigh(draft, operations[at])
             draft.work = own = draft.work or Work()
             own.begin(work.room)
             try:
@@ -335,15 +340,23 @@ class Keyspace:
             finally:
                 work.room = own.room
                 self.leases_differ |= draft.changed or draft.leases_differ
-            work.room -= min(weights[at], FEW)  # so few rows take no room themselves
+            work.room -= min(weight, FEW, work.room)  # `act` counts only longer lists
             draft._spent += own.all_made()
             draft.work = None
         if draft.changed:
             self._adopt(draft)
         return results
 
+    def _fit_a_pass(self, operations: list[Any], weigh: Callable[["Keyspace", Any], int]) -> bool:
+        rows = 0
+        for each in operations:
+            rows += weigh(self, each)
+            if rows > ROWS_A_PASS:
+                return False
+        return True
+
     def _draft(self) -> "Keyspace":
-        """Its changes reach the index at once: no read looks at that."""
+        """A copy to make changes in.  They reach the index at once, but only writes use that."""
         draft = self.freeze()
         draft.index, draft._is_draft = self.index, True
         return draft
@@ -352,6 +365,7 @@ class Keyspace:
         assert self.work is not None
         for spent in (self.table, self.history, *draft._spent):
             self.work.task(spent)  # for `retire`
+        draft._spent = []
         self.table, self.history = draft.table, draft.history
         self.changed, self.leases_differ = draft.changed, False
         self.history_bytes += draft.history_bytes

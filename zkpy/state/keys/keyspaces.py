@@ -13,7 +13,7 @@ from mypy_extensions import mypyc_attr
 from zkpy.state.keys import consul, etcd
 from zkpy.state.keys.keyspace import Keyspace
 from zkpy.state.keys.refusals import MALFORMED, Refusal
-from zkpy.state.keys.work import ALL, Work
+from zkpy.state.keys.work import ALL, Later, Work
 from zkpy.wire.consul import ConsulRequest, ConsulResponse
 from zkpy.wire.errors import RemoteProtocolError
 from zkpy.wire.etcd import (
@@ -94,7 +94,7 @@ class KeysListener(ABC):
 class Keyspaces:
     """Number -> keyspace, in order of their first transactions."""
 
-    __slots__ = ("_empty", "_work", "listener", "room", "spaces")
+    __slots__ = ("_empty", "_request", "_work", "listener", "room", "spaces")
 
     def __init__(self) -> None:
         self._empty = Keyspace()
@@ -104,6 +104,8 @@ class Keyspaces:
         """So many rows may transactions still look at in this pass: see `zkpy.state.keys.work`."""
         self._work = Work()
         """That of the transaction to be applied next."""
+        self._request: Write | None = None
+        """Its request, if an earlier pass has decoded it."""
 
     @property
     def in_use(self) -> bool:
@@ -125,8 +127,10 @@ class Keyspaces:
     def apply(self, header: TxnHeader, txn: KeysTxn) -> int:
         """Carry out a committed transaction; returns what it adds to the state's digest.
 
-        With more work than there is room for, it raises `Later` and has changed nothing."""
+        With more work than there is room for, it raises `Later`, and has changed nothing but
+        the keys of leases.  The next call has to be for the same transaction."""
         keys = self.spaces.get(txn.space)
+        is_new = keys is None
         if keys is None:
             self.spaces[txn.space] = keys = Keyspace()
             before = 0
@@ -141,9 +145,13 @@ class Keyspaces:
             answer = refusal.with_traceback(None)
         except RemoteProtocolError:
             answer = Refusal(*MALFORMED)
+        except Later:
+            if is_new:  # even an empty keyspace adds to the digest
+                del self.spaces[txn.space]
+            raise
         finally:
             keys.work = None
-        self.room = self._work.room
+        self.room, self._request = self._work.room, None
         if self._work.has_begun:
             keys.retire(self._work)
             self._work = Work()
@@ -152,7 +160,8 @@ class Keyspaces:
         return keys.digest - before
 
     def _decide(self, keys: Keyspace, header: TxnHeader, txn: KeysTxn) -> Response:
-        request, listener = request_of(txn), self.listener
+        self._request = request = self._request or request_of(txn)
+        listener = self.listener
         if listener is not None and not self._work.has_begun:
             listener.deciding(txn.space, request)
         keys.begin()
