@@ -187,9 +187,8 @@ def test_a_long_pass_is_forwarded_in_pieces(outstanding_bytes, count):
     leader would drop the follower.  Writes that are known to be long are sent one by one."""
     requests = SimpleNamespace(outstanding=SimpleNamespace(bytes=outstanding_bytes))
     sent = []
-    nobody = None
     zab = SimpleNamespace(send=lambda sid, data: sent.append(data))
-    backend = LearnerBackend(3, 1, zab, requests, nobody, nobody, 0)
+    backend = LearnerBackend(3, 1, zab, requests, handshakes=None, links=None, now=0)
     body = records.SetDataRequest("/x", bytes(FORWARD_BYTES_MAX // 3), -1)
     for number in range(10):
         backend.submit(TxnHeader(1, 1, 2, 1, number, 0), OpCode.SET_DATA, body, ())
@@ -275,8 +274,7 @@ def test_a_learner_passes_the_refusal_on():
     told = []
     side = SimpleNamespace(refused=lambda number, code: told.append((number, code)))
     zab = None
-    nobody = None
-    backend = LearnerBackend(3, 1, zab, side, nobody, nobody, 0)
+    backend = LearnerBackend(3, 1, zab, side, handshakes=None, links=None, now=0)
     backend.receive(2, forwarding.Refused(7, THROTTLED))
     assert told == [], "it is not the leader's"
     backend.receive(3, forwarding.Refused(7, THROTTLED))

@@ -50,7 +50,7 @@ def test_first_requests_import_nothing_on_the_loop(tmp_path):
 
 @pytest.mark.served
 def test_the_catalog_is_imported_before_the_loop_runs(tmp_path):
-    pytest.importorskip("dns")
+    pytest.importorskip("dns", reason="catalogDnsPort needs dnspython")
     more = "catalogPort={}\ncatalogDnsPort={}\n".format(*free_ports(2))
     with RealServer(tmp_path, (sys.executable, "-c", TELLING), more=more) as server:
         log = server.log.read_text()

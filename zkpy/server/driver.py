@@ -42,8 +42,8 @@ SOON_MS: Final = 1000
 INBOX_BYTES: Final = 16 * 1024
 """With so many bytes from clients, the core gets them before the pass: about 100 writes."""
 CROWD: Final = 16
-"""If so many clients write again in the first round of the loop after a commit, more are about to:
-the pass waits for one more round, so that they get into the same batch.  With 64 clients, that
+"""If so many clients send in the first round of the loop after a commit, others usually follow.
+The pass then waits one more round, so that their writes share a batch.  With 64 clients, that
 saves 5 % of the processor time."""
 WEIGH_BYTES: Final = 32 * 1024 * 1024
 CLOSES_PER_PASS: Final = 50

@@ -159,7 +159,7 @@ class ClientLink(Queued):
         self.last_opcode = 0
         self.last_xid = -1
         self.last_zxid = 0
-        """That of the last frame sent; without meaning if this is the reply to the handshake."""
+        """The zxid in the last frame sent.  The reply to the handshake has other bytes there."""
         self.received = 0
         self.sent = 0
         self.wrote = False

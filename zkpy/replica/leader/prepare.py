@@ -185,7 +185,7 @@ class Preparer:
         pending = self._pending
         key: Any = header.session  # one object: an `int` would become one for each look-up
         known = key in self._sessions or key in pending.opening
-        if not known or (pending.closing and key in pending.closing):
+        if not known or key in pending.closing:
             if header.number < 0 and not known:
                 return  # local to the server of origin, which vouches for it
             raise ZkError(ErrorCode.SESSION_EXPIRED)

@@ -5,7 +5,7 @@ since the last compaction, oldest first: old watches and reads of old revisions 
 shares its rows with the table, so it costs little more than the row that it replaced.
 
 A lease owns keys, which end with it.  How long it lasts without a sign of its client is the
-leader's matter, as with sessions (`replica.keys.leases`).
+leader's matter, as with sessions (`replica.keys.leader`).
 
 Theory of operation.  `begin`, then changes, reads in between, then `end`: all changes between get
 the next revision.  Nothing here refuses: the rules of a protocol do that before the first change.
