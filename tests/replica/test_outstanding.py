@@ -1,6 +1,6 @@
 """The outstanding: which request waits for which commit."""
 
-from zkpy.replica.clients.outstanding import Outstanding, Queued
+from zkpy.replica.clients.outstanding import SLOTS, Outstanding, Queued
 from zkpy.wire.client import Request
 from zkpy.wire.codes import OpCode
 from zkpy.wire.txn import TxnHeader
@@ -25,6 +25,23 @@ def test_a_commit_finds_its_waiting_request_once():
     assert found is link.queue[1] and found.link is link
     assert outstanding.match(header(numbers[1])) is None
     assert len(outstanding) == 2
+
+
+def test_more_writes_than_slots_are_found_in_any_order(rng):
+    outstanding, link, gone = Outstanding(SERVER, INCARNATION), Queued(), Queued()
+    waiting = {}
+    for _ in range(3):
+        for _ in range(SLOTS + 1):
+            number = outstanding.admit_write(link, request(1))
+            waiting[number] = link.queue[-1]
+        orphan = outstanding.admit_write(gone, request(1))
+        outstanding.forget(gone)
+        assert outstanding.take(orphan) is None
+        for number in rng.sample(sorted(waiting), SLOTS // 2):
+            assert outstanding.take(number) is waiting.pop(number)
+            assert outstanding.take(number) is None
+        assert len(outstanding) == len(waiting)
+        assert all(outstanding.find(header(number)) is waiting[number] for number in waiting)
 
 
 def test_numbers_rise_over_all_connections_and_are_never_used_again():

@@ -9,9 +9,14 @@ and xid, because clients restart their xids on every connection.
 """
 
 from dataclasses import dataclass
+from typing import Final
 
 from zkpy.wire.client import Request
 from zkpy.wire.txn import NO_NUMBER, TxnHeader
+
+SLOTS: Final = 2048
+"""A power of two; more writes are seldom outstanding."""
+_SLOT: Final = SLOTS - 1
 
 
 class Queued:
@@ -66,13 +71,17 @@ class Outstanding:
         self.bytes = 0
         """Bytes of all outstanding writes.  Those of closed connections count, because they still
         take room between here and the leader."""
-        self._writes: dict[int, Waiting] = {}
+        self._count = 0
+        self._slots: list[Waiting | None] = [None] * SLOTS
+        """Writes by the last bits of their numbers.  With a dictionary, a write takes 2 % more."""
+        self._others: dict[int, Waiting] = {}
+        """Those whose slot was taken."""
         self._orphans: dict[int, int] = {}
         """Writes of closed connections: number -> bytes."""
 
     def __len__(self) -> int:
         """How many writes are outstanding."""
-        return len(self._writes)
+        return self._count
 
     def admit_write(self, link: Queued, request: Request) -> int:
         """Queue a write; returns its forward number."""
@@ -80,7 +89,11 @@ class Outstanding:
         number = self.last_number
         size = request.size + link.identity_bytes
         waiting = Waiting(link, request, number, size)
-        self._writes[number] = waiting
+        if self._slots[number & _SLOT] is None:
+            self._slots[number & _SLOT] = waiting
+        else:
+            self._others[number] = waiting
+        self._count += 1
         self.bytes += size
         link.queue.append(waiting)
         return number
@@ -98,7 +111,23 @@ class Outstanding:
     def find(self, header: TxnHeader) -> Waiting | None:
         """As `match`, but the request stays outstanding."""
         is_own = header.origin == self.server and header.incarnation == self.incarnation
-        return self._writes.get(abs(header.number)) if is_own else None
+        return self._get(abs(header.number)) if is_own else None
+
+    def _get(self, number: int) -> Waiting | None:
+        waiting = self._slots[number & _SLOT]
+        if waiting is not None and waiting.number == number:
+            return waiting
+        return self._others.get(number)
+
+    def _remove(self, number: int) -> Waiting | None:
+        waiting = self._get(number)
+        if waiting is not None:
+            self._count -= 1
+            if self._slots[number & _SLOT] is waiting:
+                self._slots[number & _SLOT] = None
+            else:
+                del self._others[number]
+        return waiting
 
     def take(self, number: int) -> Waiting | None:
         """The request with this forward number; None if its connection is closed.
@@ -106,17 +135,16 @@ class Outstanding:
         A write of a local session travels with the negative of its number."""
         if number < 0:
             number = -number
-        waiting = self._writes.get(number)
+        waiting = self._remove(number)
         if waiting is None:
             self.bytes -= self._orphans.pop(number, 0)
         else:
-            del self._writes[number]  # mypyc has no fast `pop`
             self.bytes -= waiting.size
         return waiting
 
     def forget(self, link: Queued) -> None:
         """Forget a closed connection.  Its writes may still commit, without an answer."""
         for waiting in link.queue:
-            if self._writes.pop(waiting.number, None) is not None:
+            if self._remove(waiting.number) is not None:
                 self._orphans[waiting.number] = waiting.size
         link.queue.clear()

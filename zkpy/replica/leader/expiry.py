@@ -115,6 +115,11 @@ class SessionExpiry:
         tracked = self._tracked.get(session)
         return tracked.owner if tracked is not None else None
 
+    def is_on(self, session: Any, server: int) -> bool:
+        """Whether the session is tracked, and that server has its connection."""
+        tracked = self._tracked.get(session)
+        return tracked is not None and tracked.owner == server
+
     def time_left(self, session: int, now: int) -> int | None:
         """How many ms the session has left, if nothing more is heard; None if it is not tracked."""
         tracked = self._tracked.get(session)

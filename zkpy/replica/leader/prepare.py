@@ -32,6 +32,7 @@ from zkpy.wire import operations, records
 from zkpy.wire.codes import CreateMode, ErrorCode, OpCode, Perm
 from zkpy.wire.errors import RemoteProtocolError
 from zkpy.wire.forwarding import Identities
+from zkpy.wire.hot_records import SetDataRequest
 from zkpy.wire.jute import Record
 from zkpy.wire.records import ACL, OPEN_ACL, OpenSession
 from zkpy.wire.txn import (
@@ -163,10 +164,13 @@ class Preparer:
         `body` is the request's record, None where the opcode has none.  The changes are pending
         until `Pending.seal` or `refuse`.
         """
-        handler = _PREPARE.get(opcode)
-        if handler is None:  # only a broken learner forwards such a request
-            return ErrorTxn(ErrorCode.UNIMPLEMENTED)
         try:
+            if type(body) is SetDataRequest:  # a call by the table costs 1 % of a write
+                self._check_session(header)
+                return self._set_data(header, body, identities)
+            handler = _PREPARE.get(opcode)
+            if handler is None:  # only a broken learner forwards such a request
+                return ErrorTxn(ErrorCode.UNIMPLEMENTED)
             # These need no session, or check it later.
             if opcode not in (_CREATE_SESSION, _DELETE_CONTAINER, _RECONFIG):
                 self._check_session(header)
@@ -184,6 +188,8 @@ class Preparer:
     def _check_session(self, header: TxnHeader) -> None:
         pending = self._pending
         key: Any = header.session  # one object: an `int` would become one for each look-up
+        if not pending.closing and self._expiry.is_on(key, header.origin):
+            return  # only open sessions are tracked; the look-ups below cost 1.5 % of a write
         known = key in self._sessions or key in pending.opening
         if not known or key in pending.closing:
             if header.number < 0 and not known:
