@@ -47,6 +47,7 @@ COMPILED = (
     "zkpy/server/clock.py",
     "zkpy/server/in_process_link.py",
     "zkpy/server/disk/log_disk.py",
+    "zkpy/server/disk/overlap.py",
     "zkpy/server/serving/tcp.py",
     "zkpy/state/*.py",
     "zkpy/state/*/*.py",

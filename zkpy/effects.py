@@ -173,6 +173,13 @@ class DiskBatch:
         self.number = number
         self.steps = steps
 
+    def count_entries(self) -> int:
+        count = 0
+        for step in self.steps:
+            if isinstance(step, Append):
+                count += len(step.entries)
+        return count
+
 
 @dataclass(slots=True)
 class SnapshotBegin:

@@ -103,6 +103,9 @@ class FakeCore:
         self._in_flight = {}
         return self._next_batch()
 
+    def hurry(self, enough, now):
+        """No write waits for others."""
+
     def _next_batch(self):
         if self._in_flight or not self._unsaved:
             return None

@@ -68,6 +68,7 @@ async def test_the_pass_waits_one_round_for_a_crowd_after_a_commit(after_commit,
         await bench.run_pass()
         if after_commit:
             bench.server.driver.saved(1)
+            await asyncio.sleep(0)
         settled = bench.core.passes
         for _ in range(rounds):  # the crowd goes on, and the pass does not wait again
             assert bench.core.passes == settled
@@ -160,7 +161,7 @@ async def test_a_past_deadline_asks_for_another_pass():
 
 
 async def test_long_work_gets_one_pass_in_each_loop_turn():
-    """Also after saved batches, whose passes come before the one that was asked for."""
+    """Also if saved batches ask for passes."""
     async with Bench() as bench:
         bench.core.deadline = lambda: 0
         for number in range(5):

@@ -597,6 +597,15 @@ class BatchingLeader:
         assert self.leave() == 0
 
 
+def test_enough_proposals_can_be_hurried_once_the_last_batch_is_committed():
+    leader = BatchingLeader()
+    leader.let_wait(2)
+    assert not leader.zab.hurry(3) and leader.leave() == 0
+    assert leader.zab.hurry(2) and leader.leave() == 2
+    leader.propose(2)
+    assert not leader.zab.hurry(2) and leader.leave() == 0
+
+
 def test_a_batch_waits_for_the_commit_of_the_last_one():
     leader = BatchingLeader()
     leader.propose(2)

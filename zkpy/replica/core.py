@@ -350,6 +350,17 @@ class Replica(ClientServer):
         self._advance(now)
         self.zab.saved(number, now)
         self._unsettled = True
+        return self._take_batch(now)
+
+    def hurry(self, enough: int, now: int) -> DiskBatch | None:
+        """A batch of the writes that wait for others, if they are `enough` and the disk is free.
+
+        Only for a server without links: in an ensemble, the own disk does not tell what a batch
+        costs, or how long its commit takes."""
+        is_alone = not self.zab.member.links
+        return self._take_batch(now) if is_alone and self.zab.hurry(enough) else None
+
+    def _take_batch(self, now: int) -> DiskBatch | None:
         # A learner may have adopted a new log, which the state here does not belong to yet.
         leads = self.zab.role is Role.LEADING and self._backend_key() == self._entered
         return self.zab.take_batch(*self._vouched_digest(), now) if leads else None

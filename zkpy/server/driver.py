@@ -6,7 +6,7 @@ to clients, snapshot steps to their thread.
 
 The first input asks for a pass, which runs after all inputs that are at hand.  So requests that
 arrived together are one proposal, one log write, and one write per client.  Nothing here is done
-per request.
+per request.  With a quick disk, a batch may leave before the pass: see `disk.overlap`.
 
 System calls and other work do not alternate, because each call pushes that work out of the
 processor's caches.  The core gets the bytes of many clients in a row, and their replies are sent in
@@ -28,6 +28,7 @@ from typing import Final, Protocol
 from zkpy.admin.metrics import Metrics
 from zkpy.effects import DiskBatch, Ready, SnapshotStep
 from zkpy.server.clock import NS_PER_MS, monotonic_ms, monotonic_ns
+from zkpy.server.disk.overlap import NEVER, Overlap
 from zkpy.server.http.step_runner import StepRunner
 from zkpy.server.log_limits import FailureLog
 from zkpy.server.serving.fourletter import WordAnswers
@@ -83,6 +84,9 @@ class Core(Protocol):
     def receive_reader(self, reader: int, kind: int, body: bytes, now: int) -> None: ...
     def saved(self, number: int, now: int) -> DiskBatch | None:
         """Returns the next batch, which is to be written at once."""
+
+    def hurry(self, enough: int, now: int) -> DiskBatch | None:
+        """The same, if so many writes wait for more."""
 
     def snapshot_saved(self, zxid: int, now: int) -> None: ...
     def handle_timer(self, now: int) -> None: ...
@@ -160,9 +164,10 @@ class Others(Protocol):
 class Driver:
     """One core on one event loop.
 
-    `submit` and `submit_snapshot` hand work to the disk; the second one returns whether more would
-    be too much for now, until `resume_snapshot` is called.  `answer` answers a four-letter word.
-    `on_halt` is called once, with the reason why the server must end.
+    `submit` and `submit_snapshot` hand work to the disk.  The first returns whether the kernel
+    writes the batch; the second whether more would be too much for now, until `resume_snapshot` is
+    called.  `answer` answers a four-letter word.  `on_halt` is called once, with the reason why the
+    server must end.
 
     driver = Driver(replica, asyncio.get_running_loop(), metrics=Metrics(), submit=..., ...)
     driver.start()
@@ -176,7 +181,7 @@ class Driver:
         loop: asyncio.AbstractEventLoop,
         *,
         metrics: Metrics,
-        submit: Callable[[DiskBatch], None],
+        submit: Callable[[DiskBatch], bool],
         submit_snapshot: Callable[[SnapshotStep], bool],
         answer: Callable[[str], Iterator[bytes]],
         on_halt: Callable[[str], None],
@@ -204,6 +209,9 @@ class Driver:
         self._due = False
         self._queued = False
         """The event loop will call `_pass_if_due`."""
+        self._durable: int | None = None
+        """The number of a batch that is saved, and that the core has still to learn of."""
+        self._overlap = Overlap()
         self._after_commit = False
         """A batch was saved since the last call of `_pass_if_due`."""
         self._passes = 0
@@ -278,8 +286,12 @@ class Driver:
         if self.stopped:
             return
         receive, now = self._core.receive_client, monotonic_ms()
+        may_split = len(inbox) >= CROWD and self._overlap.enough != NEVER
+        middle = inbox[len(inbox) // 2][0] if may_split else None
         try:
             for link, data in inbox:
+                if link is middle:  # the first half of a crowd may have a batch of its own
+                    self._save(self._core.hurry(self._overlap.enough, now))
                 if receive(link.number, data, now):
                     self._held[link.number] = link
                     self._metrics.connections_held += 1
@@ -350,23 +362,11 @@ class Driver:
         self._guard(self._core.go_on, monotonic_ms())
 
     def saved(self, number: int) -> None:
-        """A log batch is durable.
-
-        The disk gets the next batch first.  It writes that while the pass, which follows at once,
-        applies and answers this one.
-        """
-        self.deliver()
-        if self.stopped:
-            return
-        try:
-            following = self._core.saved(number, monotonic_ms())
-        except Exception:
-            self._fail()
-            return
-        if following is not None:
-            self._submit(following)
-        self._pass()
-        self._after_commit = True
+        """A log batch is durable.  The pass tells the core, so that the next batch has all writes
+        that arrive in this round of the loop."""
+        self._durable = number
+        self._overlap.saved(monotonic_ns())
+        self.request_pass()
 
     def set_low_space(self, low: bool) -> None:
         """The disk is nearly full, or has room again."""
@@ -416,7 +416,7 @@ class Driver:
         if expects_more:
             self.deliver()
             self.request_pass()
-        elif self._due:  # `saved` or the timer may have run it already
+        elif self._due:  # the timer may have run it already
             self._pass()
 
     def _pass(self) -> None:
@@ -425,9 +425,29 @@ class Driver:
             return
         self._due = False
         try:
-            self._run_pass(monotonic_ns())
+            self._save_and_run(monotonic_ns())
         except Exception:
             self._fail()
+
+    def _save_and_run(self, now_ns: int) -> None:
+        """The disk gets the next batch first.  It writes that while the pass applies and answers
+        the one that is durable."""
+        core, overlap, now = self._core, self._overlap, now_ns // NS_PER_MS
+        durable, self._durable = self._durable, None
+        if durable is not None:
+            self._save(core.saved(durable, now) or core.hurry(overlap.enough, now))
+        elif now_ns > overlap.overdue_at:
+            self._save(core.hurry(1, now))
+        if self.stopped:  # the disk has failed
+            return
+        self._run_pass(now_ns)
+        if durable is not None:
+            overlap.answered(now_ns, monotonic_ns())
+            self._after_commit = True
+
+    def _save(self, batch: DiskBatch | None) -> None:
+        if batch is not None:
+            self._overlap.submitted(batch, self._submit(batch), monotonic_ns())
 
     def _run_pass(self, now_ns: int) -> None:
         core, now = self._core, now_ns // NS_PER_MS
@@ -448,8 +468,7 @@ class Driver:
     def _carry_out(self, ready: Ready, now_ns: int) -> None:
         if self.ensemble is not None:  # first, since the other members' disks are further away
             self.ensemble.carry_out(ready)
-        if ready.disk is not None:
-            self._submit(ready.disk)
+        self._save(ready.disk)
         if ready.clients:
             self._write(ready.clients, ready.updated, now_ns)
         self._closed = 0

@@ -492,11 +492,13 @@ class Member:
 
     def _saved(self, batch: DiskBatch) -> None:
         now = self.clock.now_ms()
-        following = self.replica.saved(batch.number, now)
-        if following is not None:
-            self.watcher.asked(self, Ready(disk=following))
-            self._submit(following)
+        self._save_at_once(self.replica.saved(batch.number, now) or self.replica.hurry(2, now))
         self._request_pass()
+
+    def _save_at_once(self, batch: DiskBatch | None) -> None:
+        if batch is not None:
+            self.watcher.asked(self, Ready(disk=batch))
+            self._submit(batch)
 
     def _submit_snapshot(self, step: SnapshotStep) -> None:
         self._snapshot_steps.append(step)
@@ -542,7 +544,9 @@ class Member:
     def _client_data(self, link: int, data: bytes) -> None:
         if link in self._sockets:
             self.watcher.heard_client(self, link)
-            self.replica.receive_client(link, data, self.clock.now_ms())
+            now = self.clock.now_ms()
+            self.replica.receive_client(link, data, now)
+            self._save_at_once(self.replica.hurry(2, now))
             self._request_pass()
 
     def _client_down(self, link: int) -> None:

@@ -4,7 +4,8 @@ Each batch costs every member a write, a sync and some messages, for one proposa
 So new proposals first wait until the last batch is committed. Then they wait for more: the clients
 that it answered send their next writes at once, and a batch of the few that came early would hold
 up all others. Neither wait is longer than `patience_ms`, since some members may be far away, and
-some clients have nothing more to write. A client that writes alone never waits.
+some clients have nothing more to write. A client that writes alone never waits. A server with a
+quick disk may end the second wait early (`hurry`).
 """
 
 from typing import Final
@@ -43,3 +44,7 @@ class Batches:
             return self._until
         self._last, self._wanted, self._until = waiting, NEVER, now + self._patience_ms
         return now
+
+    def hurry(self) -> None:
+        """The proposals that wait leave with the next call of `departure`."""
+        self._wanted = 0

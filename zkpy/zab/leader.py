@@ -729,6 +729,14 @@ class Leading(ActiveRole):
 
     # --- one pass
 
+    def hurry(self, enough: int) -> bool:
+        """If so many proposals wait and the last batch is committed, they wait no longer."""
+        window = self.window
+        if window.gathered < enough or window.committed < window.due:
+            return False
+        self._batches.hurry()
+        return True
+
     def depart(self, now: int) -> None:
         """Send new proposals to the disk and the learners, unless they wait to form a batch."""
         window = self.window

@@ -436,6 +436,11 @@ class Zab:
         snaps, self.member.snaps = self.member.snaps, []
         return snaps
 
+    def hurry(self, enough: int) -> bool:
+        """Let a leader's new proposals leave with the next batch if they are `enough`, instead of
+        waiting for more; returns whether they do."""
+        return isinstance(self.active, Leading) and self.active.hurry(enough)
+
     def take_batch(self, digest_zxid: int, digest: int, now: int) -> DiskBatch | None:
         """The writes that are due, before the other effects of `ready`; None while a batch is
         written."""

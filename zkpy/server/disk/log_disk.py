@@ -82,14 +82,16 @@ class LogDisk:
         if self._kernel is not None:
             self._loop.add_reader(self._kernel.event, self._on_event)
 
-    def submit(self, batch: DiskBatch) -> None:
+    def submit(self, batch: DiskBatch) -> bool:
+        """Returns whether the kernel writes the batch."""
         try:
             begun = self._begin(batch)
         except Exception as failure:
             self._failed(failure)
-            return
+            return False
         if not begun:
             self._worker.submit(batch)
+        return begun
 
     def stop(self, timeout_s: float) -> bool:
         """Let the current batch finish; return whether it has."""
@@ -152,7 +154,7 @@ class LogDisk:
         assert self._batch is not None
         if failure is not None:
             failure.filename = self._path
-        self._add(monotonic_ns() - self._begun_ns, count_entries(self._batch))
+        self._add(monotonic_ns() - self._begun_ns, self._batch.count_entries())
         self._disk.finish(failure)
 
     def _tell(self, number: int) -> None:
@@ -165,7 +167,7 @@ class LogDisk:
     def _write(self, batch: DiskBatch) -> int:
         begun = monotonic_ns()
         self._disk.execute(batch)
-        self._add(monotonic_ns() - begun, count_entries(batch))
+        self._add(monotonic_ns() - begun, batch.count_entries())
         return batch.number
 
     def _add(self, duration_ns: int, entries: int) -> None:
@@ -175,10 +177,6 @@ class LogDisk:
         if duration_ns >= self._warning_ns:
             self._metrics.slow_syncs += 1
             log.warning("writing a batch to the log took %d ms", duration_ns // NS_PER_MS)
-
-
-def count_entries(batch: DiskBatch) -> int:
-    return sum([len(step.entries) for step in batch.steps if isinstance(step, Append)])
 
 
 def is_light(batch: DiskBatch) -> bool:
