@@ -69,7 +69,7 @@ NOT_COMPILED = (
     *("__init__.py", "status.py"),
     *("audit.py", "authentication.py", "bootstrap.py", "digest_md5.py", "disk_watch.py"),
     *("elapsed.py", "election.py", "members_in_files.py", "membership.py", "stuck_election.py"),
-    "sync.py",
+    *("spent.py", "sync.py"),
 )
 """File names that no pattern means.  `status.py` has attrs classes.  The others, and
 `zkpy/server/members`, run once for a batch at most: compiled, they gain 3 % at most."""

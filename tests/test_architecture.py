@@ -199,10 +199,15 @@ def check_imports(module):
             yield f"{module.name}:{line} imports {name}"
 
 
+MAY_SEE_REFERENCES = "zkpy.replica.spent"
+"""It asks `gc` and `sys` what refers to what, in order to free memory in parts."""
+
+
 def check_core_stdlib(module):
+    allowed = PURE_STDLIB | ({"gc", "sys"} if module.name == MAY_SEE_REFERENCES else set())
     for line, name in imports_of(module):
         top = name.split(".")[0]
-        if top in sys.stdlib_module_names and top not in PURE_STDLIB:
+        if top in sys.stdlib_module_names and top not in allowed:
             yield f"{module.name}:{line} imports {name}"
 
 

@@ -1,7 +1,9 @@
 """A role ends at once.  What is left to apply goes on in parts, and then the next role serves."""
 
 import gc
+import sys
 from dataclasses import replace
+from functools import partial
 from itertools import pairwise
 
 import pytest
@@ -9,19 +11,23 @@ import pytest
 from tests.replica.keys.test_requests import KeysClient
 from tests.replica.test_long_txns import create
 from tests.replica.test_reconfig import ONE, TWO, reconfig
+from tests.replica.test_steps import create_all
 from zkpy.membership import parse_configuration
 from zkpy.replica.clients.local import LocalSessionRules
-from zkpy.replica.core import APPLY_CHANGES_MAX, CHECK_MS
-from zkpy.replica.leader.expiry import FREED_AT_ONCE, INHERITED_AT_ONCE
+from zkpy.replica.core import APPLY_CHANGES_MAX
+from zkpy.replica.leader.expiry import INHERITED_AT_ONCE
+from zkpy.replica.spent import FREED_AT_ONCE
 from zkpy.replica.status import status_of
 from zkpy.simulator.single_server import Solo
 from zkpy.state.keys.work import ROWS_A_PASS
+from zkpy.state.snapshot import SnapshotWriter
 from zkpy.wire import etcd as pb
 from zkpy.wire import forwarding
 from zkpy.wire import txn as txns
 from zkpy.wire.codes import ErrorCode, OpCode
 from zkpy.wire.operations import MultiRequest
 from zkpy.wire.records import AuthPacket
+from zkpy.zab.member import SnapAborted, SnapAdopted, SnapData, SnapFinished, SnapStarted
 
 AT_ONCE = 3
 PATHS = [f"/n{number}" for number in range(20 * AT_ONCE)]
@@ -219,27 +225,61 @@ def test_a_leadership_leaves_no_cyclic_garbage(world, client):
     assert found == 0
 
 
+def count_freed(world, act):
+    """How many blocks of memory `act` frees, and then each pass."""
+    blocks = [sys.getallocatedblocks()]
+    act()
+    blocks.append(sys.getallocatedblocks())
+    while world.replica.clients.spent:
+        assert world.replica.deadline() <= world.now
+        world.step()
+        blocks.append(sys.getallocatedblocks())
+    return [before - after for before, after in pairwise(blocks)]
+
+
 def test_the_sessions_of_a_leadership_are_freed_in_parts(world):
-    replica = world.replica
-    for session in range(1, FREED_AT_ONCE + 1):
-        replica.state.open_session(session, 1 << 30, bytes(16))
-    for _ in range(2):
-        give_up(world)
-        world.run()
-        world.advance(100)
-    left = [sum(map(len, replica._spent))]
-    for _ in range(5):
-        world.advance(CHECK_MS)
-        left.append(sum(map(len, replica._spent)))
-    assert left[0] > 0 and not replica._spent
-    assert max(before - after for before, after in pairwise(left)) <= FREED_AT_ONCE
+    count = 3 * FREED_AT_ONCE
+    for session in range(1, count + 1):
+        world.replica.state.open_session(session, 1 << 30, bytes(16))
+    give_up(world)
+    world.run()
+    world.advance(100)
+    world.disk_works = False  # so it does not lead again
+    freed = count_freed(world, partial(give_up, world))
+    assert max(freed) <= FREED_AT_ONCE and sum(freed) >= count
 
 
 def test_leaderships_in_quick_succession_do_not_pile_up_their_sessions(world):
-    replica, count = world.replica, INHERITED_AT_ONCE
-    for session in range(1, count + 1):
-        replica.state.open_session(session, 1 << 30, bytes(16))
+    for session in range(1, FREED_AT_ONCE + 1):
+        world.replica.state.open_session(session, 1 << 30, bytes(16))
     for _ in range(10):
         give_up(world)
         world.run()
-    assert sum(map(len, replica._spent)) == 2 * count
+        assert not world.replica.clients.spent
+
+
+@pytest.mark.parametrize("is_whole", [True, False], ids=["adopted", "aborted"])
+def test_the_state_that_a_snap_leaves_is_freed_in_parts(is_whole):
+    """The server is sent its own state, as if by a leader."""
+    world, count = Solo(), 2 * FREED_AT_ONCE
+    replica, client = world.replica, world.connect()
+    create_all(client, [f"/{number}" for number in range(count)])
+    keys = KeysClient(world)
+    for start in range(0, count, 100):
+        puts = [pb.PutRequest(key=b"%06d" % each) for each in range(start, start + 100)]
+        keys.write(pb.TxnRequest(success=[pb.RequestOp(request_put=put) for put in puts]))
+
+    def tell(event):
+        replica.zab.member.snaps.append(event)
+        replica.handle_timer(world.now)
+
+    writer = SnapshotWriter(replica.state)
+    tell(SnapStarted(writer.zxid))
+    while (chunk := writer.next_chunk(1000)) is not None:
+        tell(SnapData(chunk))
+    tell(SnapFinished(writer.digest))
+    end = SnapAdopted(writer.zxid) if is_whole else SnapAborted()
+    del writer
+    freed = count_freed(world, partial(tell, end))
+    assert max(freed) <= 2 * FREED_AT_ONCE and sum(freed) >= 4 * count
+    assert world.connect().get(f"/{count - 1}").error == 0 and replica.keys.count() == count

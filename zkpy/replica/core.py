@@ -48,7 +48,6 @@ from zkpy.replica.elapsed import ElapsedTime
 from zkpy.replica.keys.requests import KeyRequests, Place, place_of
 from zkpy.replica.keys.roles import LearnerKeys
 from zkpy.replica.leader.backend import LeaderBackend
-from zkpy.replica.leader.expiry import free_some
 from zkpy.replica.leader.prepare import Rules
 from zkpy.replica.learner import LearnerBackend
 from zkpy.replica.long_txns import LongTxns
@@ -204,7 +203,7 @@ class Replica(ClientServer):
         """See `set_low_space`."""
         self.digests: deque[tuple[int, int]] = deque(maxlen=DIGESTS_KEPT)
         """(zxid, digest) at each multiple of `DIGEST_INTERVAL`, for comparing members."""
-        self._sent = SentSnapshots(self.zab, options.limits)
+        self._sent = SentSnapshots(self.zab, options.limits, self.clients.spent)
         self._received = ReceivedSnapshot()
         self._recorded = dict(recovered.digests)
         """zxid -> digest in the log's batch headers, which the replay must reproduce."""
@@ -227,9 +226,6 @@ class Replica(ClientServer):
         """Requests on keys: what etcd's clients ask for."""
         self.clients.requests.keys = self.keys
         self.zab.member.ping_payload = self._ping_payload
-        self._spent: list[dict[int, Any]] = []
-        """Tables of the last leadership.  `_check_machine` frees some rows each second, and the end
-        of the next leadership the rest."""
         self.backend = self._look()
         self._change_role()
         self._apply_committed()
@@ -464,7 +460,7 @@ class Replica(ClientServer):
             self.withheld = False
         self.serving = serving = self._may_serve()
         role = self.zab.role if serving else Role.LOOKING
-        self._spent = self.backend.end() or self._spent
+        self.clients.spent.extend(self.backend.end())
         self.backend = _BACKENDS[role](self)
         self.backend.set_low_space(self.low_space)
         at_once = self.options.limits.operations_at_once
@@ -756,7 +752,7 @@ class Replica(ClientServer):
             "until a leader has sent the state again"
         )
         self._diverged = True
-        self.snapshots.abandon()
+        self.clients.spent.append(self.snapshots.abandon())
         self.zab.on_digest_mismatch(self._now)
         self._enter_backend()
 
@@ -787,16 +783,16 @@ class Replica(ClientServer):
     def _on_snap_adopted(self, event: SnapAdopted) -> None:
         """The disk has adopted the received generation: use its state from now on."""
         self._finish_long()
+        self.clients.spent.extend([self._state, event.spent, self.snapshots.abandon()])
         self._state = self._received.take(event.zxid)
         self._diverged = False
         self._recorded.clear()
         self.digests.clear()
-        self.snapshots.abandon()
         self.clients.adopt_state(self._state)
         self._enter_backend()
 
     def _on_snap_aborted(self, event: SnapAborted) -> None:
-        self._received.abort()
+        self.clients.spent.extend([self._received.abort(), event.spent])
 
     # --- out ---
 
@@ -853,7 +849,6 @@ class Replica(ClientServer):
     def _check_machine(self) -> list[SnapshotStep]:
         """Check clock and disk, once a second."""
         self._check_at = self._now + CHECK_MS
-        free_some(self._spent)
         for warning in self.zab.member.take_warnings():
             self._warnings[warning] = None
             self.clients.notices.append(warning)

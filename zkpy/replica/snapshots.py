@@ -87,11 +87,11 @@ class OwnSnapshots:
             else:
                 self._make_slice(self._writer)
 
-    def abandon(self) -> None:
-        """Drop the snapshot under way, because its state has been replaced."""
-        if self._writer is not None:
-            self._writer.give_up()
-            self._writer = None
+    def abandon(self) -> object:
+        """Drop the snapshot under way, because its state has been replaced.  Returns what may take
+        long to free."""
+        writer, self._writer = self._writer, None
+        return None if writer is None else writer.give_up()
 
     def take_steps(self) -> list[SnapshotStep]:
         steps, self._steps = self._steps, []
@@ -123,8 +123,9 @@ class OwnSnapshots:
 class SentSnapshots:
     """SNAPs sent to learners: one slice per learner and pass, while the learner keeps up."""
 
-    def __init__(self, zab: Zab, limits: Limits) -> None:
+    def __init__(self, zab: Zab, limits: Limits, spent: list[object]) -> None:
         self._zab = zab
+        self._spent = spent
         self._slice_nodes = limits.snapshot_slice_nodes
         self._writers: dict[int, SnapshotWriter] = {}
 
@@ -154,7 +155,7 @@ class SentSnapshots:
     def _forget(self, sid: int) -> None:
         writer = self._writers.pop(sid, None)
         if writer is not None:
-            writer.give_up()
+            self._spent.append(writer.give_up())
 
     def _send_slice(self, sid: int, writer: SnapshotWriter) -> None:
         chunk = writer.next_chunk(self._slice_nodes)
@@ -203,8 +204,11 @@ class ReceivedSnapshot:
         assert state is not None and state.zxid == zxid, "another snapshot was adopted"
         return state
 
-    def abort(self) -> None:
+    def abort(self) -> object:
+        """Returns what has come so far, which may take long to free."""
+        spent = self._reader or self._state
         self._reader = self._state = None
+        return spent
 
 
 def load_state(recovered: Recovered) -> ReplicatedState:

@@ -108,12 +108,11 @@ class SnapshotWriter:
                 copy.advance(nodes * COPIED_PER_ENCODED)
                 return
 
-    def give_up(self) -> None:
-        """Drop the snapshot; no more chunks follow."""
-        for copy in self._copies:
-            copy.give_up()
+    def give_up(self) -> object:
+        """Drop the snapshot; no more chunks follow.  Returns what may take long to free."""
         self._sections.clear()
         self._keys.give_up()
+        return [copy.give_up() for copy in self._copies]
 
     def next_chunk(self, nodes: int) -> bytes | None:
         """The next chunk, of at most `nodes` rows; None when the snapshot is complete."""

@@ -7,7 +7,7 @@ messages from that, so that no order of events can send one too early.
 
 import random
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 from zkpy import zxid as zxids
@@ -119,11 +119,13 @@ class SnapFinished:
 class SnapAdopted:
     zxid: int
     """The new state is in force, at this zxid."""
+    spent: Window | None = field(default=None, compare=False, repr=False)
+    """The log that is not used any more, and may take long to free."""
 
 
 @dataclass(slots=True)
 class SnapAborted:
-    pass
+    spent: Window | None = field(default=None, compare=False, repr=False)
 
 
 SnapEvent = SnapStarted | SnapData | SnapFinished | SnapAdopted | SnapAborted
@@ -523,10 +525,10 @@ class Member:
         """
         if self.staging is None or self.staging.adopting:
             return
+        self.snaps.append(SnapAborted(self.staging.window))
         self.staging = None
         if self.identity is not None:
             self._steps.append(WriteIdentity(self.identity))
-        self.snaps.append(SnapAborted())
 
     def adopt(self) -> None:
         """Name the new generation in the identity record, which puts it in force."""
@@ -542,10 +544,10 @@ class Member:
         )
 
     def _finish_adoption(self, staging: Staging) -> None:
+        self.snaps.append(SnapAdopted(staging.window.base, self.window))
         self.window, self.history, self.digests = staging.window, staging.history, staging.digests
         self.staging = None
         self.suspect = self.wants_snapshot = False
-        self.snaps.append(SnapAdopted(self.window.base))
         self._record_voters()
 
     # --- the disk

@@ -24,6 +24,7 @@ from zkpy.replica.clients.local import LocalSessionRules, LocalSessions
 from zkpy.replica.clients.outstanding import Outstanding, Waiting
 from zkpy.replica.clients.requests import Requests
 from zkpy.replica.clients.watches import Firing
+from zkpy.replica.spent import free_some
 from zkpy.replica.time_slice import TimeSlice
 from zkpy.state.apply import Applied, ReplicatedState
 from zkpy.state.digest import Change
@@ -61,6 +62,8 @@ class Clients:
         self.audit = audit
         """None without an audit log."""
         self.notices: list[str] = []
+        self.spent: list[object] = []
+        """What is not used any more, and later passes free: see `zkpy.replica.spent`."""
         self.links = links = LinkTable(limits.frame_bytes_max, self._forget)
         self.failures, self.counts = links.failures, links.counts
         self._authentication = Authentication(authenticator, limits, rng, links)
@@ -81,7 +84,7 @@ class Clients:
         """None if every session is replicated."""
         if local_sessions is not None:
             self.local = LocalSessions(
-                local_sessions, server_id, limits, rng, links, requests, self.notices
+                local_sessions, server_id, limits, rng, links, requests, self.notices, self.spent
             )
         self.relay: ReaderProcesses | None = None
         """None without reader processes."""
@@ -110,6 +113,7 @@ class Clients:
             for link in self.links.by_session.values():
                 self._upstream.left(link)
         self._backend = backend
+        self.spent.extend([self.links.by_id, self.links.by_session])
         self._former.extend(self.links.drop_all())
         if self.audit is not None:
             self.audit.lose()
@@ -192,7 +196,7 @@ class Clients:
     def has_work(self) -> bool:
         """Whether `begin_pass` has something to do."""
         left = len(self._former) + len(self._events.leaving) + len(self.handshakes.ahead)
-        return left > 0 or self.requests.has_work
+        return left + len(self.spent) > 0 or self.requests.has_work
 
     def deadline(self) -> int | None:
         """When `handle_timer` is due; 0: work waits for the next pass."""
@@ -225,6 +229,8 @@ class Clients:
         """Continue work that earlier passes left."""
         if self._former:
             self._close_former()
+        if self.spent:
+            free_some(self.spent)
         if self._events.leaving:
             self._events.forget_more()
         if self.handshakes.ahead:

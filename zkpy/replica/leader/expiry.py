@@ -42,20 +42,7 @@ SEEN_AT_ONCE: Final = 500
 """Sessions that it looks at.  Most are alive, and only move to a later bucket."""
 INHERITED_AT_ONCE: Final = 1000
 """Sessions of an earlier role that one step begins to track, in about 1 ms."""
-FREED_AT_ONCE: Final = 20_000
-"""Rows that `free_some` frees, in about 2 ms."""
 _Timeouts = Callable[[int], int | None]
-
-
-def free_some(tables: list[dict[int, Any]]) -> None:
-    """Empty and drop some of the tables from `take_tables`."""
-    for _ in range(FREED_AT_ONCE):
-        if not tables:
-            return
-        if tables[-1]:
-            tables[-1].popitem()
-        else:
-            tables.pop()
 
 
 def _closed(session: int) -> int | None:
