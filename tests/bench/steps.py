@@ -36,6 +36,7 @@ from zkpy.simulator.readers import fork
 from zkpy.simulator.single_server import Client, Solo
 from zkpy.state.keys.keyspaces import CONSUL, ETCD
 from zkpy.state.paths import CONFIG
+from zkpy.state.snapshot import SnapshotWriter
 from zkpy.wire import etcd
 from zkpy.wire.client import Request
 from zkpy.wire.codes import OpCode, WatchMode
@@ -58,6 +59,7 @@ from zkpy.wire.records import (
     SetDataRequest,
     SetWatches,
 )
+from zkpy.zab.member import SnapAborted, SnapAdopted, SnapData, SnapFinished, SnapStarted
 
 EPHEMERAL = 1
 FRAME_BYTES = 16_384
@@ -394,12 +396,48 @@ def leaders(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
     for session in range(1, count + 1):
         state.open_session(1 << 56 | session, 1 << 30, bytes(16))
     yield f"a new leader has {count:,} sessions", world, lambda: lead_anew(world)
+    yield "it stands still", world, lambda: stand_still(world)
     yield "it gives up, and frees them", world, lambda: (lead_anew(world), world.advance(60_000))
     table = Keys()
     table.ask(b"Lease/LeaseGrant", etcd.LeaseGrantRequest(ID=1, TTL=1 << 20))
     for lease in range(2, count + 1):
         table.keys.keyspace(ETCD).grant(lease, 1 << 20)
     yield "a new leader has as many leases", table.world, lambda: lead_anew(table.world)
+
+
+def stand_still(world: Solo) -> None:
+    world.now += 60_000
+    world.replica.handle_timer(world.now)
+    world.advance(1000)
+
+
+def connections(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
+    world, _ = world_of()
+    for _ in range(count):
+        world.connect(timeout_ms=1 << 30)
+    yield f"a standstill with {count:,} connections", world, lambda: stand_still(world)
+    yield "a new role with them", world, lambda: lead_anew(world)
+
+
+def snaps(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
+    """The server is sent its own state, as if by a leader."""
+    world, client = world_of()
+    client.create("/t")
+    tops = [f"/t/{number}" for number in range(count // 2)]
+    create_all(client, [path for top in tops for path in (top, f"{top}/x")])
+    del tops
+
+    def receive(is_whole: bool) -> None:
+        writer = SnapshotWriter(world.replica.state)
+        chunks = map(SnapData, iter(partial(writer.next_chunk, 400), None))
+        end = SnapAdopted(writer.zxid) if is_whole else SnapAborted()
+        for event in (SnapStarted(writer.zxid), *chunks, SnapFinished(writer.digest), end):
+            world.replica.zab.member.snaps.append(event)
+            world.replica.handle_timer(world.now)
+        world.advance(60_000)
+
+    yield f"a SNAP replaces {count:,} znodes", world, partial(receive, True)
+    yield "another one breaks off", world, partial(receive, False)
 
 
 def local_sessions(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
@@ -751,6 +789,8 @@ SCENES = {
     reconfigs: 4,
     roles: 10,
     leaders: 2,
+    connections: 4,
+    snaps: 1,
     local_sessions: 4,
     readers: 4,
     containers: 1,

@@ -3,7 +3,12 @@
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from zkpy.replica.leader.expiry import DUE_AT_ONCE, INHERITED_AT_ONCE, SessionExpiry
+from zkpy.replica.leader.expiry import (
+    DUE_AT_ONCE,
+    EXTENDED_AT_ONCE,
+    INHERITED_AT_ONCE,
+    SessionExpiry,
+)
 
 TICK = 1000
 ANN, BOB = 1, 2
@@ -15,6 +20,10 @@ def heard_nothing(session):
 
 def due(expiry, now):
     return expiry.due(now, heard_nothing)
+
+
+def count_tracked(expiry):
+    return sum(map(len, expiry._shelves))
 
 
 def test_live_sessions_do_not_use_up_the_share_of_those_that_expire():
@@ -47,7 +56,7 @@ def test_session_expires_once_and_is_not_tracked_then():
     expiry.track(ANN, 500, 1, 0)
     expiry.track(BOB, 5000, 2, 0)
     assert due(expiry, 1000) == [ANN]
-    assert ANN not in expiry and BOB in expiry and len(expiry._tracked) == 1
+    assert ANN not in expiry and BOB in expiry and count_tracked(expiry) == 1
     assert expiry.owner_of(ANN) is None
     assert due(expiry, 5999) == []
     assert due(expiry, 99999) == [BOB]
@@ -101,6 +110,59 @@ def test_a_pause_extends_the_time_heard_by_connections():
     assert expiry.due(8000, lambda session: 3000) == []
     assert expiry.deadline() == 10_000
     assert expiry.due(10_000, lambda session: 3000) == [ANN]
+
+
+MANY = range(1, 4 * EXTENDED_AT_ONCE)
+
+
+def tracking_many():
+    expiry = SessionExpiry(TICK)
+    for session in MANY:
+        expiry.track(session, 4000, 1, 0)
+    return expiry
+
+
+def expire(expiry, now, heard=heard_nothing):
+    expired = []
+    while (deadline := expiry.deadline()) is not None and deadline <= now:
+        expired += expiry.due(now, heard)
+    return expired
+
+
+def test_many_sessions_are_extended_in_parts_and_by_the_whole_pause():
+    expiry, asked = tracking_many(), []
+
+    def heard(session):
+        asked.append(session)
+        return 3000
+
+    expiry.extend(60_000, heard)
+    assert 0 < len(asked) < 2 * EXTENDED_AT_ONCE
+    assert expire(expiry, 63_500, heard) == []
+    assert {expiry.time_left(session, 63_500) for session in MANY} == {3500}
+    assert sorted(expire(expiry, 68_000, heard)) == list(MANY)
+
+
+def test_the_time_left_includes_an_extension_that_is_still_to_come():
+    expiry = tracking_many()
+    expiry.extend(60_000, heard_nothing)
+    assert {expiry.time_left(session, 61_000) for session in MANY} == {3000}
+
+
+def test_a_session_that_is_heard_from_before_its_part_is_not_extended():
+    expiry = tracking_many()
+    expiry.extend(60_000, heard_nothing)
+    expiry.touch(ANN, 61_000)
+    assert expire(expiry, 61_000, lambda session: 61_000 if session == BOB else 0) == []
+    assert [expiry.time_left(session, 61_000) for session in (ANN, BOB, 3)] == [4000, 4000, 3000]
+
+
+def test_a_second_pause_adds_to_an_extension_that_is_still_to_come():
+    expiry = tracking_many()
+    for pause_ms in (60_000, 10_000):
+        expiry.extend(pause_ms, heard_nothing)
+    assert expire(expiry, 71_000) == []
+    assert {expiry.time_left(session, 71_000) for session in MANY} == {3000}
 
 
 def test_forgotten_session_never_expires():
@@ -166,7 +228,7 @@ def test_many_sessions_are_inherited_in_parts_and_each_has_its_full_timeout():
     for now, tracked in ((1000, 2 * INHERITED_AT_ONCE), (9000, last)):
         assert expiry.deadline() < now
         assert due(expiry, now) == []
-        assert len(expiry._tracked) == tracked
+        assert count_tracked(expiry) == tracked
     assert expiry.time_left(last, 9000) == 1500
     assert due(expiry, 9000)[0] == 1 and 1 not in expiry
 
@@ -231,5 +293,5 @@ def test_sessions_expire_within_one_tick_of_their_deadline(actions):
                 asked_again = expiry.deadline()
                 assert at > now, "late"
                 assert asked_again is not None and now < asked_again <= at
-        assert len(expiry._tracked) == len(table)
+        assert count_tracked(expiry) == len(table)
         assert all(each in expiry for each in table)

@@ -8,6 +8,9 @@ Deadlines are rounded up to the next tick, as in ZooKeeper's ExpiryQueue.  One b
 sessions of one tick, and a touch costs one assignment: a session moves to a later bucket only
 when its bucket comes due.  A closed session leaves its bucket at once, because timeouts may last
 days while sessions come and go by the second.
+
+The records are in many small dictionaries, the shelves.  A single one would take 30 ms to grow
+beyond 350,000 rows.  After a standstill, they are extended shelf by shelf.
 """
 
 from collections.abc import Callable, Iterable
@@ -42,7 +45,21 @@ SEEN_AT_ONCE: Final = 500
 """Sessions that it looks at.  Most are alive, and only move to a later bucket."""
 INHERITED_AT_ONCE: Final = 1000
 """Sessions of an earlier role that one step begins to track, in about 1 ms."""
+EXTENDED_AT_ONCE: Final = 2000
+"""After so many sessions, a step extends no further shelf."""
+_SHELVES: Final = 251
+_NEVER: Final = 1 << 61
 _Timeouts = Callable[[int], int | None]
+
+
+def _shelf_of(session: int) -> int:
+    """Ids in a row share a shelf, so the shelves grow one after the other, and not together."""
+    return (session >> 10) % _SHELVES
+
+
+def _extended(heard_ms: int, pause_ms: int, now: int) -> int:
+    """A session that was heard from since the standstill needs no extension."""
+    return max(heard_ms, min(heard_ms + pause_ms, now))
 
 
 def _closed(session: int) -> int | None:
@@ -54,7 +71,9 @@ class SessionExpiry:
 
     def __init__(self, tick_ms: int) -> None:
         self._tick_ms = tick_ms
-        self._tracked: dict[int, _Tracked] = {}
+        self._shelves: list[dict[int, _Tracked]] = [{} for _ in range(_SHELVES)]
+        self._pauses: dict[int, int] = {}
+        """Shelf -> the ms by which its sessions have still to be extended."""
         self._buckets: dict[int, dict[int, None]] = {}
         self._next: int | None = None
         self._inherited: list[int] = []
@@ -65,7 +84,10 @@ class SessionExpiry:
 
     def __contains__(self, session: int) -> bool:
         """Whether an open session is still alive.  No session expires before all are tracked."""
-        return session in self._tracked or len(self._inherited) > 0
+        return self._find(session) is not None or len(self._inherited) > 0
+
+    def _find(self, session: int) -> _Tracked | None:
+        return self._shelves[_shelf_of(session)].get(session)
 
     def inherit(self, sessions: Iterable[int], timeout_of: _Timeouts, now: int) -> None:
         """Track these sessions, which have no owner; if they are many, `due` goes on with that.
@@ -79,7 +101,7 @@ class SessionExpiry:
         for _ in range(min(len(inherited), INHERITED_AT_ONCE)):
             session = inherited.pop()
             timeout_ms = self._timeout_of(session)
-            if timeout_ms is not None and session not in self._tracked:
+            if timeout_ms is not None and self._find(session) is None:
                 self.track(session, timeout_ms, LEADER, max(now, self._until - timeout_ms))
         if inherited:
             self._next = now
@@ -87,28 +109,31 @@ class SessionExpiry:
     def track(self, session: int, timeout_ms: int, owner: int, now: int) -> None:
         """Track a session from now on; an older record of it is replaced."""
         self.forget(session)
-        self._tracked[session] = tracked = _Tracked(timeout_ms, now, owner)
+        self._shelves[_shelf_of(session)][session] = tracked = _Tracked(timeout_ms, now, owner)
         self._schedule(session, tracked)
 
     def touch(self, session: int, now: int) -> bool:
         """The session was heard from at `now`, which may lie in the past.  Returns whether it is
         tracked."""
-        tracked = self._tracked.get(session)
+        tracked = self._find(session)
         if tracked is not None and now > tracked.heard_ms:
             tracked.heard_ms = now
         return tracked is not None
 
     def owner_of(self, session: int) -> int | None:
-        tracked = self._tracked.get(session)
+        tracked = self._find(session)
         return tracked.owner if tracked is not None else None
 
     def time_left(self, session: int, now: int) -> int | None:
         """How many ms the session has left, if nothing more is heard; None if it is not tracked."""
-        tracked = self._tracked.get(session)
-        return None if tracked is None else max(tracked.heard_ms + tracked.timeout_ms - now, 0)
+        tracked = self._find(session)
+        if tracked is None:
+            return None
+        heard_ms = _extended(tracked.heard_ms, self._pauses.get(_shelf_of(session), 0), now)
+        return max(heard_ms + tracked.timeout_ms - now, 0)
 
     def forget(self, session: int) -> None:
-        tracked = self._tracked.pop(session, None)
+        tracked = self._shelves[_shelf_of(session)].pop(session, None)
         if tracked is not None:
             bucket = self._buckets[tracked.bucket]
             del bucket[session]
@@ -119,18 +144,31 @@ class SessionExpiry:
         """Let no session expire before `until`, unless its client comes back earlier and is tracked
         anew."""
         self._until = until
-        for tracked in self._tracked.values():
-            tracked.heard_ms = max(tracked.heard_ms, until - tracked.timeout_ms)
+        for shelf in self._shelves:
+            for tracked in shelf.values():
+                tracked.heard_ms = max(tracked.heard_ms, until - tracked.timeout_ms)
 
     def extend(self, pause_ms: int, heard: Callable[[int], int]) -> None:
         """Extend all deadlines after this process stood still, because what clients sent meanwhile
-        is still unread.
+        is still unread.  If they are many, `due` goes on with that.
 
         `heard` as for `due`: without it, an older message of a connection here would replace the
         extended time later.
         """
-        for session, tracked in self._tracked.items():
-            tracked.heard_ms = max(tracked.heard_ms, heard(session)) + pause_ms
+        for at, shelf in enumerate(self._shelves):
+            if shelf:
+                self._pauses[at] = self._pauses.get(at, 0) + pause_ms
+        self._extend_more(heard, _NEVER)
+
+    def _extend_more(self, heard: Callable[[int], int], now: int) -> None:
+        room = EXTENDED_AT_ONCE
+        while self._pauses and room > 0:
+            at, pause_ms = self._pauses.popitem()
+            room -= len(self._shelves[at])
+            for session, tracked in self._shelves[at].items():
+                tracked.heard_ms = _extended(max(tracked.heard_ms, heard(session)), pause_ms, now)
+        if self._pauses:
+            self._next = 0
 
     def deadline(self) -> int | None:
         """When `due` should be called next."""
@@ -144,8 +182,9 @@ class SessionExpiry:
         `heard(session)` is when its connection to this server last sent something, 0 if it has
         none.  It is asked only when a bucket comes due, so that a request costs nothing here.
         """
-        if self._inherited:
+        if self._inherited or self._pauses:
             self._inherit_more(now)
+            self._extend_more(heard, now)
             return []
         expired: list[int] = []
         room = SEEN_AT_ONCE
@@ -165,8 +204,8 @@ class SessionExpiry:
 
     def take_tables(self) -> list[dict[int, Any]]:
         """Forget all sessions; returns the tables that have held them."""
-        tables: list[dict[int, Any]] = [self._tracked, *self._buckets.values()]
-        self._tracked, self._buckets = {}, {}
+        tables: list[dict[int, Any]] = [*self._shelves, self._buckets]
+        self._shelves, self._buckets = [{} for _ in range(_SHELVES)], {}
         return tables
 
     def by_deadline(self) -> dict[int, list[int]]:
@@ -174,19 +213,19 @@ class SessionExpiry:
         return {at: list(self._buckets[at]) for at in sorted(self._buckets)}
 
     def _settle(self, session: int, now: int, heard_ms: int, expired: list[int]) -> None:
-        tracked = self._tracked[session]
+        shelf = self._shelves[_shelf_of(session)]
+        tracked = shelf[session]
         tracked.heard_ms = max(tracked.heard_ms, heard_ms)
         if tracked.heard_ms + tracked.timeout_ms > now:
             self._schedule(session, tracked)
         else:
-            del self._tracked[session]
+            del shelf[session]
             expired.append(session)
 
     def _schedule(self, session: int, tracked: _Tracked) -> None:
         deadline = tracked.heard_ms + tracked.timeout_ms
         bucket = (deadline // self._tick_ms + 1) * self._tick_ms
-        # Inherited parts get buckets 1 ms apart.  A single one would be resized in the same step as
-        # `_tracked`, and double that pause.
+        # Inherited parts get buckets 1 ms apart.  A single one would take long to grow.
         tracked.bucket = bucket = bucket + len(self._inherited) // INHERITED_AT_ONCE
         self._buckets.setdefault(bucket, {})[session] = None
         if self._next is None or bucket < self._next:
