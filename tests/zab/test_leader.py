@@ -484,6 +484,24 @@ def test_a_slow_learner_costs_limited_memory():
     assert driver.zab.member.take_warnings() == []
 
 
+def test_writes_under_way_do_not_make_a_learner_too_slow():
+    """It lacks less than one window of committed entries; nearly two more are not committed."""
+    options = replace(
+        OPTIONS, window_bytes_max=20_000, inflight_bytes_max=2_000, frame_bytes_max=1_000
+    )
+    driver = serving(options=options)
+    join(driver, 3)
+    driver.save()
+    sent = [driver.zab.propose(EntryKind.TXN, b"x" * 800) for _ in range(50)]
+    driver.save()
+    for zxid in sent[:15]:
+        driver.tell(2, Ack(zxid))
+    driver.save()
+    window = driver.zab.member.window
+    assert window.applied == sent[14] and window.held_bytes > 2 * 20_000
+    assert driver.closed == []
+
+
 @pytest.mark.parametrize("windows", [3, 15, 17])
 def test_entries_written_during_a_snapshot_are_kept_for_the_learner(windows):
     """Up to a limit. Otherwise, under steady writes, the next snapshot would be as late as this

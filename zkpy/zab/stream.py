@@ -168,6 +168,9 @@ class Stream:
 
         A learner that is being sent a snapshot gets more patience. Otherwise, under steady writes,
         the entries behind the snapshot would be gone each time that it had arrived.
+
+        Entries that are not applied here do not count.  Each server may have 8 MiB of writes under
+        way, so with three of them a learner would be dropped 8 MiB behind the commits.
         """
         window = self._window
         if window.held_bytes <= window.bytes_max:
@@ -178,6 +181,6 @@ class Stream:
             catches_up = receives or (progress.snapshot_begun and not progress.caught_up)
             patience = PATIENCE_CATCHING_UP if catches_up else PATIENCE
             reads = receives or progress.stage is Stage.STREAMING
-            if reads and window.held_bytes <= patience * window.bytes_max:
-                needed = min(needed, progress.sent)
+            if reads and progress.sent < needed and window.has_room(patience):
+                needed = progress.sent
         window.trim(needed)

@@ -252,6 +252,11 @@ class Window:
         self._flushed = min(self._flushed, self._dropped + keep)
         self.release()
 
+    def has_room(self, windows: int) -> bool:
+        """Whether the applied entries that are held fit so many times `bytes_max`."""
+        excess = self.held_bytes - windows * self.bytes_max
+        return excess <= 0 or excess <= bytes_of(self.entries[self.position(self.applied) :])
+
     def trim(self, floor: int) -> None:
         """Drop the oldest entries up to `floor` while the window is too big.
 
