@@ -72,8 +72,9 @@ class ZabOptions:
     elects: bool = True
     """False: no election; an oracle calls `Zab.decide` (simulation)."""
     window_bytes_max: int = 16 * 1024 * 1024
-    frame_bytes_max: int = 1024 * 1024
-    """Limit for the entries in one Propose message."""
+    frame_bytes_max: int = 512 * 1024
+    """Limit for the entries in one Propose message.  It is below the largest value of a znode, so
+    a message has only one of those: a learner copies it three times in one step."""
     inflight_bytes_max: int = 8 * 1024 * 1024
     """Limit for entries that a learner has been sent and has not acknowledged."""
     snapshot_chunks_inflight: int = 4

@@ -21,8 +21,8 @@ PATIENCE: Final = 2
 PATIENCE_CATCHING_UP: Final = 16
 """The same while it is sent a snapshot and the entries written meanwhile."""
 BYTES_PER_PASS: Final = 1536 * 1024
-"""A pass sends a learner no further frame after so many bytes, which take 3 ms: two frames of small
-entries, or one with two values of a megabyte.  Its ACK causes the next pass."""
+"""A pass sends a learner no further frame after so many bytes, which take 3 ms: three frames of
+small entries, or two with a value of a megabyte each.  Its ACK causes the next pass."""
 
 
 class Stage(Enum):
