@@ -76,7 +76,7 @@ def test_a_pass_takes_a_share_of_large_writes():
     clients = [world.connect() for _ in range(6)]
     world.disk_works = False
     for each in clients:
-        each.send(OpCode.SET_DATA, SetDataRequest("/", bytes(WRITE_BYTES_PER_PASS * 2 // 3), -1))
+        each.send(OpCode.SET_DATA, SetDataRequest("/", bytes(WRITE_BYTES_PER_PASS * 2 // 5), -1))
     taken = []
     for _ in range(3):
         taken.append(len(world.replica.clients.requests.outstanding))
@@ -88,7 +88,7 @@ def test_a_row_of_large_writes_holds_up_no_read_and_other_writes_for_one_turn():
     world = Solo()
     busy, writer, reader = (world.connect() for _ in range(3))
     for _ in range(20):
-        busy.send(OpCode.SET_DATA, SetDataRequest("/", bytes(WRITE_BYTES_PER_PASS * 2 // 3), -1))
+        busy.send(OpCode.SET_DATA, SetDataRequest("/", bytes(WRITE_BYTES_PER_PASS * 2 // 5), -1))
     before = world.replica.zxid
     writer.send(*WRITE)
     reader.send(*READ)

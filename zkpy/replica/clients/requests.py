@@ -50,9 +50,9 @@ _BURST_BYTES: Final = 8 * 1024
 REQUESTS_AT_ONCE: Final = 500
 """Requests of one connection that are served in one pass, or that wait for one write.  They take 1
 to 3 ms; a single read from a socket may bring 10,000."""
-WRITE_BYTES_PER_PASS: Final = 512 * 1024
-"""After so many bytes of new writes, further ones wait for the next pass.  A follower copies each
-byte five times on its way to the leader, so a pass takes only one value of a megabyte."""
+WRITE_BYTES_PER_PASS: Final = 1024 * 1024
+"""When another write like the last one would exceed so many bytes, further ones wait for the next
+pass.  A follower copies each byte five times on its way to the leader."""
 _BARRIERS: Final = (int(OpCode.AUTH), int(OpCode.SASL))
 """Requests that change the identities of a connection.  They wait for the connection's outstanding
 writes, and later requests wait for them, so that each is checked by the identities of its time."""
@@ -428,7 +428,7 @@ class Requests:
         outstanding = self.outstanding
         number = outstanding.admit_write(link, request)
         self._taken_bytes += request.size
-        if self._taken_bytes > WRITE_BYTES_PER_PASS and self._gate_bytes > 0:
+        if self._taken_bytes + request.size > WRITE_BYTES_PER_PASS and self._gate_bytes > 0:
             self._gate_bytes = 0
         if self._audit is not None:
             self._audit.begin(number, link, request)
