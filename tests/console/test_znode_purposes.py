@@ -6,7 +6,7 @@ import uuid
 
 import pytest
 
-from zkpy.console.znode_purposes import ROWS_MAX, recognise
+from zkpy.console.znode_purposes import PARSED_BYTES_MAX, ROWS_MAX, recognise
 from zkpy.formats.contenders import FAMILIES
 from zkpy.recipes.config.document import Document
 from zkpy.recipes.config.document import encode as encode_document
@@ -91,6 +91,23 @@ def test_a_long_configuration_is_read_with_rests():
     found = tree.find("/c")
     assert found.rows[1] == ['key,"0', '{"values": {"é": [0, "}}"]}}']
     assert found.more == 500 - ROWS_MAX and tree.rests >= 499
+
+
+def test_a_very_long_value_is_passed_over_with_rests():
+    values = {"a": [{'"]},': "\\"}] * (PARSED_BYTES_MAX // 8), "b": [1, 2]}
+    tree = Tree({"/c": encode_document(Document(7, "0" * 32, 1, "", "", values))})
+    _, (_, long), short = tree.find("/c").rows
+    assert long == json.dumps(values["a"], separators=(",", ":"))[:200] + "…"
+    assert short == ["b", "[1, 2]"] and tree.rests > 100
+
+
+@pytest.mark.parametrize(("length", "is_known"), [(1, True), (PARSED_BYTES_MAX, False)])
+def test_other_long_json_is_not_parsed(length, is_known):
+    text = "x" * length
+    configuration = f'{{"format":1,"values":{{}},"revision":7,"note":"{text}"}}'
+    instance = json.dumps({"name": "s", "id": "a", "payload": text})
+    tree = Tree({"/c": configuration.encode(), "/s/a": instance.encode()})
+    assert [tree.find(path) is not None for path in ("/c", "/s")] == [is_known] * 2
 
 
 @pytest.mark.parametrize(

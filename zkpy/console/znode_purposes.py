@@ -33,6 +33,12 @@ PARTITIONS_MAX: Final = 500
 """Partitions whose leaders are looked up, each by a request."""
 TIME_MS_MAX: Final = 8_640_000_000_000_000
 """JavaScript has no later date."""
+PARSED_BYTES_MAX: Final = 64 * 1024
+"""Longer JSON is not parsed.  That cannot pause, and takes up to 30 ms for a megabyte."""
+_SHOWN_CHARACTERS: Final = 200
+_SIGNS_AT_ONCE: Final = 256
+_SIGN: Final = re.compile(r'[][{},"]')
+_read: Final = json.JSONDecoder().raw_decode
 _MEMBER: Final = re.compile(r".+~[0-9a-f]{32}~.+")
 
 Cell = str | dict[str, Any] | None
@@ -179,7 +185,9 @@ async def _find_configuration(
     note = f": {found['note']}" if found.get("note") else ""
     purpose = Purpose("Configuration", path, f"revision {revision} is in force{by}{note}", WELL)
     purpose.heads = ("Setting", "Value")
-    purpose.rows = [[key, _brief(value)] for key, value in islice(values.items(), ROWS_MAX)]
+    for key, value in islice(values.items(), ROWS_MAX):
+        purpose.rows.append([key, _brief(value)])
+        await source.rest()
     at = found.get("at")
     if isinstance(at, int) and 0 <= at < TIME_MS_MAX:
         purpose.rows.insert(0, ["(published)", {"at": at}])
@@ -189,36 +197,58 @@ async def _find_configuration(
 
 async def _load_configuration(source: Source, data: bytes) -> Mapping[str, Any]:
     """The same as `_load`.  What has the layout of the recipe is read one setting after the other:
-    a megabyte of them takes 15 ms."""
-    read = json.JSONDecoder().raw_decode
+    a megabyte of them takes 15 ms.  A very long value is not parsed."""
     values: dict[str, Any] = {}
     with suppress(ValueError, RecursionError):
         head, _, text = data.decode().partition(',"values":')
         at = 0
         while text.startswith(',"' if at else '{"', at):
-            key, at = read(text, at + 1)
+            key, at = _read(text, at + 1)
             if not text.startswith(":", at):
                 break
-            values[key], at = read(text, at + 1)
+            start, at = at + 1, await _find_end(source, text, at + 1)
+            value = text[start:at]
+            values[key] = _Unparsed(value) if len(value) > PARSED_BYTES_MAX else json.loads(value)
             if at == len(text) - 2 and text.endswith("}}"):
-                return {**json.loads(head + "}"), "values": values}
-            await source.rest()
+                return {**_load(head.encode() + b"}"), "values": values}
     return _load(data)
 
 
+class _Unparsed(str):
+    """The JSON of a value."""
+
+
+async def _find_end(source: Source, text: str, at: int) -> int:
+    """Where the comma or brace is that follows the value."""
+    depth = count = 0
+    while found := _SIGN.search(text, at):
+        if not count % _SIGNS_AT_ONCE:
+            await source.rest()
+        sign, count = found[0], count + 1
+        if not depth and sign in ",}":
+            return found.start()
+        depth += (sign in "[{") - (sign in "]}")
+        at = _read(text, found.start())[1] if sign == '"' else found.end()
+    raise ValueError("the value has no end")
+
+
 def _brief(value: object) -> str:
-    text = json.dumps(value, ensure_ascii=False)
-    return text if len(text) <= 200 else f"{text[:200]}…"
+    text = value if isinstance(value, _Unparsed) else json.dumps(value, ensure_ascii=False)
+    return text if len(text) <= _SHOWN_CHARACTERS else f"{text[:_SHOWN_CHARACTERS]}…"
 
 
 def _count(number: int, word: str) -> str:
     return f"{number:,} {word}{'' if number == 1 else 's'}"
 
 
+def _if_short(data: bytes) -> bytes:
+    return data if len(data) <= PARSED_BYTES_MAX else b""
+
+
 def _load(data: bytes) -> Mapping[str, Any]:
-    """The JSON object; empty if the data are something else."""
+    """The JSON object; empty if the data are something else, or too long."""
     try:
-        found = json.loads(data)
+        found = json.loads(_if_short(data))
     except (ValueError, RecursionError):
         return {}
     return found if isinstance(found, dict) else {}
@@ -234,12 +264,12 @@ async def _find_service(
     below = prefix_of(path)
     if not names or source.count_children(below + names[0]):
         return None
-    if decode(await source.data_of(below + names[0]), names[0]) is None:
+    if decode(_if_short(await source.data_of(below + names[0])), names[0]) is None:
         return None
     purpose = Purpose("Service", path, "", WELL, ("Instance", "Address", "State", "Details"))
     healthy = 0
     for name in sorted(names)[:ROWS_MAX]:
-        found = decode(await source.data_of(below + name), name)
+        found = decode(_if_short(await source.data_of(below + name)), name)
         if found is None:
             continue
         healthy += found.is_in_service
