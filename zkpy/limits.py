@@ -97,7 +97,7 @@ class Limits:
     """A session with more of them ends in several transactions (`replica.leader.session_ends`)."""
     operations_at_once: int = 1000
     """A multi with more of them is checked and applied in parts, with other clients served in
-    between: about 5 ms for each part."""
+    between: about 5 ms for each part.  Where clients watch, half as many are applied so."""
     snap_entries: int = key("snapCount", config_values.raised(2, "transactions"), "100000")
     """Entries between snapshots (each server draws a number from half of it on)."""
     snap_bytes: int = key("snapSizeLimitInKb", config_values.snapshot_size, "262144")

@@ -207,6 +207,14 @@ def multis(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
     )
     yield f"{count:,} creates, watched", world, lambda: ask(client, OpCode.MULTI, request)
 
+    def in_thousands() -> None:
+        for start in range(0, count, 1000):
+            some = [f"{path}/x" for path in paths[start : start + 1000]]
+            creates = [CreateRequest(path, b"", list(OPEN_ACL), EPHEMERAL) for path in some]
+            ask(client, OpCode.MULTI, MultiRequest([(OpCode.CREATE, each) for each in creates]))
+
+    yield "the same in multis of 1,000 ephemerals", world, in_thousands
+
 
 def trees(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
     """Half of the znodes have one child each."""

@@ -68,6 +68,19 @@ def test_a_pass_applies_one_part_however_many_inputs_it_has(world, client):
     assert len(tree.children_of("/parent")) == before + AT_ONCE
 
 
+@pytest.mark.parametrize(
+    ("count", "watch", "is_apart"),
+    [(AT_ONCE, True, True), (AT_ONCE, False, False), (AT_ONCE // 2, True, False)],
+)
+def test_with_watches_half_a_part_is_answered_in_a_later_step(world, count, watch, is_apart):
+    client = world.connect()
+    client.ask(OpCode.EXISTS, ExistsRequest("/n0", watch))
+    multi = client.send(OpCode.MULTI, MultiRequest([create(f"/{name}") for name in NAMES[:count]]))
+    while "/n0" not in world.replica.state_as_is.tree.nodes:
+        world.step()
+    assert (wait(world, client, multi) > 0) is is_apart
+
+
 def test_other_clients_see_all_of_it_or_nothing(world, client):
     client.create("/parent")
     client.create("/other")

@@ -88,8 +88,10 @@ def test_each_watcher_has_its_event_before_a_reply_with_that_zxid(world, client,
         assert len(each.replies) == 2 * (len(told) - 1)
 
 
-def test_a_watcher_that_is_told_reads_at_once_and_its_new_watch_stays(world, client):
+def test_a_watcher_that_is_told_reads_at_once_and_its_new_watch_stays():
     """The second create is no news to it."""
+    world = Solo(operations_at_once=2 * AT_ONCE)  # the multi itself is short
+    client = world.connect()
     watchers = watching(world, LIST)
     multi = client.send(OpCode.MULTI, MultiRequest([create("/a"), create("/b")]))
     until_first_event(world, watchers)

@@ -52,7 +52,9 @@ class LongTxns:
     def begin(self, zxid: int, header: TxnHeader, txn: Txn) -> Iterator[None] | None:
         """The work, with a pause after each part; None if the transaction is short."""
         if type(txn) is MultiTxn:
-            if len(txn.txns) > self._at_once and header.origin != LEADER:
+            # To find and send its events may take as long as to apply it.
+            most = self._at_once // 2 if self._clients.watches.count else self._at_once
+            if len(txn.txns) > most and header.origin != LEADER:
                 return self._apply_multi(zxid, header, txn)
         elif type(txn) is CreateTxn:
             root = self._state.quota.new_root(txn.path)
