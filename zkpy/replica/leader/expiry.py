@@ -124,9 +124,9 @@ class SessionExpiry:
         tracked = self._find(session)
         return tracked.owner if tracked is not None else None
 
-    def is_on(self, session: Any, server: int) -> bool:
+    def is_on(self, session: int, server: int) -> bool:
         """Whether the session is tracked, and that server has its connection."""
-        tracked = self._tracked.get(session)
+        tracked = self._find(session)
         return tracked is not None and tracked.owner == server
 
     def time_left(self, session: int, now: int) -> int | None:

@@ -187,15 +187,15 @@ class Preparer:
 
     def _check_session(self, header: TxnHeader) -> None:
         pending = self._pending
-        key: Any = header.session  # one object: an `int` would become one for each look-up
-        if not pending.closing and self._expiry.is_on(key, header.origin):
+        session = header.session
+        if not pending.closing and self._expiry.is_on(session, header.origin):
             return  # only open sessions are tracked; the look-ups below cost 1.5 % of a write
-        known = key in self._sessions or key in pending.opening
-        if not known or key in pending.closing:
+        known = session in self._sessions or session in pending.opening
+        if not known or session in pending.closing:
             if header.number < 0 and not known:
                 return  # local to the server of origin, which vouches for it
             raise ZkError(ErrorCode.SESSION_EXPIRED)
-        if header.origin != LEADER and header.origin != self._expiry.owner_of(header.session):
+        if header.origin != LEADER and header.origin != self._expiry.owner_of(session):
             raise ZkError(ErrorCode.SESSION_MOVED)
 
     def _create_session(self, header: TxnHeader, body: OpenSession, identities: Identities) -> Txn:
