@@ -837,6 +837,20 @@ def test_no_snapshot_is_made_of_a_state_with_a_wrong_digest(world, client):
     assert not wrong.replica.ready().snapshot
 
 
+def test_a_late_answer_to_a_sync_shows_no_older_zxid_than_a_ping_before_it(world, client):
+    requests, barrier = world.replica.clients.requests, world.replica.zxid
+    request = Request(1, OpCode.SYNC, records.SyncRequest("/"))
+    client.connection.send(request)
+    link = world.replica.clients.links.by_id[client.link]
+    number = requests.outstanding.admit_write(link, request)
+    world.connect()
+    client.send(OpCode.PING, xid=XID_PING)
+    requests.synced(number, barrier)
+    world.run()
+    ping, sync = client.replies
+    assert barrier < ping.zxid == sync.zxid
+
+
 def test_a_ping_never_waits_behind_a_write_or_a_barrier(world, client):
     world.disk_works = False
     written = client.send(OpCode.CREATE, records.CreateRequest("/a", b"", list(OPEN_ACL), 0))

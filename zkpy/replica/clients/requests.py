@@ -533,17 +533,19 @@ class Requests:
             barrier, number = confirmed.popleft()
             waiting = self.outstanding.take(number)
             if waiting is not None:
-                self._answer_sync(waiting, barrier)
+                self._answer_sync(waiting)
             else:
                 self._answer_elsewhere(number, forwarding.Synced(number, barrier))
         self._finishing = False
 
-    def _answer_sync(self, waiting: Waiting, barrier: int) -> None:
+    def _answer_sync(self, waiting: Waiting) -> None:
+        """With the present zxid, not the barrier: a ping may have shown a later one (C3)."""
         link, body = waiting.link, waiting.request.body
         assert isinstance(link, ClientLink) and link.queue[0] is waiting
         assert isinstance(body, SyncRequest)
         link.queue.pop(0)
-        self._links.emit(link, encode_reply(waiting.request.xid, barrier, 0, body.encode()))
+        reply = encode_reply(waiting.request.xid, self._state.zxid, 0, body.encode())
+        self._links.emit(link, reply)
         self._go_on(link)
 
     def closed(self, number: int) -> None:
