@@ -404,6 +404,7 @@ def leaders(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
     for session in range(1, count + 1):
         state.open_session(1 << 56 | session, 1 << 30, bytes(16))
     yield f"a new leader has {count:,} sessions", world, lambda: lead_anew(world)
+    yield "a snapshot is made", world, lambda: save(world.connect())
     yield "it stands still", world, lambda: stand_still(world)
     yield "it gives up, and frees them", world, lambda: (lead_anew(world), world.advance(60_000))
     table = Keys()

@@ -216,7 +216,7 @@ def test_listing_by_deadline_omits_closed_sessions():
 def inheriting(count):
     timeouts = dict.fromkeys(range(1, count + 1), 1500)
     expiry = SessionExpiry(TICK)
-    expiry.inherit(timeouts, timeouts.get, 0)
+    expiry.inherit(list(timeouts), timeouts.get, 0)
     return expiry, timeouts
 
 

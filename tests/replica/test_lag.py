@@ -84,6 +84,7 @@ def play(seed, apply_chance):
         _, header, txn = leader.log[0]
         leader.apply_next()
         if isinstance(txn, CloseSessionTxn):
+            leader.expiry.forget(header.session)
             leader.pending.closing.pop(header.session, None)
 
     for _ in range(REQUESTS):

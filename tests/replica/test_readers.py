@@ -391,7 +391,7 @@ def test_a_local_session_continues_on_another_reader():
     assert new.granted.timeout_ms == granted.timeout_ms
     assert old.closed and new.get("/a").error == 0
     assert new.create("/b", flags=CreateMode.EPHEMERAL).error == 0
-    assert list(crew.main.replica.state.sessions.sessions) == [granted.session_id]
+    assert list(crew.main.replica.state.sessions) == [granted.session_id]
     assert new.create("/c").error == 0
 
 

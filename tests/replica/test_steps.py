@@ -180,7 +180,7 @@ def test_no_client_resumes_a_session_that_has_lost_ephemerals(world):
     late = again.connect(**back)
     assert late.granted.timeout_ms == 0
     assert paths[-1] not in again.replica.state.tree.nodes, "answered when all are gone"
-    assert not again.replica.state.sessions.sessions
+    assert not again.replica.state.sessions
 
 
 def test_an_event_with_many_watchers_leaves_room_for_other_clients(world, client):

@@ -19,7 +19,7 @@ def recounted(state):
     other = ReplicatedState(tree, state.zxid)
     other.count_nodes(list(tree.nodes), list(tree.nodes.values()))
     other.restore(state.tree.acls, state.tree.owners)
-    for session, held in state.sessions.sessions.items():
+    for session, held in state.sessions.items():
         other.open_session(session, held.timeout_ms, held.password)
     other.quota.rebuild(tree)
     return other

@@ -42,7 +42,7 @@ def tables(state):
         {parent: list(names) for parent, names in tree.children.items()},
         list(tree.acls.items()),
         list(tree.owners.items()),
-        list(state.sessions.sessions.items()),
+        list(state.sessions.items()),
         {session: list(owned) for session, owned in lives.ephemerals.items()},
         list(lives.containers),
         list(lives.ttls),
@@ -59,7 +59,7 @@ def test_the_state_equals_the_model_at_every_zxid(seed):
         if number % 10 == 0:
             assert_like_model(state, historian.model)
     assert_like_model(state, historian.model)
-    assert list(state.sessions) == list(historian.model.sessions)
+    assert list(state.sessions) == sorted(historian.model.sessions)
 
 
 @pytest.mark.parametrize("seed", SEEDS)

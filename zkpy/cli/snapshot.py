@@ -59,7 +59,7 @@ def read_state(path: str) -> tuple[str, ReplicatedState]:
 
 def list_all(name: str, state: ReplicatedState, with_data: bool) -> Iterator[Fields]:
     yield {"image": name, **_head(state)}
-    for session, held in state.sessions.sessions.items():
+    for session, held in state.sessions.items():
         yield {"session": session, "timeout": held.timeout_ms}
     for path in sorted(state.tree.nodes):
         yield describe(state, path, with_data)

@@ -266,10 +266,8 @@ class Tables:
 
     def timeouts(self) -> Iterator[tuple[int, int]]:
         """(session, timeout in ms) of sessions that all members know, in order."""
-        sessions = self._replica.state.sessions.sessions
-        for session in sorted(sessions):
-            if (held := sessions.get(session)) is not None:
-                yield session, held.timeout_ms
+        for session, held in self._replica.state.sessions.items():
+            yield session, held.timeout_ms
 
     def digests(self) -> list[tuple[int, int]]:
         """(zxid, digest of the state there), oldest first; the last is the current one."""

@@ -447,7 +447,7 @@ class Simulation:
 
 def _compare_trees(member: Member, model: Model) -> None:
     """C7: the tree is the result of all acknowledged writes, and of some unknown ones."""
-    sessions = member.replica.state.sessions.sessions
+    sessions = member.replica.state.sessions
     opened = {session: ms for session, ms in model.sessions.items() if ms != histories.LOCAL}
     if {session: each.timeout_ms for session, each in sessions.items()} != opened:
         raise Violation("C7", f"server {member.sid} knows other sessions than the history opens")

@@ -11,6 +11,7 @@ from typing import Final
 from zkpy.state.digest import term_of_session
 
 PASSWORD_BYTES: Final = 16
+SHELF_BITS: Final = 12
 _SECRET: Final = 0xB3415C00
 # java.util.Random: a linear congruential generator of 48 bits, of which it gives the upper 32.
 _MULTIPLIER: Final = 0x5DEECE66D
@@ -41,41 +42,77 @@ class Session:
         self.password = password
 
 
-@dataclass(eq=False, repr=False, slots=True)
 class SessionTable:
-    """Session id (signed int64, as on the wire) -> Session."""
+    """Session id (signed int64, as on the wire) -> Session.
 
-    sessions: dict[int, Session] = field(default_factory=dict)
-    ending: dict[int, None] = field(default_factory=dict)
-    """Sessions that have lost some of their ephemerals, and are to be closed.  They are not in a
-    snapshot: none begins meanwhile."""
+    Ids in a row share a small dictionary, a shelf.  A single one with 500,000 rows would take 12 ms
+    to grow, and 19 ms to be copied for a snapshot."""
+
+    __slots__ = ("_count", "_shared", "_shelves", "ending")
+
+    def __init__(self) -> None:
+        self._shelves: dict[int, dict[int, Session]] = {}
+        """The first bits of an id -> its shelf, which is never empty."""
+        self._shared: dict[int, None] = {}
+        """Shelves that another table has, too: they are copied before their next change."""
+        self._count = 0
+        self.ending: dict[int, None] = {}
+        """Sessions that have lost some of their ephemerals, and are to be closed.  They are not in
+        a snapshot: none begins meanwhile."""
 
     def __len__(self) -> int:
-        return len(self.sessions)
+        return self._count
 
     def __contains__(self, session: int) -> bool:
-        return session in self.sessions
+        return self.get(session) is not None
 
     def __iter__(self) -> Iterator[int]:
-        """Ids in order of creation."""
-        return iter(self.sessions)
+        for session, _ in self.items():
+            yield session
+
+    def items(self) -> Iterator[tuple[int, Session]]:
+        """In order of ids.  The table may change meanwhile."""
+        for at in sorted(self._shelves):
+            for session in sorted(self._shelves.get(at, ())):
+                held = self.get(session)
+                if held is not None:
+                    yield session, held
+
+    def copy(self) -> "SessionTable":
+        other = SessionTable()
+        other._shelves, other._count = self._shelves.copy(), self._count
+        self._shared, other._shared = dict.fromkeys(self._shelves), dict.fromkeys(self._shelves)
+        return other
 
     def get(self, session: int) -> Session | None:
-        return self.sessions.get(session)
+        shelf = self._shelves.get(session >> SHELF_BITS)
+        return None if shelf is None else shelf.get(session)
 
     def timeout_of(self, session: int) -> int | None:
-        held = self.sessions.get(session)
+        held = self.get(session)
         return None if held is None else held.timeout_ms
 
     def add(self, session: int, timeout_ms: int, password: bytes) -> int:
         """Open a session; returns its digest term."""
-        assert session not in self.sessions, f"session {session:#x} exists"
-        self.sessions[session] = Session(timeout_ms, password)
+        shelf = self._own_shelf(session >> SHELF_BITS)
+        assert session not in shelf, f"session {session:#x} exists"
+        shelf[session] = Session(timeout_ms, password)
+        self._count += 1
         return term_of_session(session, timeout_ms, password)
 
     def remove(self, session: int) -> int:
         """Close a session; returns the digest term that goes with it."""
-        gone = self.sessions.pop(session, None)
-        self.ending.pop(session, None)
+        shelf = self._own_shelf(session >> SHELF_BITS)
+        gone = shelf.pop(session, None)
         assert gone is not None, f"session {session:#x} does not exist"
+        if not shelf:
+            del self._shelves[session >> SHELF_BITS]
+        self._count -= 1
+        self.ending.pop(session, None)
         return term_of_session(session, gone.timeout_ms, gone.password)
+
+    def _own_shelf(self, at: int) -> dict[int, Session]:
+        if at in self._shared:
+            del self._shared[at]
+            self._shelves[at] = self._shelves[at].copy()
+        return self._shelves.setdefault(at, {})

@@ -45,7 +45,7 @@ from zkpy.state.keys.snapshot import (
     KeysReader,
     KeysWriter,
 )
-from zkpy.state.sessions import Session
+from zkpy.state.sessions import Session, SessionTable
 from zkpy.state.table import Copy, Row
 from zkpy.state.tree import DataTree
 from zkpy.wire.errors import RemoteProtocolError
@@ -81,7 +81,7 @@ class SnapshotWriter:
         self.zxid: int = state.zxid
         self.digest: int = state.digest
         self.nodes: int = len(tree.nodes)
-        sessions = dict(state.sessions.sessions)
+        sessions = state.sessions.copy()
         acls, owners, nodes = tree.acls.copy(), tree.owners.copy(), tree.nodes.copy()
         self._copies: list[Copy[Any]] = [acls, owners, nodes]
         # Generator functions, because mypyc turns generator expressions into lists.
@@ -134,7 +134,7 @@ class SnapshotWriter:
         )  # fmt: skip
 
 
-def _session_rows(sessions: dict[int, Session]) -> Iterator[Row]:
+def _session_rows(sessions: SessionTable) -> Iterator[Row]:
     for number, session in sessions.items():
         yield f"/{number}", _pack_session(session)
 

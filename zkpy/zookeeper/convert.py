@@ -52,7 +52,7 @@ def from_state(state: ReplicatedState, keep_sessions: bool = False) -> Tree:
     tree = Tree(zxid=state.zxid)
     for path, znode in state.tree.nodes.items():
         tree.add(path, _to_node(state.tree, path, znode))
-    for session, held in state.sessions.sessions.items():
+    for session, held in state.sessions.items():
         if keep_sessions and held.password == password_of(session):
             tree.sessions[session] = held.timeout_ms
     tree.end_sessions(keep=True)

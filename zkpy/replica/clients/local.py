@@ -95,7 +95,7 @@ class LocalSessions(Upstream):
             # The log in force has their outcome; an upgrade that it lacks was lost with its leader.
             self._spent.extend([self._upgraded, self._expiry])
             self._upgraded, self._expiry = {}, SessionExpiry(self._tick_ms)
-            self._expiry.inherit(self._sessions, self._timeout_of, backend.now)
+            self._expiry.inherit(list(self._sessions), self._timeout_of, backend.now)
 
     def _timeout_of(self, session: int) -> int | None:
         held = self._sessions.get(session)

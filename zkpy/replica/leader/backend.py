@@ -195,7 +195,7 @@ class LeaderBackend(Backend):
             state.keys, self._submit_keys, self._others, self._header_of, self._read_now
         )
         self.keys = self._leader_keys
-        self._expiry.inherit(state.sessions.sessions, state.sessions.timeout_of, now)
+        self._expiry.inherit(state.sessions.copy(), state.sessions.timeout_of, now)
         if membership.enabled:
             self._maybe_add_addresses(membership.static)
 

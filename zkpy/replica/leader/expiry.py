@@ -13,11 +13,12 @@ The records are in many small dictionaries, the shelves.  A single one would tak
 beyond 350,000 rows.  After a standstill, they are extended shelf by shelf.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from itertools import islice
 from typing import Any, Final
 
+from zkpy.state.sessions import SessionTable
 from zkpy.wire.txn import LEADER
 
 
@@ -76,35 +77,37 @@ class SessionExpiry:
         """Shelf -> the ms by which its sessions have still to be extended."""
         self._buckets: dict[int, dict[int, None]] = {}
         self._next: int | None = None
-        self._inherited: list[int] = []
-        """Sessions that have still to be tracked, the last one first."""
+        self._inherited: Iterator[int] = iter(())
+        """Sessions that have still to be tracked."""
+        self._left = 0
+        """Their number."""
         self._timeout_of: _Timeouts = _closed
         self._until = 0
         """See `postpone`."""
 
     def __contains__(self, session: int) -> bool:
         """Whether an open session is still alive.  No session expires before all are tracked."""
-        return self._find(session) is not None or len(self._inherited) > 0
+        return self._find(session) is not None or self._left > 0
 
     def _find(self, session: int) -> _Tracked | None:
         return self._shelves[_shelf_of(session)].get(session)
 
-    def inherit(self, sessions: Iterable[int], timeout_of: _Timeouts, now: int) -> None:
+    def inherit(self, sessions: list[int] | SessionTable, timeout_of: _Timeouts, now: int) -> None:
         """Track these sessions, which have no owner; if they are many, `due` goes on with that.
-        `timeout_of(session)` is None for one that has been closed meanwhile."""
-        self._inherited, self._timeout_of = list(sessions), timeout_of
-        self._inherited.reverse()
+        `sessions` must not change.  `timeout_of` gives None for one that is closed meanwhile."""
+        self._inherited, self._left, self._timeout_of = iter(sessions), len(sessions), timeout_of
         self._inherit_more(now)
 
     def _inherit_more(self, now: int) -> None:
-        inherited = self._inherited
-        for _ in range(min(len(inherited), INHERITED_AT_ONCE)):
-            session = inherited.pop()
+        for session in list(islice(self._inherited, INHERITED_AT_ONCE)):
+            self._left -= 1
             timeout_ms = self._timeout_of(session)
             if timeout_ms is not None and self._find(session) is None:
                 self.track(session, timeout_ms, LEADER, max(now, self._until - timeout_ms))
-        if inherited:
+        if self._left:
             self._next = now
+        else:
+            self._inherited = iter(())
 
     def track(self, session: int, timeout_ms: int, owner: int, now: int) -> None:
         """Track a session from now on; an older record of it is replaced."""
@@ -187,7 +190,7 @@ class SessionExpiry:
         `heard(session)` is when its connection to this server last sent something, 0 if it has
         none.  It is asked only when a bucket comes due, so that a request costs nothing here.
         """
-        if self._inherited or self._pauses:
+        if self._left or self._pauses:
             self._inherit_more(now)
             self._extend_more(heard, now)
             return []
@@ -231,7 +234,7 @@ class SessionExpiry:
         deadline = tracked.heard_ms + tracked.timeout_ms
         bucket = (deadline // self._tick_ms + 1) * self._tick_ms
         # Inherited parts get buckets 1 ms apart.  A single one would take long to grow.
-        tracked.bucket = bucket = bucket + len(self._inherited) // INHERITED_AT_ONCE
+        tracked.bucket = bucket = bucket + self._left // INHERITED_AT_ONCE
         self._buckets.setdefault(bucket, {})[session] = None
         if self._next is None or bucket < self._next:
             self._next = bucket

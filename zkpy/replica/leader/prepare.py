@@ -138,7 +138,7 @@ class Preparer:
         """`expiry` knows the server that each session's client is connected to.  Without an
         `ensemble` there is no reconfig.  `quota_refusals` and `tell`: see `QuotaGuard`."""
         self._state = state
-        self._sessions = state.sessions.sessions
+        self._sessions = state.sessions
         self._pending = pending
         self._quotas = (
             QuotaGuard(
