@@ -132,3 +132,18 @@ async def test_a_write_waits_for_others_as_long_as_a_sync_takes(monkeypatch):
     crowd.now += 2 * SEND_NS
     await crowd.read()
     assert [batch.count_entries() for batch in crowd.batches[before:]] == [1]
+
+
+async def test_the_rest_of_a_split_crowd_waits_only_for_the_commit(monkeypatch):
+    """Nobody writes again, so no later pass would find the rest overdue."""
+    crowd = Crowd(monkeypatch, 2 * FEWEST)
+    crowd.write(1)
+    await crowd.settle()
+    await crowd.commit(4 * SEND_NS)
+    before = len(crowd.batches)
+    crowd.write(FEWEST + 2)
+    for link in crowd.answered[:]:
+        link.ask(OpCode.GET_DATA, GetDataRequest("/a", False))
+    await crowd.settle()
+    await crowd.commit(QUICK_NS)
+    assert [batch.count_entries() for batch in crowd.batches[before:]] == [FEWEST, 2]

@@ -290,14 +290,21 @@ class Driver:
         middle = inbox[len(inbox) // 2][0] if may_split else None
         try:
             for link, data in inbox:
-                if link is middle:  # the first half of a crowd may have a batch of its own
-                    self._save(self._core.hurry(self._overlap.enough, now))
+                if link is middle:
+                    self._maybe_split(now)
                 if receive(link.number, data, now):
                     self._held[link.number] = link
                     self._metrics.connections_held += 1
                     link.hold()
         except Exception:
             self._fail()
+
+    def _maybe_split(self, now: int) -> None:
+        """The core has the first half of a crowd, whose writes may get a batch of their own."""
+        batch = self._core.hurry(self._overlap.enough, now)
+        if batch is not None:
+            self._save(batch)
+            self._overlap.split()
 
     def choke(self, link: Link, choked: bool) -> None:
         """The client has stopped reading, or reads again."""

@@ -35,6 +35,11 @@ class Overlap:
         self._entries = batch.count_entries() if by_kernel else 0
         self._submitted_at, self.overdue_at = now, NEVER
 
+    def split(self) -> None:
+        """The batch has left in the middle of a crowd.  The rest follows at its commit, however
+        small: if no client wrote again, it would wait for `batch_ms`."""
+        self.enough = 1
+
     def saved(self, now: int) -> None:
         self._saved, self._sync = self._entries, now - self._submitted_at
         self._entries = 0
