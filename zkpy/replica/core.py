@@ -353,7 +353,8 @@ class Replica(ClientServer):
         return self._take_batch(now)
 
     def hurry(self, enough: int, now: int) -> DiskBatch | None:
-        """A batch of the writes that wait for others, if they are `enough` and the disk is free.
+        """A batch of the writes that wait for others, if they are `enough` and the last batch is
+        committed.
 
         Only for a server without links: in an ensemble, the own disk does not tell what a batch
         costs, or how long its commit takes."""

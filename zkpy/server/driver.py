@@ -86,7 +86,9 @@ class Core(Protocol):
         """Returns the next batch, which is to be written at once."""
 
     def hurry(self, enough: int, now: int) -> DiskBatch | None:
-        """The same, if so many writes wait for more."""
+        """Returns a batch to be written at once, if `enough` writes wait for others.
+
+        Called only after the first `saved`: the core of a reader process has neither method."""
 
     def snapshot_saved(self, zxid: int, now: int) -> None: ...
     def handle_timer(self, now: int) -> None: ...
@@ -213,7 +215,7 @@ class Driver:
         """The number of a batch that is saved, and that the core has still to learn of."""
         self._overlap = Overlap()
         self._after_commit = False
-        """A batch was saved since the last call of `_pass_if_due`."""
+        """A pass has handled a saved batch since `_pass_if_due` last checked."""
         self._passes = 0
         """Passes that wrote to clients."""
         self._inbox: list[tuple[Link, bytes]] = []
@@ -437,8 +439,10 @@ class Driver:
             self._fail()
 
     def _save_and_run(self, now_ns: int) -> None:
-        """The disk gets the next batch first.  It writes that while the pass applies and answers
-        the one that is durable."""
+        """Tell the core of a saved batch, and run the pass.
+
+        The disk gets the next batch first.  It writes that while the pass applies and answers the
+        saved one."""
         core, overlap, now = self._core, self._overlap, now_ns // NS_PER_MS
         durable, self._durable = self._durable, None
         if durable is not None:

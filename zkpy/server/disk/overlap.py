@@ -3,10 +3,12 @@
 Where all writers share one batch, the loop is idle during each sync.  Two batches can take turns
 instead: the disk writes one while the loop answers the other and reads its clients' next writes.
 With 64 clients and syncs of 0.2 ms, that gives a tenth more writes.  But each write then waits for
-two syncs, so the loop has to need about as long for a batch as the disk.  Both times are measured.
+two syncs, so it pays only if the loop needs about as long for a batch as the disk.  So a batch is
+large `enough` with as many writes as the loop handles during one sync.
 
 Clients that mostly read are slow to write again.  So once the disk has been idle for as long as a
-sync takes, no write waits for them.  With 10 % writes, that cuts the p99 by a quarter.
+sync takes, the writes that wait are overdue, and leave with the next pass; no timer is set for
+that.  With 10 % writes, it cuts the p99 by a quarter.
 """
 
 from typing import Final
@@ -15,24 +17,27 @@ from zkpy.effects import DiskBatch
 
 NEVER: Final = 1 << 62
 FEWEST: Final = 20
-"""Writes that are worth a batch beside another one.  A batch costs the loop as much as six."""
+"""The fewest writes that are worth a second batch, which costs the loop as much as six writes."""
 
 
 class Overlap:
-    """Times the batches: call `submitted`, `saved` and `answered` for each.  Times are in ns."""
+    """Times the batches: call `submitted`, `saved` and `answered` for each.  The next one may be
+    submitted before the last one is answered.  Times are in ns."""
 
     def __init__(self) -> None:
         self.enough = NEVER
         """So many writes need not wait for more."""
         self.overdue_at = NEVER
-        """From then on, no write waits."""
-        self._entries = self._submitted_at = 0
-        self._saved = self._sync = 0
-        """The entries of the last saved batch, and the duration of its sync."""
+        """From then on, no write needs to wait for more."""
+        self._writing = self._submitted_at = 0
+        """The entries that the kernel writes now, and since when."""
+        self._written = self._sync_ns = 0
+        """The same for the last saved batch, and how long it took."""
 
     def submitted(self, batch: DiskBatch, by_kernel: bool, now: int) -> None:
-        """A Python thread cannot work beside the loop: with one, two batches give a fifth less."""
-        self._entries = batch.count_entries() if by_kernel else 0
+        """The disk has got the batch.  One that a thread writes counts as empty: Python's threads
+        do not work beside the loop, so two batches would give a fifth fewer writes."""
+        self._writing = batch.count_entries() if by_kernel else 0
         self._submitted_at, self.overdue_at = now, NEVER
 
     def split(self) -> None:
@@ -41,14 +46,15 @@ class Overlap:
         self.enough = 1
 
     def saved(self, now: int) -> None:
-        self._saved, self._sync = self._entries, now - self._submitted_at
-        self._entries = 0
+        self._written, self._sync_ns = self._writing, now - self._submitted_at
+        self._writing = 0
 
     def answered(self, begun: int, now: int) -> None:
-        """A pass has applied and answered the saved batch, which is half of the loop's work."""
-        if not self._saved:
+        """The pass from `begun` to `now` has applied and answered the saved batch."""
+        if not self._written:
             self.enough = NEVER
             return
-        self.enough = max(FEWEST, self._saved * self._sync // (2 * (now - begun) + 1))
-        if not self._entries:
-            self.overdue_at = now + self._sync
+        loop_ns = 2 * (now - begun) + 1  # to read and check the writes took as long again
+        self.enough = max(FEWEST, self._written * self._sync_ns // loop_ns)
+        if not self._writing:
+            self.overdue_at = now + self._sync_ns
