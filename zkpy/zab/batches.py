@@ -10,7 +10,7 @@ quick disk may end the second wait early (`hurry`).
 
 from typing import Final
 
-NEVER: Final = 1 << 62
+NEVER: Final = 1 << 61  # mypyc keeps a larger number as an object
 RETURNING: Final = 75
 """Per cent of the proposals answered or waiting at a commit that the next batch waits for."""
 

@@ -15,7 +15,7 @@ from typing import Final
 
 from zkpy.effects import DiskBatch
 
-NEVER: Final = 1 << 62
+NEVER: Final = 1 << 61  # mypyc keeps a larger number as an object
 FEWEST: Final = 20
 """The fewest writes that are worth a second batch, which costs the loop as much as six writes."""
 
