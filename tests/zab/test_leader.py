@@ -502,6 +502,24 @@ def test_writes_under_way_do_not_make_a_learner_too_slow():
     assert driver.closed == []
 
 
+def test_a_learner_that_is_a_little_behind_is_not_dropped_with_a_slow_one():
+    """Server 2 acknowledges at once, 3 is silent, and 4 comes to lack a few committed entries."""
+    options = replace(
+        OPTIONS, window_bytes_max=20_000, inflight_bytes_max=2_000, frame_bytes_max=1_000
+    )
+    driver = serving(options=options)
+    join(driver, 3)
+    join(driver, 4)
+    driver.save()
+    sent = [driver.zab.propose(EntryKind.TXN, b"x" * 800) for _ in range(80)]
+    driver.save()
+    for at, zxid in enumerate(sent[:50]):
+        driver.tell(2, Ack(zxid))
+        if at >= 5:
+            driver.tell(4, Ack(sent[at - 5]))
+    assert driver.closed == [3]
+
+
 @pytest.mark.parametrize("windows", [3, 15, 17])
 def test_entries_written_during_a_snapshot_are_kept_for_the_learner(windows):
     """Up to a limit. Otherwise, under steady writes, the next snapshot would be as late as this

@@ -171,16 +171,19 @@ class Stream:
 
         Entries that are not applied here do not count.  Each server may have 8 MiB of writes under
         way, so with three of them a learner would be dropped 8 MiB behind the commits.
+        Only the hindmost learner is given up: the window is not full because of the others.
         """
         window = self._window
         if window.held_bytes <= window.bytes_max:
             return
-        needed = window.applied
-        for progress in learners.values():
+        needed, stages = window.applied, (Stage.SNAPSHOT, Stage.STREAMING)
+        reading = [each for each in learners.values() if each.stage in stages]
+        behind = [each for each in reading if window.base <= each.sent < needed]
+        hindmost = min([each.sent for each in behind], default=needed)
+        for progress in behind:
             receives = progress.stage is Stage.SNAPSHOT
             catches_up = receives or (progress.snapshot_begun and not progress.caught_up)
             patience = PATIENCE_CATCHING_UP if catches_up else PATIENCE
-            reads = receives or progress.stage is Stage.STREAMING
-            if reads and progress.sent < needed and window.has_room(patience):
-                needed = progress.sent
+            if progress.sent > hindmost or window.has_room(patience):
+                needed = min(needed, progress.sent)
         window.trim(needed)
