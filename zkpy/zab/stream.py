@@ -20,9 +20,9 @@ PATIENCE: Final = 2
 """Entries that a learner still needs stay in memory up to this many windows."""
 PATIENCE_CATCHING_UP: Final = 16
 """The same while it is sent a snapshot and the entries written meanwhile."""
-BYTES_PER_PASS: Final = 1536 * 1024
-"""A pass sends a learner no further frame after so many bytes, which take 3 ms: three frames of
-small entries, or two with a value of a megabyte each.  Its ACK causes the next pass."""
+BYTES_PER_PASS: Final = 768 * 1024
+"""A pass sends a learner no further frame after so many bytes, which take 2 ms: two frames of
+small entries, or one with a value of a megabyte.  Its ACK causes the next pass."""
 
 
 class Stage(Enum):
