@@ -158,6 +158,11 @@ def test_partitions_without_a_leader_are_counted():
     assert "1 of 2 partitions lack a replica in sync" in found.says
 
 
+def test_a_topic_may_have_ten_thousand_partitions():
+    found = Tree(kafka(**{f"{number}": [1, 2, 3] for number in range(10_000)})).find("/")
+    assert found is not None and "of 500 partitions without a leader" in found.says
+
+
 def test_what_is_hidden_is_not_counted_as_missing():
     znodes = kafka(**{"1": [1]})
     found = Tree(znodes).find("/")

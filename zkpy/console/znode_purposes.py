@@ -33,8 +33,9 @@ PARTITIONS_MAX: Final = 500
 """Partitions whose leaders are looked up, each by a request."""
 TIME_MS_MAX: Final = 8_640_000_000_000_000
 """JavaScript has no later date."""
-PARSED_BYTES_MAX: Final = 64 * 1024
-"""Longer JSON is not parsed.  That cannot pause, and takes up to 30 ms for a megabyte."""
+PARSED_BYTES_MAX: Final = 192 * 1024
+"""Longer JSON is not parsed.  That cannot pause, and takes up to 7 ms for so much.  A topic of
+Kafka with 10,000 partitions has 150 kB."""
 _SHOWN_CHARACTERS: Final = 200
 _SIGNS_AT_ONCE: Final = 256
 _SIGN: Final = re.compile(r'[][{},"]')
@@ -186,8 +187,8 @@ async def _find_configuration(
     purpose = Purpose("Configuration", path, f"revision {revision} is in force{by}{note}", WELL)
     purpose.heads = ("Setting", "Value")
     for key, value in islice(values.items(), ROWS_MAX):
-        purpose.rows.append([key, _brief(value)])
         await source.rest()
+        purpose.rows.append([key, _brief(value)])
     at = found.get("at")
     if isinstance(at, int) and 0 <= at < TIME_MS_MAX:
         purpose.rows.insert(0, ["(published)", {"at": at}])
@@ -211,6 +212,7 @@ async def _load_configuration(source: Source, data: bytes) -> Mapping[str, Any]:
             values[key] = _Unparsed(value) if len(value) > PARSED_BYTES_MAX else json.loads(value)
             if at == len(text) - 2 and text.endswith("}}"):
                 return {**_load(head.encode() + b"}"), "values": values}
+    await source.rest()
     return _load(data)
 
 
