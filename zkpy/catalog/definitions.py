@@ -10,6 +10,7 @@ is not in here: see `zkpy.catalog.model`.
 
 import json
 from collections.abc import Sequence
+from functools import partial
 from types import UnionType
 from typing import Any, Final, TypeVar, get_args, get_origin
 
@@ -18,6 +19,7 @@ import attrs
 from zkpy.catalog.durations import parse_ms
 from zkpy.catalog.errors import Refusal, bad_request
 from zkpy.catalog.registration_paths import record_path
+from zkpy.catalog.sizes import TOO_MANY, has_too_many
 from zkpy.errors import ZkError
 from zkpy.hosts import is_any_address
 from zkpy.state import paths
@@ -210,6 +212,8 @@ def fold(name: str) -> str:
 
 
 def read_json(body: bytes) -> Any:
+    if has_too_many(body):
+        raise Refusal(413, f"the request has {TOO_MANY}: send fewer tags, metadata or operations")
     try:
         found = json.loads(body)
         json.dumps(found, ensure_ascii=False).encode()  # half of a surrogate pair cannot be stored
@@ -253,7 +257,7 @@ def _address(fields: Fields) -> str:
     address = fields.text("Address")
     if address.startswith("[") and address.endswith("]"):
         address = address[1:-1]
-    if any(not part.isprintable() or part.isspace() for part in address):
+    if len(address) > NAME_MAX or not address.isprintable() or " " in address:
         raise fields.wrong("Address", "an address or a host name")
     if is_any_address(address):
         raise bad_request(
@@ -407,7 +411,8 @@ def check_name(name: str, what: str) -> str:
 
 
 def encode(service: Service) -> bytes:
-    return json.dumps(attrs.asdict(service), ensure_ascii=False, separators=(",", ":")).encode()
+    fields = partial(attrs.asdict, recurse=False)
+    return json.dumps(service, default=fields, ensure_ascii=False, separators=(",", ":")).encode()
 
 
 def decode(data: bytes | None, path: str) -> Service | None:
@@ -437,10 +442,12 @@ def _known(kind: type, plain: dict[str, Any]) -> dict[str, Any]:
 
 def _fits(value: Any, kind: Any) -> bool:
     """Whether a value from JSON has this type."""
+    if kind is Any or type(value) is kind:
+        return True
     inner = get_args(kind)
     if get_origin(kind) is UnionType:
         return any(_fits(value, each) for each in inner)
     if isinstance(value, dict | list) and inner:
         parts = value.values() if isinstance(value, dict) else value
         return type(value) is get_origin(kind) and all(_fits(each, inner[-1]) for each in parts)
-    return kind is Any or type(value) is kind
+    return False
