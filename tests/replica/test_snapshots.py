@@ -4,13 +4,18 @@ import random
 
 import pytest
 
+from tests.replica.test_steps import create_all
 from zkpy.effects import SnapshotBegin
 from zkpy.limits import Limits
-from zkpy.replica.snapshots import MAKE_ROOM_MS, OwnSnapshots, SentSnapshots
+from zkpy.replica.snapshots import MAKE_ROOM_MS, OwnSnapshots, ReceivedSnapshot, SentSnapshots
+from zkpy.simulator.single_server import Solo
 from zkpy.state.apply import ReplicatedState
+from zkpy.state.snapshot import SnapshotWriter
 from zkpy.state.table import PART
 from zkpy.state.znode import OVERHEAD_BYTES
+from zkpy.zab.member import SnapAborted, SnapData, SnapFinished, SnapStarted
 from zkpy.zab.window import Window
+from zkpy.zab.zab import Zab
 
 
 def is_copied(writer):
@@ -89,3 +94,53 @@ def test_the_copy_continues_while_the_learner_is_behind(state):
     for _ in range(3):
         snapshots.advance()
     assert not snapshots.busy
+
+
+@pytest.fixture
+def with_quotas():
+    """The large branch is found by a scan of the tree, the small one by a walk."""
+    world = Solo()
+    client = world.connect()
+    create_all(client, ["/large", "/small", "/small/a", "/small/a/b", "/small/c"])
+    create_all(client, [f"/large/{number}" for number in range(PART)])
+    for name in ("large", "small", "none"):
+        create_all(client, [f"/zookeeper/quota/{name}{end}" for end in ("", "/zookeeper_limits")])
+    return world
+
+
+def chunks_of(writer):
+    return iter(lambda: writer.next_chunk(1000), None)
+
+
+@pytest.mark.patches
+@pytest.mark.parametrize("is_aborted", [False, True])
+def test_a_snap_is_loaded_when_later_passes_have_counted_its_quotas(
+    with_quotas, is_aborted, monkeypatch
+):
+    """The server is sent its own state, as if by a leader."""
+    world, replica, loaded = with_quotas, with_quotas.replica, []
+    monkeypatch.setattr(Zab, "snap_loaded", lambda zab, now: loaded.append(now))
+    writer, events = SnapshotWriter(replica.state), replica.zab.member.snaps
+    events += SnapStarted(writer.zxid), *map(SnapData, chunks_of(writer))
+    events += [SnapFinished(writer.digest)] + [SnapAborted()] * is_aborted
+    passes = 0
+    while not passes or replica.deadline() <= world.now:
+        replica.handle_timer(world.now)
+        replica.ready()
+        passes += 1
+    assert len(loaded) == (not is_aborted)
+    if loaded:
+        assert passes > 3
+        assert replica._received._state.quota.quotas == replica.state.quota.quotas
+
+
+def test_a_snapshot_that_is_taken_at_once_has_its_quotas(with_quotas):
+    """The template of reader processes does so."""
+    state, received = with_quotas.replica.state, ReceivedSnapshot()
+    received.begin()
+    for chunk in chunks_of(SnapshotWriter(state)):
+        received.feed(chunk)
+    received.finish(state.digest)
+    quotas = received.take(state.zxid).quota.quotas
+    assert quotas == state.quota.quotas
+    assert [quotas[root].used_count for root in ("/large", "/small", "/none")] == [PART + 1, 4, 0]

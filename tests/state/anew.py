@@ -21,5 +21,5 @@ def recounted(state):
     other.restore(state.tree.acls, state.tree.owners)
     for session, held in state.sessions.sessions.items():
         other.open_session(session, held.timeout_ms, held.password)
-    other.quota.rebuild(tree)
+    list(other.quota.rebuild(tree))
     return other

@@ -295,5 +295,5 @@ def test_branches_are_counted_alike_whichever_way_is_shorter() -> None:
     for path in ("/0", "/1/4", "/2", "/none"):
         below = list(tree.walk(path))
         assert tree.count_descendants(path) == max(0, len(below) - 1)
-        assert tree.measure(path) == (len(below), 2 * len(below))
-        assert list(tree.nodes.measure(path))[-1] == tree.measure(path)
+        for measure in (tree.measure, tree.nodes.measure):
+            assert list(measure(path))[-1] == (len(below), 2 * len(below))

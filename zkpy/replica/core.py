@@ -374,6 +374,7 @@ class Replica(ClientServer):
     def handle_timer(self, now: int) -> None:
         """Call this at `deadline`; an earlier call does no harm."""
         self._advance(now)
+        self._count_received()
         self.zab.handle_timer(now)
         self._after_zab()
         if self._is_read_only() and not self.clients.handshakes.read_only:
@@ -780,11 +781,13 @@ class Replica(ClientServer):
 
     def _on_snap_finished(self, event: SnapFinished) -> None:
         try:
-            whole = self._received.finish(event.digest)
+            self._received.finish(event.digest)
         except CorruptionError as error:
             self._refuse_snap(error)
-            return
-        if whole:
+        self._count_received()
+
+    def _count_received(self) -> None:
+        if self._received.count_more():
             self.zab.snap_loaded(self._now)
 
     def _refuse_snap(self, error: CorruptionError) -> None:
@@ -890,7 +893,7 @@ class Replica(ClientServer):
         return deadline
 
     def _next_deadline(self) -> int | None:
-        if self._behind or self._sent.busy:
+        if self._behind or self._sent.busy or self._received.counting is not None:
             return self._now
         if self.clients.links.delayed and not self.withheld:
             return self._now

@@ -4,6 +4,7 @@ and received by a learner.  `zkpy.state.snapshot` has the format.
 
 import itertools
 import random
+from collections.abc import Iterator
 from typing import Final
 
 from zkpy import zxid as zxids
@@ -173,9 +174,11 @@ class ReceivedSnapshot:
         self._reader: SnapshotReader | None = None
         """None after damage too: the rest of that snapshot is ignored."""
         self._state: ReplicatedState | None = None
+        self.counting: Iterator[None] | None = None
+        """What is left to do after `finish`: to count the znodes below quotas."""
 
     def begin(self) -> None:
-        self._reader, self._state = SnapshotReader(), None
+        self._reader, self._state, self.counting = SnapshotReader(), None, None
 
     def feed(self, chunk: bytes) -> None:
         """Take the next chunk; CorruptionError if it is damaged."""
@@ -186,20 +189,28 @@ class ReceivedSnapshot:
                 self._reader = None
                 raise
 
-    def finish(self, digest: int) -> bool:
-        """End the snapshot.  False if it was damaged before; CorruptionError if it is incomplete or
+    def finish(self, digest: int) -> None:
+        """End the snapshot, unless it was damaged before; CorruptionError if it is incomplete or
         has another digest."""
         reader, self._reader = self._reader, None
         if reader is None:
-            return False
+            return
         state = reader.finish()
         if state.digest != digest:
             raise CorruptionError("the snapshot's digest is not the leader's")
-        self._state = state
+        self._state, self.counting = state, state.quota.rebuild(state.tree)
+
+    def count_more(self) -> bool:
+        """Count a part, if one is left; returns whether the state has become complete."""
+        if self.counting is None or next(self.counting, True) is None:
+            return False
+        self.counting = None
         return True
 
     def take(self, zxid: int) -> ReplicatedState:
         """The received state, which is in force from now on."""
+        while self.counting is not None:  # in the template of readers, which serves no clients
+            self.count_more()
         state, self._state = self._state, None
         assert state is not None and state.zxid == zxid, "another snapshot was adopted"
         return state
@@ -207,7 +218,7 @@ class ReceivedSnapshot:
     def abort(self) -> object:
         """Returns what has come so far, which may take long to free."""
         spent = self._reader or self._state
-        self._reader = self._state = None
+        self._reader = self._state = self.counting = None
         return spent
 
 

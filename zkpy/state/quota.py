@@ -195,10 +195,13 @@ class QuotaTable:
                 grown += tree.set_usage(path, self.quotas[root].usage_text(), changes)
         return grown
 
-    def rebuild(self, tree: DataTree) -> None:
-        """Find the quotas in a tree that came by snapshot, and count."""
+    def rebuild(self, tree: DataTree) -> Iterator[None]:
+        """Find the quotas in a tree that came by snapshot, and count, with pauses."""
         for path in tree.walk(paths.QUOTA):
-            if path.endswith(_SUFFIX):
+            if path.endswith(_SUFFIX) and (root := _root_of(path)):
+                for counted in tree.measure(root):
+                    self._counted[root] = counted
+                    yield
                 self._set_limits(path, tree)
 
     def tell_all(self, tree: DataTree) -> None:
@@ -228,7 +231,7 @@ class QuotaTable:
         if before is not None:
             quota.used_count, quota.used_bytes = before.used_count, before.used_bytes
             return
-        used = self._counted.pop(root) if root in self._counted else tree.measure(root)
+        used = self._counted.pop(root, None) or list(tree.measure(root))[-1]
         quota.used_count, quota.used_bytes = used
 
     def new_root(self, path: str) -> str:

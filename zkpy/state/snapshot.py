@@ -172,7 +172,8 @@ class SnapshotReader:
             raise CorruptionError(f"cannot decode the snapshot: {error}") from error
 
     def finish(self) -> ReplicatedState:
-        """The state, if every znode has come and the digest is that of the header."""
+        """The state, if every znode has come and the digest is that of the header.  Its quotas
+        have still to be rebuilt."""
         state = self._state
         if not self._nodes or state.node_count != self._nodes:
             raise CorruptionError(
@@ -187,7 +188,6 @@ class SnapshotReader:
                 f"the snapshot at {state.zxid:#x} has digest {state.digest:#x}, its header says "
                 f"{self._digest:#x}"
             )
-        state.quota.rebuild(state.tree)
         return state
 
     def _take_header(self, chunk: bytes) -> None:
@@ -245,7 +245,9 @@ def load(chunks: Iterable[bytes]) -> ReplicatedState:
     reader = SnapshotReader()
     for chunk in chunks:
         reader.feed(chunk)
-    return reader.finish()
+    state = reader.finish()
+    list(state.quota.rebuild(state.tree))
+    return state
 
 
 def _take(rows: Iterator[Row], limit: int) -> list[Row]:

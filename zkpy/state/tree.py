@@ -29,6 +29,8 @@ _NO_CHILDREN: Final[dict[str, None]] = {}
 LARGE_PARENT_BYTES: Final = 4096
 _VISITED: Final = 256
 """Znodes that a count visits in one part."""
+_MEASURED: Final = 1024
+"""The same for `measure`."""
 _SCANNED: Final = 4
 """Parents that are scanned in the time of one visit."""
 
@@ -98,14 +100,20 @@ class DataTree:
 
     def walk(self, path: str) -> Iterator[str]:
         """`path`, if it exists, and everything below it, parents first."""
-        pending = [path] if path in self.nodes else []
+        pending: list[tuple[str, Iterator[str]]] = []
+        if path in self.nodes:
+            pending.append(("", iter([path])))
         while pending:
-            path = pending.pop()
-            yield path
-            names = self.children.get(path)
-            if names:
-                prefix = paths.prefix_of(path)
-                pending.extend([prefix + name for name in names])
+            prefix, names = pending[-1]
+            for name in names:
+                yield (path := prefix + name)
+                if below := self.children.get(path):
+                    # The tree may change meanwhile, which only a listing allows for.
+                    names = iter([*below] if isinstance(below, dict) else below)
+                    pending.append((paths.prefix_of(path), names))
+                    break
+            else:
+                pending.pop()
 
     def count_descendants(self, path: str) -> int:
         """How many znodes lie below `path`."""
@@ -142,17 +150,26 @@ class DataTree:
                 count += _count_children(part.rows, path + "/")
                 yield len(part.rows) // _SCANNED, count
 
-    def measure(self, path: str) -> tuple[int, int]:
-        """How many znodes there are at `path` and below, and the bytes of their data.
+    def measure(self, path: str) -> Iterator[tuple[int, int]]:
+        """How many znodes there are at `path` and below, and the bytes of their data: the sums
+        after each part, while the tree must not change.
 
         A scan of the whole table takes about a tenth of the time of a walk, for each znode."""
-        if self.count_descendants(path) > len(self.nodes) // 10:
-            return list(self.nodes.measure(path))[-1]
-        count = size = 0
+        count = size = visited = 0
+        for visits, found in self.count_in_parts(path):
+            if found > len(self.nodes) // 10:
+                yield from self.nodes.measure(path)
+                return
+            visited += visits
+            if visited >= _MEASURED:
+                visited = 0
+                yield 0, 0
         for below in self.walk(path):
             count += 1
             size += zn.data_length(self.nodes[below])
-        return count, size
+            if not count % _MEASURED:
+                yield count, size
+        yield count, size
 
     # Changes.
 

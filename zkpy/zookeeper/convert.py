@@ -32,7 +32,7 @@ def to_state(tree: Tree) -> ReplicatedState:
     for path, names in children.items():
         state.tree.link_all(path, names)
     # No transaction sets the usage: a snapshot has that of an earlier time.
-    state.quota.rebuild(state.tree)
+    list(state.quota.rebuild(state.tree))
     state.quota.tell_all(state.tree)
     state.count_nodes(list(state.tree.nodes), list(state.tree.nodes.values()))
     state.restore(
