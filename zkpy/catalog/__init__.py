@@ -12,7 +12,6 @@ queries.py             Consul's read requests, and targets for Prometheus
 consul_json.py         Consul's JSON
 filters.py             Consul's filter expressions
 steps.py               long work in short steps
-sizes.py               how much JSON is read at once
 durations.py           10s, 1m30s
 check_signatures.py    whom a health check may call
 kv.py                  the key-value store and its transactions

@@ -21,9 +21,7 @@ import attrs
 
 from zkpy.catalog import definitions, instances, registration_paths
 from zkpy.catalog.definitions import CRITICAL, TTL, Check, Service
-from zkpy.catalog.errors import Refusal
 from zkpy.catalog.model import Catalog
-from zkpy.catalog.sizes import TOO_MANY, has_too_many
 from zkpy.state import paths
 from zkpy.state import znode as zn
 from zkpy.state.acl import Identity, allowed
@@ -136,10 +134,6 @@ class Planner:
 
     def _store(self, service: Service) -> None:
         data = definitions.encode(service)
-        if has_too_many(data):  # no member would read it
-            raise Refusal(
-                413, f"the service would have {TOO_MANY}: remove tags, metadata or checks"
-            )
         znode = self._tree.nodes.get(self._record)
         if znode is None:
             self._make_parents(self._record)

@@ -19,7 +19,6 @@ import attrs
 from zkpy.catalog.durations import parse_ms
 from zkpy.catalog.errors import Refusal, bad_request
 from zkpy.catalog.registration_paths import record_path
-from zkpy.catalog.sizes import TOO_MANY, has_too_many
 from zkpy.errors import ZkError
 from zkpy.hosts import is_any_address
 from zkpy.state import paths
@@ -212,8 +211,6 @@ def fold(name: str) -> str:
 
 
 def read_json(body: bytes) -> Any:
-    if has_too_many(body):
-        raise Refusal(413, f"the request has {TOO_MANY}: send fewer tags, metadata or operations")
     try:
         found = json.loads(body)
         json.dumps(found, ensure_ascii=False).encode()  # half of a surrogate pair cannot be stored
@@ -257,7 +254,7 @@ def _address(fields: Fields) -> str:
     address = fields.text("Address")
     if address.startswith("[") and address.endswith("]"):
         address = address[1:-1]
-    if len(address) > NAME_MAX or not address.isprintable() or " " in address:
+    if not address.isprintable() or " " in address:
         raise fields.wrong("Address", "an address or a host name")
     if is_any_address(address):
         raise bad_request(

@@ -12,7 +12,6 @@ from typing import Final
 
 import attrs
 
-from zkpy.catalog.sizes import VALUES_MAX
 from zkpy.formats import instances
 from zkpy.formats.departures import decode_departed, encode_departed
 from zkpy.formats.instances import CLASS, DISABLED, DUBBO, ENABLED, SPRING, STATUS, metadata_of
@@ -49,9 +48,6 @@ class Instance:
 
 
 def split_tags(text: str) -> list[str]:
-    """Too many tags stay one text."""
-    if text.count(",") >= VALUES_MAX:
-        return [text]
     try:
         found = json.loads(text)
     except (ValueError, RecursionError):

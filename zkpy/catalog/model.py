@@ -31,7 +31,6 @@ import attrs
 from zkpy.catalog import definitions, instances, registration_paths
 from zkpy.catalog.definitions import CRITICAL, PASSING, TTL, Check, Service
 from zkpy.catalog.instances import Instance
-from zkpy.catalog.sizes import TOO_MANY, has_too_many
 from zkpy.catalog.steps import Steps, collect, finish, sort
 from zkpy.formats.instances import DUBBO
 from zkpy.hosts import is_loopback
@@ -107,10 +106,7 @@ class Entry:
 class Catalog:
     """Reads services from the tree."""
 
-    def __init__(
-        self, base: str, datacenter: str = DATACENTER, warn: Callable[[str], None] | None = None
-    ) -> None:
-        self._warn = warn
+    def __init__(self, base: str, datacenter: str = DATACENTER) -> None:
         self.base = base
         self.datacenter = datacenter
         self.latest = 1
@@ -259,12 +255,8 @@ class Catalog:
             return None
         known = self._read.get(path)
         if known is None or known[0] != zn.mzxid(znode):
-            data = tree.data_of(path)
-            if has_too_many(data):
-                data = None
-                if self._warn is not None:
-                    self._warn(f"the catalog leaves out {path}, which has {TOO_MANY}: shorten it")
-            known = self._read[path] = zn.mzxid(znode), parse(data, paths.name(path))
+            parsed = parse(tree.data_of(path), paths.name(path))
+            known = self._read[path] = zn.mzxid(znode), parsed
         return known[1]
 
     # --- answers

@@ -43,7 +43,6 @@ from zkpy.server.http.connections import ChangeSignal
 from zkpy.server.http.step_runner import StepRunner
 from zkpy.server.in_process_client import InProcessClient, RequestError
 from zkpy.server.loading import load
-from zkpy.server.log_limits import Complaints
 from zkpy.server.serving.descriptors import find_limit, share_for_port
 from zkpy.state import paths
 from zkpy.web import JSON, Request, Response, is_from_browser, is_own_host, say
@@ -116,7 +115,7 @@ class CatalogSite:
         self._host = settings.address.host
         self._replica = replica
         self._step_runner = step_runner
-        self._catalog = Catalog(settings.path, settings.datacenter, Complaints().add)
+        self._catalog = Catalog(settings.path, settings.datacenter)
         self._datacenters = Datacenters(settings.datacenters)
         self._address = ""
         """This machine's address towards the other members."""
