@@ -12,7 +12,7 @@ from zkpy.replica.keys.roles import LearnerKeys
 from zkpy.replica.keys.watches import KeyWatches
 from zkpy.simulator.simulation import Choice, run_seed
 from zkpy.simulator.world import MS, SECOND
-from zkpy.state.keys import keyspace
+from zkpy.state.keys import keyspace, scanner
 from zkpy.state.keys.refusals import UNAVAILABLE
 from zkpy.wire.etcd import LeaseGrantRequest, PutRequest
 
@@ -29,7 +29,8 @@ def test_keys_under_random_faults_break_no_rule(number, seed):
 @pytest.mark.parametrize("number", range(8, 12))
 def test_requests_in_parts_break_no_rule(number, seed, monkeypatch):
     """As if two keys were very many."""
-    monkeypatch.setattr(keyspace, "FEW", 0)
+    for where in (keyspace, scanner):
+        monkeypatch.setattr(where, "FEW", 0)
     for where in (core, module, watches):
         monkeypatch.setattr(where, "ROWS_A_PASS", 2)
     result, _ = run_seed(1000 * seed + number, SHORT)

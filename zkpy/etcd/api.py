@@ -22,7 +22,7 @@ from zkpy.etcd.users import Users
 from zkpy.replica.keys.requests import KeyRequests, KeyStatus
 from zkpy.replica.keys.watches import WatchNews
 from zkpy.state.keys.etcd import Write
-from zkpy.state.keys.keyspace import Change
+from zkpy.state.keys.history import Change
 from zkpy.state.keys.keyspaces import ETCD, ETCD_AUTH
 from zkpy.state.keys.refusals import NO_LEADER, NO_SPACE, Refusal
 from zkpy.state.keys.row import pack_gone

@@ -11,7 +11,7 @@ from typing import Any, Final
 from zkpy.etcd.api import Api
 from zkpy.etcd.calls import Call, News, Part, Step, Steps
 from zkpy.etcd.leases import new_id
-from zkpy.state.keys.keyspace import Change
+from zkpy.state.keys.history import Change
 from zkpy.state.keys.refusals import UNAVAILABLE, Refusal
 from zkpy.state.keys.row import Fields, key_of
 from zkpy.wire.etcd import (

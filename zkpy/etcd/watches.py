@@ -12,7 +12,7 @@ from zkpy.etcd.api import Api, ProgressTeller, WatchReader, size_of_event
 from zkpy.etcd.calls import Call, Stream, Waiter
 from zkpy.replica.keys.requests import REQUEST_BYTES_MAX
 from zkpy.replica.keys.watches import WatchNews
-from zkpy.state.keys.keyspace import Change
+from zkpy.state.keys.history import Change
 from zkpy.state.keys.keyspaces import ETCD
 from zkpy.state.keys.refusals import COMPACTED, Refusal
 from zkpy.wire.etcd import (

@@ -12,7 +12,8 @@ they are over, as those that asked for a compacted revision.
 from typing import Final, TypeVar
 
 from zkpy.state.keys.etcd import end_of
-from zkpy.state.keys.keyspace import Change, Keyspace, place_since
+from zkpy.state.keys.history import Change, place_since
+from zkpy.state.keys.keyspace import Keyspace
 from zkpy.state.keys.keyspaces import Keyspaces
 from zkpy.state.keys.row import Fields
 from zkpy.state.keys.work import ROWS_A_PASS, Later

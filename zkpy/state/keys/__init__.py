@@ -3,6 +3,8 @@
     row         a key with its value and numbers, packed
     table       rows in the order of their keys
     work        long requests, a part in each pass of the core
+    scanner     reads and sorts in such parts
+    history     changes, and reads of old revisions
     keyspace    a table with revisions, history and leases
     etcd        what etcd's requests do to a keyspace
     consul      what Consul's do

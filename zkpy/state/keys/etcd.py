@@ -16,6 +16,7 @@ from typing import Any, Final, TypeAlias
 
 from mypy_extensions import i64
 
+from zkpy.state.keys.history import read_at
 from zkpy.state.keys.keyspace import Keyspace
 from zkpy.state.keys.refusals import (
     COMPACTED,
@@ -136,7 +137,9 @@ def _range(keys: Keyspace, request: RangeRequest) -> RangeResponse:
     elif picks:  # without an order, etcd sorts no more than these
         most = limit + 1
     if 0 < revision < keys.present:
-        count, rows = keys.read_at(key, end, 0 if request.count_only else most, revision)
+        count, rows = read_at(
+            keys, keys.history, key, end, 0 if request.count_only else most, revision
+        )
     elif request.range_end:
         count = keys.table.number(key, end)
         rows = [] if request.count_only else keys.read(key, end, min(most, count))

@@ -1,8 +1,7 @@
 """A table of keys with revisions, history and leases.
 
 The revision grows by one with each transaction that changes a key.  `history` has every change
-since the last compaction, oldest first: old watches and reads of old revisions go by it.  A change
-shares its rows with the table, so it costs little more than the row that it replaced.
+since the last compaction, oldest first: old watches and reads of old revisions go by it.
 
 A lease owns keys, which end with it.  How long it lasts without a sign of its client is the
 leader's matter, as with sessions (`replica.keys.leader`).
@@ -23,43 +22,16 @@ from typing import Any, Final
 from mypy_extensions import i64, trait
 
 from zkpy.state.digest import MASK, term_of_lease, term_of_row
-from zkpy.state.keys.row import LEASE, MODIFIED, key_of, number_of
-from zkpy.state.keys.table import Table
+from zkpy.state.keys.history import CHANGE_BYTES, Change, place_since, size_of
+from zkpy.state.keys.row import LEASE, key_of, number_of
+from zkpy.state.keys.scanner import Scanner
 from zkpy.state.keys.work import ALL, FEW, ROWS_A_PASS, Work
 
-CHANGE_BYTES: Final = 88
-"""Memory of a change beside its rows."""
-PIECE_MIN: Final = 1000
-"""Rows that a read of an old revision looks at first."""
-MERGE_WEIGHT: Final = 2
-"""To merge a row takes as long as to look at so many."""
 RANGES_MAX: Final = 10_000
 """Ranges whose last change is remembered."""
 _REVISION: Final = 0x1000193B5C29A53
 _COMPACTED: Final = 0x5BD1E995A24BAED
 """Odd factors, so that two members whose rows are equal, but not these numbers, differ."""
-
-
-class Change:
-    """One key before and after a transaction; `None` where there is none."""
-
-    __slots__ = ("after", "before", "revision")
-
-    def __init__(self, revision: int, before: bytes | None, after: bytes | None) -> None:
-        self.revision = revision
-        self.before = before
-        self.after = after
-
-    @property
-    def key(self) -> bytes:
-        row = self.after if self.after is not None else self.before
-        assert row is not None
-        return key_of(row)
-
-
-def _size_of(change: Change) -> int:
-    """The memory that only the history uses."""
-    return CHANGE_BYTES + (0 if change.before is None else len(change.before))
 
 
 class _Size:
@@ -68,25 +40,7 @@ class _Size:
 
 
 def _add_sizes(changes: list[Change], size: _Size) -> None:
-    size.bytes += sum([_size_of(change) for change in changes])
-
-
-def _add_next(part: list[bytes], made: tuple[Iterator[bytes], list[bytes]]) -> None:
-    """Add as many of the merged rows as the part has."""
-    made[1].extend(islice(made[0], len(part)))
-
-
-def place_since(changes: list[Change], revision: int) -> int:
-    """Where the changes of `revision` and later begin."""
-    low: i64 = 0
-    high: i64 = len(changes)
-    while low < high:
-        middle = (low + high) >> 1
-        if changes[middle].revision < revision:
-            low = middle + 1
-        else:
-            high = middle
-    return low
+    size.bytes += sum([size_of(change) for change in changes])
 
 
 class _Gone:
@@ -121,16 +75,14 @@ class RowIndex:
     def replace(self, before: bytes | None, after: bytes | None) -> None: ...
 
 
-class Keyspace:
+class Keyspace(Scanner):
     """Keys, as of `revision`."""
 
     __slots__ = (
         "_forgotten",
-        "_is_draft",
         "_last_changes",
         "_spent",
         "_sum",
-        "changed",
         "compacted",
         "ended",
         "granted",
@@ -141,12 +93,10 @@ class Keyspace:
         "leases_differ",
         "revision",
         "row_bytes",
-        "table",
-        "work",
     )
 
     def __init__(self) -> None:
-        self.table = Table()
+        Scanner.__init__(self)
         self.revision = 1
         self.compacted = 0
         """Reads and watches may begin here, not before."""
@@ -156,8 +106,6 @@ class Keyspace:
         self.row_bytes = 0
         self.index: RowIndex | None = None
         self.leases: dict[int, Lease] = {}
-        self.changed = False
-        """Whether the present transaction has changed something."""
         self.leases_differ = False
         """Whether a long write has begun, so that leases may have gained or lost keys that the
         table does not show yet."""
@@ -165,15 +113,12 @@ class Keyspace:
         """Leases that the present or last transaction has granted."""
         self.ended: list[tuple[int, int]] = []
         """Leases that it has ended, with their seconds."""
-        self.work: Work | None = None
-        """That of the present request; without one, everything is done at once."""
         self._forgotten: list[list[Change]] = []
         """Changes that are not used any more, and so many that freeing their memory takes long."""
         self._spent: list[object] = []
         """The same, where each one is so large that it is freed in a pass of its own."""
         self._last_changes: dict[tuple[bytes, bytes], tuple[int, int]] = {}
         """Range -> (its last change, the revision up to which that is known)."""
-        self._is_draft = False
         self._sum = 0
 
     @property
@@ -218,7 +163,7 @@ class Keyspace:
             else:
                 self.table.put(key, change.before)
             self._count(change.after, change.before)
-            self.history_bytes -= _size_of(change)
+            self.history_bytes -= size_of(change)
         del self.history[start:]
         self._restore_leases()
         for key, row in rows.items():
@@ -386,7 +331,7 @@ class Keyspace:
         self.changed = True
         change = Change(self.revision + 1, before, after)
         self.history.append(change)
-        self.history_bytes += _size_of(change)
+        self.history_bytes += size_of(change)
         self._count(before, after)
 
     def _count(self, before: bytes | None, after: bytes | None) -> None:
@@ -513,155 +458,4 @@ class Keyspace:
         """Add changes before all others."""
         self.history[:0] = changes
         for change in changes:
-            self.history_bytes += _size_of(change)
-
-    # --- reads; `end` is the first key behind the range, None for no end
-
-    def read(self, start: bytes, end: bytes | None, limit: int) -> list[bytes]:
-        if limit > FEW:
-            limit = min(limit, self.table.number(start, end))
-        work = self._work_on(limit)
-        if work is None:
-            return self.table.between(start, end, limit)
-        found: list[bytes] = work.task([]).made
-        while len(found) < limit:
-            begin = key_of(found[len(found) - 1]) + b"\0" if found else start
-            found += self.table.between(begin, end, work.take(limit - len(found)))
-        return found
-
-    def _work_on(self, count: int) -> Work | None:
-        """None if so many rows are done at once."""
-        return None if count <= FEW or (self.changed and not self._is_draft) else self.work
-
-    def gather(
-        self,
-        rows: list[Any],
-        act: Callable[[list[Any], Any], None],
-        made: Any,
-        weight: int = 1,
-        first: int = 0,
-        end: int = ALL,
-    ) -> Any:
-        """Have `act(rows, made)` add to `made` what it finds in `rows[first:end]`, which may be
-        other things than rows; returns `made`.  Each counts for `weight` of those that a pass may
-        look at.  A caller's own slice would be made again in each pass."""
-        end = min(end, len(rows))
-        work = self._work_on(end - first)
-        if work is None:
-            act(rows if end - first == len(rows) else rows[first:end], made)
-            return made
-        task = work.task(made)
-        task.at = max(task.at, first)
-        while task.at < end:
-            behind = task.at + (work.take(weight * (end - task.at)) + weight - 1) // weight
-            act(rows[task.at : behind], task.made)
-            task.at = behind
-        return task.made
-
-    def go_through(
-        self,
-        rows: list[bytes],
-        act: Callable[[Any, bytes], None],
-        make: Callable[[], Any],
-        weight: int,
-    ) -> Any:
-        """Like `gather`, where even a few rows take long: `act(made, row)` is called for each, with
-        what `make` has returned."""
-        work = self._work_on(weight * len(rows)) or Work()
-        task = work.task(None)
-        if task.made is None:
-            task.made = make()
-        while task.at < len(rows):
-            work.take(weight)
-            act(task.made, rows[task.at])
-            task.at += 1
-        return task.made
-
-    def sort(
-        self,
-        rows: list[bytes],
-        key: Callable[[bytes], Any] | None = None,
-        descends: bool = False,
-        limit: int = ALL,
-    ) -> list[bytes]:
-        """The first `limit` rows in order, or more.  Parts are sorted first, and then merged."""
-
-        def add(part: list[bytes], runs: list[list[bytes]]) -> None:
-            runs.append(sorted(part, key=key, reverse=descends)[:limit])
-
-        if self._work_on(len(rows)) is None:
-            return sorted(rows, key=key, reverse=descends)
-        merged = merge(*self.gather(rows, add, []), key=key, reverse=descends)
-        found: list[bytes] = self.gather(rows, _add_next, (merged, []), MERGE_WEIGHT, end=limit)[1]
-        return found
-
-    def _once(self, count: int, make: Callable[[], list[bytes]]) -> list[bytes]:
-        """What `make` makes of so many rows in one go.  That is all the work of its pass."""
-        work = self._work_on(count)
-        if work is None:
-            return make()
-        task = work.task(None)
-        if task.made is None:
-            work.take(count)
-            task.made = make()
-        found: list[bytes] = task.made
-        return found
-
-    def read_at(
-        self, start: bytes, end: bytes | None, limit: int, revision: int
-    ) -> tuple[int, list[bytes]]:
-        """How many keys the range had at `revision`, and the first rows.
-
-        These are the present rows that have not changed since, and what was at the keys of the
-        later changes.  So a recent revision costs little."""
-        changed = _Changed(start, end, revision)
-        changed = self.gather(self.history, _note_changed, changed, first=self.since(revision + 1))
-        number = self.table.number(start, end) - changed.more
-        if limit == 0:
-            return number, []
-
-        def add_unchanged(rows: list[bytes], unchanged: list[bytes]) -> None:
-            unchanged += [row for row in rows if number_of(row, MODIFIED) <= revision]
-
-        kept: list[bytes] = []
-        piece = PIECE_MIN
-        begin = start
-        while len(kept) < limit:
-            rows = self.read(begin, end, piece)
-            kept += self.gather(rows, add_unchanged, [])
-            if len(rows) < piece:
-                break
-            begin = key_of(rows[len(rows) - 1]) + b"\0"
-            piece *= 4  # most rows here may be younger than `revision`
-        if changed.before:
-            kept = self.sort(kept + changed.before, key_of)
-        return number, kept[:limit]
-
-
-class _Changed:
-    """What was at the keys of a range that have changed since a revision."""
-
-    __slots__ = ("before", "end", "more", "revision", "start")
-
-    def __init__(self, start: bytes, end: bytes | None, revision: int) -> None:
-        self.start = start
-        self.end = end
-        self.revision = revision
-        self.before: list[bytes] = []
-        self.more: i64 = 0
-        """How many more keys there are now."""
-
-
-def _note_changed(changes: list[Change], changed: _Changed) -> None:
-    start, end = changed.start, changed.end
-    revision: i64 = changed.revision
-    for change in changes:
-        key, before = change.key, change.before
-        if key < start or (end is not None and key >= end):
-            continue
-        if before is None:
-            changed.more += 1
-        elif number_of(before, MODIFIED) <= revision:
-            changed.before.append(before)
-        if change.after is None:
-            changed.more -= 1
+            self.history_bytes += size_of(change)

@@ -16,7 +16,8 @@ from collections.abc import Iterator
 from itertools import accumulate, islice, pairwise
 from typing import Final
 
-from zkpy.state.keys.keyspace import Change, Keyspace
+from zkpy.state.keys.history import Change
+from zkpy.state.keys.keyspace import Keyspace
 from zkpy.state.keys.row import key_of
 
 KIND_KEYSPACE: Final = 5
