@@ -69,10 +69,11 @@ NOT_COMPILED = (
     *("__init__.py", "status.py"),
     *("audit.py", "authentication.py", "bootstrap.py", "digest_md5.py", "disk_watch.py"),
     *("elapsed.py", "election.py", "members_in_files.py", "membership.py", "stuck_election.py"),
-    "sync.py",
+    *("checks.py", "leftovers.py", "sync.py"),
 )
-"""File names that no pattern means.  `status.py` has attrs classes.  The others, and
-`zkpy/server/members`, run once for a batch at most: compiled, they gain 3 % at most."""
+"""File names that no pattern means.  `status.py` has attrs classes.  `checks.py` mostly reads
+fields of protobuf messages, which are not compiled.  The others, and `zkpy/server/members`, run
+once for a batch at most: compiled, they gain 3 % at most."""
 HOT = "zkpy/hot_functions.txt"
 """The functions that take time under any load, by their names in C: see
 `tests/bench/hot_functions.py`.  They and mypyc's own are optimised, which takes gcc three times as

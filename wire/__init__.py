@@ -18,6 +18,7 @@ etcd.py              etcd's API: keys, watches, leases
 etcd_admin.py        the rest of etcd's API
 protobuf_message.py  the types of their fields
 protobuf.py          their codec
+protobuf_parts.py    the same in parts, for very many fields
 other_protocols.py   clients of other protocols, by their first bytes
 errors.py            which side broke the protocol
 """

@@ -33,6 +33,8 @@ PACKED: Final = 7
 
 DEPTH_MAX: Final = 64
 """Messages within messages; a transaction takes two for each transaction within it."""
+FIELDS_A_PART: Final = 2000
+"""So many take about a millisecond to read."""
 
 
 class FieldLayout:
@@ -188,10 +190,11 @@ def read_varint(raw: bytes, pos: i64, end: i64) -> tuple[i64, i64]:
 
 def decode(layout: Layout, raw: bytes) -> object:
     """The message that `raw` is; RemoteProtocolError if it is none."""
-    return _decode(layout, raw, 0, len(raw), DEPTH_MAX)
+    return decode_part(layout, raw, 0, len(raw), DEPTH_MAX)
 
 
-def _decode(layout: Layout, raw: bytes, pos: i64, end: i64, depth: i64) -> object:
+def decode_part(layout: Layout, raw: bytes, pos: i64, end: i64, depth: i64) -> object:
+    """The message with the fields from `pos` to `end`; others may be within it up to `depth`."""
     if depth == 0:
         raise RemoteProtocolError(f"messages nested more than {DEPTH_MAX} deep")
     made: object = layout.make()
@@ -219,7 +222,7 @@ def _decode(layout: Layout, raw: bytes, pos: i64, end: i64, depth: i64) -> objec
                 continue
             if field.kind == MESSAGE:
                 assert field.message is not None
-                value = _decode(field.message, raw, pos, stop, depth - 1)
+                value = decode_part(field.message, raw, pos, stop, depth - 1)
             elif field.kind == TEXT:
                 value = _read_text(raw[pos:stop])
             else:
@@ -234,6 +237,35 @@ def _decode(layout: Layout, raw: bytes, pos: i64, end: i64, depth: i64) -> objec
         for name, found in lists.items():
             setattr(made, name, found)
     return made
+
+
+def is_long(layout: Layout, raw: bytes) -> bool:
+    """Whether it has too many fields to read them at once: see `wire.protobuf_parts`."""
+    end = len(raw)
+    return (
+        end > 2 * FIELDS_A_PART and measure(layout, raw, 0, end, DEPTH_MAX, FIELDS_A_PART)[0] < end
+    )
+
+
+def measure(
+    layout: Layout, raw: bytes, pos: i64, end: i64, depth: i64, room: i64
+) -> tuple[i64, i64]:
+    """Pass whole fields, `room` at most with those within them; returns where they end, and the
+    room that is left."""
+    if depth == 0:
+        raise RemoteProtocolError(f"messages nested more than {DEPTH_MAX} deep")
+    while pos < end and room > 0:
+        tag, at = read_varint(raw, pos, end)
+        behind = _skip(raw, at, end, tag)
+        field = layout.by_number.get(tag >> 3)
+        room -= 1
+        if field is not None and field.message is not None and tag & 7 == 2:
+            at = read_varint(raw, at, end)[1]
+            at, room = measure(field.message, raw, at, behind, depth - 1, room)
+            if at < behind:
+                break
+        pos = behind
+    return pos, room
 
 
 def _fits(field: FieldLayout, wire: i64) -> bool:

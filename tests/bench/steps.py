@@ -29,6 +29,7 @@ from zkpy.etcd.http2 import (
 )
 from zkpy.membership import parse_configuration
 from zkpy.replica.clients.local import LocalSessionRules
+from zkpy.replica.keys.leader import HISTORY_BYTES_MAX
 from zkpy.replica.leader.prepare import Rules
 from zkpy.replica.readers.reader import ALIVE, PAGE_SIZE, READER_BITS, SENT, Reader
 from zkpy.replica.readers.relaying import EVERY, open_relay
@@ -61,6 +62,8 @@ from zkpy.wire.records import (
 
 EPHEMERAL = 1
 FRAME_BYTES = 16_384
+READ_BYTES = 256 * 1024
+"""What one read from a socket gives at most."""
 CONTENT = literal(b"content-type", b"application/grpc")
 STEPS = (
     "receive_client",
@@ -553,7 +556,8 @@ class Keys:
             flags = END_STREAM if ends and start + FRAME_BYTES >= len(framed) else 0
             data += frame(DATA, flags, self.stream, framed[start : start + FRAME_BYTES])
         self.stream += 2
-        self.step("receive", self.grpc.receive, data)
+        for start in range(0, len(data), READ_BYTES):
+            self.step("receive", self.grpc.receive, data[start : start + READ_BYTES])
         self.run()
 
     def fill(self, count: int, lease: int = 0) -> None:
@@ -624,6 +628,70 @@ def keys(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
     )
 
 
+def nested(operations: list[etcd.RequestOp], width: int = 25) -> etcd.TxnRequest:
+    while len(operations) > width:
+        parts = [operations[at : at + width] for at in range(0, len(operations), width)]
+        operations = [etcd.RequestOp(request_txn=etcd.TxnRequest(success=each)) for each in parts]
+    return etcd.TxnRequest(success=operations)
+
+
+def nested_txns(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
+    """With 150,000 operations, a request has nearly the greatest size."""
+    table = Keys()
+    names = [number.to_bytes(3, "big") for number in range(1, count + 1)]
+    random.Random(1).shuffle(names)
+    puts = [etcd.RequestOp(request_put=etcd.PutRequest(key=each)) for each in names]
+    reads = [etcd.RequestOp(request_range=etcd.RangeRequest(key=each)) for each in names]
+    deletes = [etcd.RequestOp(request_delete_range=etcd.DeleteRangeRequest(key=k)) for k in names]
+    no_lease = etcd.RequestOp(request_put=etcd.PutRequest(key=b"a", lease=1))
+    for what, request, left in (
+        (f"nested Txns with {count:,} puts", nested(puts), count),
+        ("as many reads", nested(reads), count),
+        ("as many deletes, and a refused put", nested([*deletes, no_lease]), count),
+        ("half deletes, half puts", nested(deletes[::2] + puts[1::2]), count // 2),
+        ("too many operations in one Txn", etcd.TxnRequest(success=deletes), count // 2),
+    ):
+        yield what, table.world, partial(table.ask, b"KV/Txn", request)
+        assert table.keys.count() == left
+
+
+def medium_pieces(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
+    """Each is too small to be done in parts.  The history is as long as a leader lets it be."""
+    table = Keys()
+    table.fill(count)
+    keyspace = table.keys.keyspace(ETCD)
+    while keyspace.history_bytes < 0.99 * HISTORY_BYTES_MAX * count / 200_000:
+        names = [b"n%d" % (len(keyspace.history) + each) for each in range(100)]
+        puts = [etcd.RequestOp(request_put=etcd.PutRequest(key=each)) for each in names]
+        table.ask(b"KV/Txn", etcd.TxnRequest(success=puts))
+    some = {"key": b"k/", "range_end": b"k/%010d" % 999}
+    every = {"key": b"k/", "range_end": b"k0"}
+    differs = etcd.Compare(target=etcd.CompareTarget.VALUE, result=3, **some)
+    highest = etcd.RangeRequest(**some, sort_target=etcd.SortTarget.VALUE, sort_order=2, limit=1)
+    first = etcd.RequestOp(request_range=etcd.RangeRequest(**every, limit=1))
+    whole = etcd.RequestOp(request_range=etcd.RangeRequest(**some))
+    for what, request in (
+        ("128 compares of 999 keys each", etcd.TxnRequest(compare=[differs] * 128)),
+        ("the same, and a put", etcd.TxnRequest(compare=[differs] * 128, success=puts[:1])),
+        ("500 reads of 999 keys in a Txn", nested([whole] * 500)),
+        (f"2,000 that count {count:,}", nested([first] * 2000)),
+        (f"a draft beside {len(keyspace.history):,} changes", nested([puts[0], *[whole] * 9])),
+    ):
+        yield what, table.world, partial(table.ask, b"KV/Txn", request)
+
+    def together(request, times: int) -> None:
+        for _ in range(times):
+            table.keys.read(request, table.world.now)
+        table.run()
+
+    for what, request, times in (
+        ("200 reads sort 999 keys each", highest, 200),
+        ("200 Txns compare as many", etcd.TxnRequest(compare=[differs]), 200),
+        ("20 long reads begin together", etcd.RangeRequest(**every, limit=5000), 20),
+    ):
+        yield what, table.world, partial(together, request, times)
+
+
 def long_values(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
     table = Keys()
     for each in range(count):
@@ -639,6 +707,13 @@ def long_values(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
         table.world,
         lambda: table.ask(b"KV/Range", wanted),
     )
+    differs = etcd.Compare(key=b"k/", range_end=b"k0", target=etcd.CompareTarget.VALUE, result=3)
+    kept = [etcd.PutRequest(key=b"k/%d" % each, ignore_value=True) for each in range(count)]
+    for what, txn in (
+        ("128 compares with all of them", etcd.TxnRequest(compare=[differs] * 128)),
+        ("puts that keep them", nested([etcd.RequestOp(request_put=put) for put in kept])),
+    ):
+        yield what, table.world, partial(table.ask, b"KV/Txn", txn)
 
 
 def key_roles(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
@@ -693,16 +768,29 @@ def old_watches(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
 def consul_keys(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
     table = Keys()
 
-    def ask(act, *operations):
+    def ask(act, *operations, fails=False):
         act(ConsulRequest(operations=operations), table.world.now, space=CONSUL)
         table.run()
-        assert not table.keys.take_consuls_answers()[0][1].errors
+        assert bool(table.keys.take_consuls_answers()[0][1].errors) == fails
 
     for start in range(0, count, 50):
         names = [b"k/%010d" % each for each in range(start, start + 50)]
         ask(table.keys.write, *[Operation(key=name, value=bytes(100)) for name in names])
     whole = Operation(verb=Verb.GET_TREE, key=b"k/")
     yield f"Consul's {count:,} keys are read", table.world, lambda: ask(table.keys.read, whole)
+    write = partial(ask, table.keys.write)
+    delete, missing = Operation(verb=Verb.DELETE_TREE, key=b"k/"), Operation(verb=Verb.GET)
+    yield "a txn deletes them, and fails", table.world, partial(write, delete, missing, fails=True)
+    session = {"session": "a" * 36}
+    create = Operation(verb=Verb.CREATE_SESSION, lock_delay_ms=1, **session)
+    yield "one creates a session, and reads them", table.world, partial(write, create, whole)
+    for start in range(0, count // 10, 50):
+        names = [b"held/%d" % each for each in range(start, start + 50)]
+        write(*[Operation(verb=Verb.LOCK, key=name, **session) for name in names])
+    end = Operation(verb=Verb.DESTROY_SESSION, **session)
+    what = f"one ends it with {count // 10:,} locks, and fails"
+    yield what, table.world, partial(write, end, missing, fails=True)
+    yield "one deletes the keys, and ends it", table.world, partial(write, delete, end)
 
 
 def lock_delays(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
@@ -755,6 +843,8 @@ SCENES = {
     readers: 4,
     containers: 1,
     keys: 1,
+    nested_txns: 4 / 3,
+    medium_pieces: 1,
     long_values: 6500,
     key_roles: 1,
     leases: 2,
@@ -785,7 +875,7 @@ def main() -> None:
         if not options.scenes or scene.__name__ in options.scenes:
             # A process for each, so that a profile shows it apart: see `hot_functions.py`.
             with ProcessPoolExecutor(1, multiprocessing.get_context("fork")) as process:
-                process.submit(play, scene, options.nodes // part).result()
+                process.submit(play, scene, int(options.nodes / part)).result()
 
 
 if __name__ == "__main__":

@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.etcd.test_long_messages import finish, nested, put, start
 from zkpy.etcd import auth, users
 from zkpy.etcd.users import Ranges
 from zkpy.state.keys.keyspaces import ETCD, ETCD_AUTH
@@ -67,6 +68,13 @@ def anna(scene):
     scene.ask("AuthEnable")
     scene.token = login(scene, "root")
     return login(scene, "anna")
+
+
+@pytest.mark.parametrize(("last", "status"), [(b"w", (0, "")), (b"r", DENIED)])
+def test_each_operation_of_a_long_transaction_needs_permission(scene, anna, last, status):
+    request = nested([*(put(b"w%d" % number) for number in range(1000)), put(last)])
+    assert finish(scene, start(scene, request, anna)).status == status
+    assert finish(scene, start(scene, request)).status == EMPTY
 
 
 def test_keys_need_permission(scene, anna):

@@ -104,7 +104,7 @@ def test_a_second_request_ends_its_call_alone(scene):
 @pytest.mark.patches
 @pytest.mark.parametrize("value", [b"", b"v" * 1000], ids=["many", "large"])
 def test_a_long_answer_is_encoded_in_several_passes(scene, monkeypatch, value):
-    for module in ("grpc", "kv"):
+    for module in ("grpc", "kv", "long_messages"):
         monkeypatch.setattr(f"zkpy.etcd.{module}.PART_BYTES", 2 * (ROW_BYTES + len(value)))
     client = Client(scene)
     for number in range(7):

@@ -6,28 +6,22 @@ messages, and trailers with the status.
 """
 
 import zlib
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from typing import Final
 
 from librt.strings import read_i32_be
 from mypy_extensions import i64
 
 from zkpy.etcd.api import Api
-from zkpy.etcd.calls import Call, Part, Pass, Steps, Stream
+from zkpy.etcd.calls import Call, Steps, Stream
 from zkpy.etcd.hpack import HeaderField, literal
 from zkpy.etcd.http2 import Connection, Event
-from zkpy.etcd.kv import PART_BYTES, ROW_BYTES, in_parts
+from zkpy.etcd.kv import PART_BYTES, size_of
+from zkpy.etcd.long_messages import encode_in_parts, take_txn
 from zkpy.etcd.methods import BY_PATH, Method
-from zkpy.state.keys.work import ROWS_A_PASS
 from zkpy.wire.errors import RemoteProtocolError
-from zkpy.wire.etcd import (
-    DeleteRangeResponse,
-    LeaseLeasesResponse,
-    LeaseTimeToLiveResponse,
-    RangeResponse,
-    TxnResponse,
-)
-from zkpy.wire.protobuf import MESSAGE, encode_varint
+from zkpy.wire.etcd import TxnRequest
+from zkpy.wire.protobuf import is_long
 from zkpy.wire.protobuf_message import Message, layout_of
 
 MESSAGE_BYTES_MAX: Final = 2 * 1024 * 1024
@@ -38,8 +32,6 @@ PARTIAL_BYTES_MAX: Final = 64 * 1024 * 1024
 """Requests of a connection that are not complete."""
 QUEUED_BYTES_MAX: Final = 64 * 1024 * 1024
 """Answers that a client has not read, at which it gets no others.  One may be longer."""
-COUNTED_ROWS: Final = 10_000
-"""So many are more than one part, however short they are."""
 
 INVALID_ARGUMENT: Final = 3
 RESOURCE_EXHAUSTED: Final = 8
@@ -54,6 +46,7 @@ GZIP: Final = 31
 OK: Final = literal(b"grpc-status", b"0") + literal(b"grpc-message", b"")
 STOPPED: Final = "etcdserver: server stopped"
 UNREAD: Final = "zkpy: read the answers that wait, then ask again"
+_TXN: Final = layout_of(TxnRequest)
 
 
 def status_block(code: int, text: str) -> bytes:
@@ -123,7 +116,7 @@ class GrpcCall(Call):
         if self.connection.http2.queued + self.connection.encoding_bytes > QUEUED_BYTES_MAX:
             self.finish(RESOURCE_EXHAUSTED, UNREAD)
             return
-        size = _size_of(message)
+        size = size_of(message)
         if size > PART_BYTES:
             self.connection.api.walk(self, _reply_in_parts(self, message, size))
             return
@@ -141,59 +134,16 @@ class GrpcCall(Call):
         return True
 
 
-def _size_of(response: Message) -> int:
-    """What its rows count for; of a long range, only the first ones."""
-    rows: Sequence[bytes] = ()
-    size = 0
-    if isinstance(response, RangeResponse):
-        rows = response.kvs
-    elif isinstance(response, DeleteRangeResponse):
-        rows = response.prev_kvs
-    elif isinstance(response, LeaseTimeToLiveResponse):
-        rows = response.keys
-    elif isinstance(response, LeaseLeasesResponse):
-        size = len(response.leases) * ROW_BYTES
-    elif isinstance(response, TxnResponse):
-        for each in response.responses:
-            inner = each.response_range or each.response_delete_range or each.response_txn
-            if inner is not None:
-                size += _size_of(inner)
-    for row in rows if len(rows) < COUNTED_ROWS else rows[:COUNTED_ROWS]:
-        size += len(row) + ROW_BYTES
-    return size
-
-
 def _reply_in_parts(call: GrpcCall, response: Message, size: int) -> Steps:
     parts: list[bytes] = []
     call.connection.encoding_bytes += size
     try:
-        yield from _encode_in_parts(response, parts)
+        yield from encode_in_parts(response, parts)
     finally:
         call.connection.encoding_bytes -= size
+        call.connection.api.keys.discard(response)
     call.send_parts(type(response), parts)
     return None
-
-
-def _encode_in_parts(message: Message, parts: list[bytes]) -> Part:
-    """Add its bytes to `parts`: those of messages with one field each, or some of its rows."""
-    kind = type(message)
-    for field in layout_of(kind).fields:
-        value = getattr(message, field.name)
-        if kind is LeaseLeasesResponse and field.is_repeated:
-            for at in range(0, len(value), ROWS_A_PASS):
-                parts.append(LeaseLeasesResponse(leases=value[at : at + ROWS_A_PASS]).encode())
-                yield Pass()
-        elif field.kind == MESSAGE and value is not None:
-            for item in value if field.is_repeated else [value]:
-                inner: list[bytes] = []
-                yield from _encode_in_parts(item, inner)
-                parts += [field.tag + encode_varint(sum(map(len, inner))), *inner]
-        elif field.is_repeated:
-            for rows in in_parts(value):
-                parts.append(kind(**{field.name: rows}).encode())
-                yield Pass()
-        else:
-            parts.append(kind(**{field.name: value}).encode())
 
 
 class GrpcConnection:
@@ -380,12 +330,14 @@ class GrpcConnection:
             assert isinstance(call.running, Stream)
             call.running.client_done()
             return
-        self.partial_bytes -= call.partial_bytes
-        call.partial_bytes = 0
         if call.partial or not call.has_request:
             call.finish(INTERNAL, "zkpy: the call ended within its request")
             return
         try:
+            if method.request is TxnRequest and is_long(_TXN, call.request):
+                self.api.walk(call, take_txn(self.api, call, call.request))
+                return  # its bytes count until it is over
+            self._count(call, -call.partial_bytes)
             request = method.request.decode(call.request)
         except RemoteProtocolError as error:
             call.finish(INTERNAL, f"grpc: error unmarshalling request: {error}")

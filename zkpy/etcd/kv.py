@@ -10,13 +10,18 @@ from zkpy.state.keys.row import key_of
 from zkpy.wire.etcd import (
     CompactionRequest,
     DeleteRangeRequest,
+    DeleteRangeResponse,
+    LeaseLeasesResponse,
+    LeaseTimeToLiveResponse,
     PutRequest,
     RangeRequest,
     RangeResponse,
     RangeStreamResponse,
     RequestOp,
+    ResponseOp,
     SortOrder,
     TxnRequest,
+    TxnResponse,
 )
 
 STREAM_KEYS: Final = 1000
@@ -25,6 +30,11 @@ PART_BYTES: Final = 512 * 1024
 """Rows of this size together are encoded or hashed in one pass, in some 2 ms."""
 ROW_BYTES: Final = 50
 """What a row counts for besides its bytes."""
+OPERATION_BYTES: Final = 400
+"""What an operation of a transaction counts for, or its answer."""
+COUNTED_ROWS: Final = 10_000
+"""So many are more than one part, however short they are."""
+COUNTED_BYTES: Final = 16 * 1024 * 1024
 UNIMPLEMENTED: Final = 12
 
 
@@ -36,6 +46,31 @@ def in_parts(rows: Sequence[bytes]) -> Iterator[Sequence[bytes]]:
         if size >= PART_BYTES or end == len(rows):
             yield rows[start:end]
             start, size = end, 0
+
+
+def size_of(response: object, size: int = 0) -> int:
+    """Add what its rows and operations count for to `size`.  All of a long answer would take too
+    long: of a range, only the first rows are counted, and of a transaction the first answers."""
+    rows: Sequence[bytes] = ()
+    if type(response) is RangeResponse:
+        rows = response.kvs
+    elif type(response) is DeleteRangeResponse:
+        rows = response.prev_kvs
+    elif type(response) is LeaseTimeToLiveResponse:
+        rows = response.keys
+    elif type(response) is LeaseLeasesResponse:
+        size += len(response.leases) * ROW_BYTES
+    elif type(response) is ResponseOp:
+        inner = response.response_range or response.response_delete_range or response.response_txn
+        return size_of(inner, size + OPERATION_BYTES)
+    elif type(response) is TxnResponse:
+        if size > PART_BYTES:
+            return size + PART_BYTES
+        for each in response.responses:
+            size = size if size > COUNTED_BYTES else size_of(each, size)
+    for row in rows if len(rows) < COUNTED_ROWS else rows[:COUNTED_ROWS]:
+        size += len(row) + ROW_BYTES
+    return size
 
 
 def read_range(api: Api, call: Call, request: RangeRequest) -> int:

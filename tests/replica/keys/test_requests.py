@@ -260,3 +260,48 @@ def test_many_reads_that_are_not_long_take_several_passes(world, keys, is_stale,
         assert len(taken) <= 2 * module.ROWS_A_PASS // 500
         answers += [(number, len(answer.kvs)) for number, answer in taken]
     assert answers == [(number, count) for number in numbers]
+
+
+def fill(keys, count):
+    for start in range(0, count, 100):
+        puts = [pb.PutRequest(key=b"%04d" % number) for number in range(start, start + 100)]
+        keys.write(pb.TxnRequest(success=[pb.RequestOp(request_put=put) for put in puts]))
+
+
+EVERY = {"key": b"0", "range_end": b"a"}
+
+
+@pytest.mark.parametrize(
+    "read",
+    [
+        pb.RangeRequest(**EVERY, limit=1, sort_order=pb.SortOrder.DESCEND),
+        pb.TxnRequest(compare=[pb.Compare(**EVERY)]),
+    ],
+    ids=["sort", "compare"],
+)
+def test_many_reads_with_short_answers_take_passes_for_what_they_look_at(world, keys, read):
+    fill(keys, 500)
+    left = len([keys.keys.read(read, world.now) for _ in range(30)])
+    while left:
+        world.step()
+        taken = len(keys.keys.take_answers())
+        assert taken <= 2 * module.ROWS_A_PASS // 500
+        left -= taken
+
+
+def test_long_reads_share_a_copy_until_a_key_changes(world, keys):
+    count = 2 * module.ROWS_A_PASS
+    fill(keys, count)
+    read = pb.RangeRequest(**EVERY, serializable=True, keys_only=True)
+    numbers = [keys.keys.read(read, world.now) for _ in range(3)]
+    number = keys.keys.write(pb.PutRequest(key=b"0"), world.now)
+    while number not in keys.answers:
+        world.step()
+        keys.answers.update(keys.keys.take_answers())
+    numbers.append(keys.keys.read(read, world.now))
+    world.step()
+    assert len({id(each.keys) for each in keys.keys._long}) == 2 < len(keys.keys._long)
+    while keys.keys.deadline() == 0:
+        world.step()
+    counts = [len(keys.wait(each).kvs) for each in numbers]
+    assert (counts[0], counts[-1]) == (count, count + 1) and not keys.keys._frozen

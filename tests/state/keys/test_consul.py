@@ -238,6 +238,13 @@ def visible(keys):
     )
 
 
+def assert_unchanged(keys, before):
+    """Only the keys of leases may change before the last pass, and then the keyspace says so."""
+    rows, history, leases, numbers = visible(keys)
+    assert (rows, history, leases.keys(), numbers) == (*before[:2], before[2].keys(), before[3])
+    assert keys.leases_differ or leases == before[2]
+
+
 @pytest.mark.parametrize("fails", [False, True])
 @pytest.mark.parametrize("deletes", [False, True])
 @pytest.mark.parametrize("count", [FEW // 2, FEW + 1])
@@ -248,7 +255,7 @@ def test_a_session_with_many_locks_ends_in_passes_and_shows_only_in_the_last(cou
     before, copies, answer = visible(store.keys), [], None
     store.keys.work = Work()
     while answer is None:
-        assert visible(store.keys) == before
+        assert_unchanged(store.keys, before)
         copies.append(store.keys.freeze())
         store.keys.work.begin(ROWS_A_PASS)
         with suppress(Later):

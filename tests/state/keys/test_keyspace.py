@@ -6,7 +6,7 @@ from contextlib import suppress
 import pytest
 
 from tests.state.keys.model import Item, Model, inside, random_range, refusal_of
-from zkpy.state.keys import etcd, keyspace, scanner
+from zkpy.state.keys import etcd, keyspace, plans, scanner, work
 from zkpy.state.keys.keyspace import Keyspace
 from zkpy.state.keys.keyspaces import ETCD, Keyspaces, write
 from zkpy.state.keys.row import Fields, key_of, pack, without_value
@@ -237,8 +237,9 @@ def test_requests_do_what_the_model_says(seed, run):
 
 @pytest.mark.patches
 def test_work_in_parts_has_the_same_results(seed, monkeypatch):
-    for where in (keyspace, scanner):
+    for where in (keyspace, scanner, work):
         monkeypatch.setattr(where, "FEW", 1)
+    monkeypatch.setattr(plans, "ROWS_A_PASS", 30)
     pair = Pair(seed, in_parts)
     for _ in range(1500):
         pair.step()

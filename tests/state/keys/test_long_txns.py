@@ -2,21 +2,25 @@
 
 import random
 import sys
+import weakref
 from contextlib import suppress
-from itertools import pairwise
+from functools import partial
+from itertools import pairwise, product
 
 import pytest
 
-from tests.state.keys.test_consul import ONE, Store, visible
+from tests.state.keys.test_consul import ONE, TWO, Store, assert_unchanged, many_locks, visible
 from zkpy.replica.keys.watches import KeyWatches
-from zkpy.state.keys import etcd
+from zkpy.state.keys import etcd, leftovers
 from zkpy.state.keys.keyspace import Keyspace
 from zkpy.state.keys.keyspaces import ETCD, Keyspaces, write
-from zkpy.state.keys.work import FEW, ROWS_A_PASS, Later, Work
+from zkpy.state.keys.plans import Plan
+from zkpy.state.keys.work import ALL, FEW, ROWS_A_PASS, Later, Work
 from zkpy.wire.consul import Verb
 from zkpy.wire.etcd import (
     Compare,
     CompareResult,
+    CompareTarget,
     DeleteRangeRequest,
     LeaseGrantRequest,
     PutRequest,
@@ -66,9 +70,7 @@ def in_passes(keys, act):
     before, answer, passes = visible(keys), None, 0
     keys.work = Work()
     while answer is None:
-        rows, history, leases, numbers = visible(keys)
-        assert (rows, history, numbers) == (before[0], before[1], before[3])
-        assert keys.leases_differ or leases == before[2]
+        assert_unchanged(keys, before)
         keys.work.begin(ROWS_A_PASS)
         passes += 1
         with suppress(Later):
@@ -161,9 +163,9 @@ def test_a_compaction_may_follow_a_transaction_that_has_used_up_the_pass():
     watches = KeyWatches(spaces)
     watch = watches.watch(ETCD, name(0), name(COUNT), 0)
     spaces.apply(HEADER, write(ETCD, TxnRequest(success=[put(each) for each in range(100)])))
-    each = etcd.OPERATION_WEIGHT + 100
-    spaces.room = 30 * each + 1
-    spaces.apply(HEADER, write(ETCD, TxnRequest(success=[get(0, 100)] * 31)))
+    spaces.room = FEW
+    spaces.apply(HEADER, write(ETCD, TxnRequest(success=[put(COUNT), *[get(0, 100)] * 20])))
+    assert spaces.room == 0
     with pytest.raises(Later):
         watches.save_before(ETCD, 2)
     assert watches.take() == [watch] and len(watches.read(watch, COUNT).changes) == 100
@@ -204,26 +206,106 @@ def test_a_transaction_chooses_its_operations_in_the_first_pass_alone():
     assert taken(ROWS_A_PASS) == taken(1)
 
 
-def test_operations_are_not_all_weighed_in_each_pass():
-    keys, weighed = Keyspace(), []
+def test_steps_are_weighed_once_and_only_until_they_need_a_draft():
+    class Noting(Plan):
+        def do(self, keys, step):
+            done.append(step)
+            return FEW
 
-    def weigh(keyspace, operation):
-        weighed.append(operation)
-        return FEW
+        def weigh(self, keys, step):
+            weighed.append(step)
+            return FEW
 
-    results, passes = in_passes(keys, lambda: keys.carry_out_each([*range(99)], noted, weigh))
-    assert results == [*range(99)] and len(weighed) < 10 * passes
+    def follow():
+        if keys.work.plan is None:
+            plan.draft_if_long(keys)
+        plan.follow(keys)
+        return done
+
+    keys, plan, done, weighed = Keyspace(), Noting(), [], []
+    plan.todo = [*range(99)]
+    assert in_passes(keys, follow)[1] >= 33
+    assert done == [*reversed(range(99))] and len(weighed) == 4
 
 
-def noted(keyspace, operation):
-    return operation
-
-
-def test_a_request_is_decoded_in_its_first_pass_alone():
+def test_a_request_is_decoded_only_once():
     puts = [nest([put(60 * row + each) for each in range(60)]) for row in range(10)]
     spaces, txn = Keyspaces(), write(ETCD, TxnRequest(success=puts))
     spaces.room = ROWS_A_PASS
     with pytest.raises(Later):
         spaces.apply(HEADER, txn)
+    spaces.room = ALL
     spaces.apply(HEADER, write(ETCD, TxnRequest()))  # it stands for the same, and is not read
     assert spaces.count == 600
+
+
+def test_short_compares_add_up_to_passes():
+    keys = filled()
+    holds = Compare(key=name(0), range_end=name(FEW - 1), result=CompareResult.GREATER)
+    request = TxnRequest(compare=[holds] * 30, success=[put(0)])
+    answer, passes = in_passes(keys, lambda: etcd.apply(keys, request))
+    assert answer.succeeded and passes >= 8
+
+
+def test_long_values_that_are_kept_or_compared_add_up_to_passes():
+    keys = Keyspace()
+    for number in range(20):
+        etcd.apply(keys, PutRequest(key=name(number), value=bytes(1_000_000)))
+    kept = [RequestOp(request_put=PutRequest(key=name(at), ignore_value=True)) for at in range(20)]
+    compares = [Compare(key=name(0), target=CompareTarget.VALUE, result=CompareResult.GREATER)] * 20
+    for request in (TxnRequest(success=kept), TxnRequest(compare=compares)):
+        assert in_passes(keys, partial(etcd.apply, keys, request))[1] >= 5
+
+
+SESSION_STEPS = [
+    {"verb": Verb.DESTROY_SESSION, "session": ONE},
+    {"verb": Verb.CREATE_SESSION, "session": ONE, "ttl_s": 77},
+    {"verb": Verb.CREATE_SESSION, "session": TWO},
+    {"verb": Verb.DELETE_TREE, "key": b"0"},
+]
+
+
+@pytest.mark.parametrize("fails", [False, True])
+@pytest.mark.parametrize(("first", "second"), [*product(SESSION_STEPS, repeat=2)])
+def test_consul_changes_sessions_and_fails_in_passes(first, second, fails):
+    store, at_once = many_locks(FEW // 3, False), many_locks(FEW // 3, False)
+    locks = [{"verb": Verb.LOCK, "key": b"new", "session": ONE}] * (second is SESSION_STEPS[1])
+    operations = [first, second, *locks, {"verb": Verb.GET_TREE}]
+    operations += [{"verb": Verb.GET, "key": b"none"}] * fails
+    before = visible(store.keys)
+    answer, passes = in_passes(store.keys, lambda: store.do(*operations))
+    assert passes > 1 and answer == at_once.do(*operations)
+    assert visible(store.keys) == visible(at_once.keys)
+    assert (store.keys.granted, store.keys.ended) == (at_once.keys.granted, at_once.keys.ended)
+    assert store.keys.index.times == at_once.keys.index.times
+    assert (visible(store.keys) == before) == bool(answer.errors)
+
+
+def test_a_transaction_that_fails_is_undone_in_passes():
+    def passes(*operations):
+        store = many_locks(FEW, False)
+        return in_passes(store.keys, lambda: store.do({"verb": Verb.DELETE_TREE}, *operations))[1]
+
+    assert passes({"verb": Verb.GET}) >= passes({"verb": Verb.CHECK_NOT_EXISTS}) + 3
+
+
+@pytest.mark.parametrize("width", [20, 20**3])
+def test_a_long_request_is_freed_in_parts(width):
+    left = [put(number) for number in range(20**3)]
+    puts = [weakref.ref(each.request_put) for each in left]
+    while len(left) > 1:
+        left = [nest(left[at : at + width]) for at in range(0, len(left), width)]
+    left, alive = [left], [len(puts)]
+    while left:
+        leftovers.free_some(left)
+        alive.append(sum(each() is not None for each in puts))
+    freed = [before - after for before, after in pairwise(alive)]
+    assert alive[-1] == 0 and max(freed) <= leftovers.ITEMS_A_PASS + leftovers.ITEMS_AT_ONCE
+
+
+def test_a_message_that_is_still_used_stays_whole_among_the_leftovers():
+    request = TxnRequest(success=[nest([put(number) for number in range(FEW)])])
+    before, left = request.encode(), [request]
+    while left:
+        leftovers.free_some(left)
+    assert request.encode() == before

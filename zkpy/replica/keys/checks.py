@@ -1,6 +1,7 @@
 """What is wrong with a write whatever the keyspace holds."""
 
-from collections.abc import Iterable, Sequence
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 from zkpy.state.keys.etcd import end_of
@@ -39,16 +40,15 @@ CONSUL_OPERATIONS_MAX: Final = 128
 """As in Consul."""
 _SORT_ORDERS: Final = frozenset(map(int, SortOrder))
 _SORT_TARGETS: Final = frozenset(map(int, SortTarget))
-
-_Deleted = list[tuple[bytes, bytes | None]]
+BOUNDS_A_ROW: Final = 1000
+"""To move so many items of a list takes as long as to look at a row."""
 
 
 def check(request: object) -> None:
     """Raise the Refusal that etcd would give before it looks at any key."""
     if isinstance(request, TxnRequest):
-        _check_txn(request, OPERATIONS_MAX)
-        _writes_of(request.success)
-        _writes_of(request.failure)
+        for _ in check_in_parts(request):
+            continue
     elif isinstance(request, PutRequest):
         _check_put(request)
     elif isinstance(request, RangeRequest):
@@ -59,20 +59,30 @@ def check(request: object) -> None:
         raise Refusal(*TOO_MANY_OPERATIONS)
 
 
-def check_size(keys: Keyspace, request: TxnRequest) -> None:
-    """Raise Refusal if its compares look at too many keys."""
-    if _count_compared(keys, request) > COMPARED_MAX:
+def check_in_parts(request: TxnRequest) -> Iterator[int]:
+    """`check`; yields for how many rows each piece of the work counts."""
+    yield from _check_txn(request, OPERATIONS_MAX)
+    for branch in (request.success, request.failure):
+        if len(branch) > 1 or (branch and branch[0].request_txn is not None):
+            yield from _check_writes(branch, _Writes())
+
+
+def check_with(keys: Keyspace, request: object) -> None:
+    """`check`, and raise Refusal if compares look at too many keys."""
+    check(request)
+    if isinstance(request, TxnRequest) and count_compared(keys, request) > COMPARED_MAX:
         raise Refusal(*TOO_MANY_COMPARED)
 
 
-def _count_compared(keys: Keyspace, request: TxnRequest) -> int:
+def count_compared(keys: Keyspace, request: TxnRequest) -> int:
+    """Beyond `COMPARED_MAX`, not all keys are counted."""
     count = 0
     for compare in request.compare:
-        if compare.range_end:
+        if compare.range_end and count <= COMPARED_MAX:
             count += keys.table.number(compare.key, end_of(compare.key, compare.range_end))
     for operation in [*request.success, *request.failure]:
-        if operation.request_txn is not None:
-            count += _count_compared(keys, operation.request_txn)
+        if operation.request_txn is not None and count <= COMPARED_MAX:
+            count += count_compared(keys, operation.request_txn)
     return count
 
 
@@ -95,7 +105,7 @@ def _check_put(request: PutRequest) -> None:
         raise Refusal(*LEASE_PROVIDED)
 
 
-def _check_txn(request: TxnRequest, room: int) -> None:
+def _check_txn(request: TxnRequest, room: int) -> Iterator[int]:
     most = max(len(request.compare), len(request.success), len(request.failure))
     if most > room:
         raise Refusal(*TOO_MANY_OPERATIONS)
@@ -111,7 +121,7 @@ def _check_txn(request: TxnRequest, room: int) -> None:
         if sum([each is not None for each in kinds]) > 1:  # a write could pass as a read
             raise Refusal(*MALFORMED)
         if operation.request_txn is not None:
-            _check_txn(operation.request_txn, room - most)
+            yield from _check_txn(operation.request_txn, room - most)
         elif operation.request_put is not None:
             _check_put(operation.request_put)
         elif operation.request_range is not None:
@@ -120,33 +130,57 @@ def _check_txn(request: TxnRequest, room: int) -> None:
             _check_key(operation.request_delete_range)
         else:
             raise Refusal(*KEY_NOT_FOUND)
+    yield 2 + 3 * most
 
 
-def _writes_of(operations: Sequence[RequestOp]) -> tuple[dict[bytes, None], _Deleted]:
-    """The keys that a branch may put, and the ranges that it may delete.
+class _Writes:
+    """The keys that a branch may put, and the ranges that it may delete."""
+
+    def __init__(self) -> None:
+        self.keys: dict[bytes, None] = {}
+        self.bounds: list[bytes] = []
+        """Start and end of each range, in order and apart.  The last one may have no end."""
+
+    def put(self, key: bytes) -> int:
+        if key in self.keys or bisect_right(self.bounds, key) % 2:
+            raise Refusal(*DUPLICATE_KEY)
+        self.keys[key] = None
+        return 2
+
+    def delete(self, start: bytes, end: bytes | None) -> int:
+        bounds = self.bounds
+        if end is None or start < end:
+            low = bisect_left(bounds, start)
+            high = len(bounds) if end is None else bisect_right(bounds, end)
+            new = [] if low % 2 else [start]
+            bounds[low:high] = new if end is None or high % 2 else [*new, end]
+        return 3 + len(bounds) // BOUNDS_A_ROW
+
+
+def _check_writes(operations: Sequence[RequestOp], writes: _Writes) -> Iterator[int]:
+    """Add what a branch may write.
 
     Refused if it may write a key twice, by etcd's rules: those of transactions within it come
     first, in order, and a later one may delete what an earlier one puts.  Their branches exclude
     each other, so both may put the same key."""
-    put: dict[bytes, None] = {}
-    deleted: _Deleted = []
     for operation in operations:
         if (gone := operation.request_delete_range) is not None:
-            deleted.append((gone.key, end_of(gone.key, gone.range_end)))
+            yield writes.delete(gone.key, end_of(gone.key, gone.range_end))
     for operation in operations:
         if (inner := operation.request_txn) is not None:
-            then, then_deleted = _writes_of(inner.success)
-            other, other_deleted = _writes_of(inner.failure)
-            _add(put, deleted, {**then, **other})
-            deleted += then_deleted + other_deleted
+            then, other = _Writes(), _Writes()
+            yield from _check_writes(inner.success, then)
+            yield from _check_writes(inner.failure, other)
+            for key in then.keys:
+                yield writes.put(key)
+            for key in other.keys:
+                yield 1 if key in then.keys else writes.put(key)
+            for bounds in (then.bounds, other.bounds):
+                for at in range(0, len(bounds), 2):
+                    yield writes.delete(
+                        bounds[at], bounds[at + 1] if at + 1 < len(bounds) else None
+                    )
     for operation in operations:
         if operation.request_put is not None:
-            _add(put, deleted, [operation.request_put.key])
-    return put, deleted
-
-
-def _add(put: dict[bytes, None], deleted: _Deleted, keys: Iterable[bytes]) -> None:
-    for key in keys:
-        if key in put or any(start <= key and (not end or key < end) for start, end in deleted):
-            raise Refusal(*DUPLICATE_KEY)
-        put[key] = None
+            yield writes.put(operation.request_put.key)
+    yield 3

@@ -17,7 +17,7 @@ from collections.abc import Callable
 from typing import Final, TypeAlias
 
 from zkpy.limits import Limits
-from zkpy.replica.keys.checks import check, check_size
+from zkpy.replica.keys.checks import check_with
 from zkpy.replica.keys.roles import ENDED, FIRST_KEYS_NUMBER, NUMBER_BITS, KeysRole
 from zkpy.replica.keys.watches import KeyWatches, WatchNews
 from zkpy.state.apply import ReplicatedState
@@ -37,7 +37,7 @@ from zkpy.state.keys.work import ALL, ROWS_A_PASS, Later, Work
 from zkpy.wire import forwarding
 from zkpy.wire.codes import ErrorCode
 from zkpy.wire.consul import ConsulResponse
-from zkpy.wire.etcd import CompactionRequest, RangeRequest, RangeResponse, TxnRequest
+from zkpy.wire.etcd import CompactionRequest, RangeRequest, RangeResponse
 from zkpy.wire.txn import KeysTxn, TxnHeader
 from zkpy.zab.zab import Zab
 from zkpy.zxid import epoch_of
@@ -210,12 +210,14 @@ class KeyRequests(KeysListener):
         self._behind: list[tuple[int, _Question]] = []
         """Questions that wait for a zxid, as stale reads do for `coming`; with 0, for a pass."""
         self._answered_rows = 0
-        """Rows in the answers to reads since the last `flush`."""
+        """Rows that reads have looked at or been given since the last `flush`."""
         self._syncing: dict[int, list[_Question]] = {}
         """Number of a sync -> the reads that share it."""
         self._work = Work()
         """That of the next read."""
         self._long: list[_LongRead] = []
+        self._frozen: dict[int, Keyspace] = {}
+        """The newest copies that long reads have, for more of them: each takes up to 4 ms."""
         self._room = ROWS_A_PASS
         """So many rows may reads still look at in this pass."""
         self._spent: list[object] = []
@@ -234,15 +236,14 @@ class KeyRequests(KeysListener):
         """Whether the shell should read no more requests for now."""
         return self._bytes > self._bytes_max
 
-    def write(self, request: Write, now: int, space: int = ETCD) -> int:
-        """Change keys: see `zkpy.state.keys`.  The ID of a LeaseGrantRequest has to be set."""
+    def write(self, request: Write | KeysTxn, now: int, space: int = ETCD) -> int:
+        """Change keys: see `zkpy.state.keys`.  The ID of a LeaseGrantRequest has to be set.  A
+        KeysTxn has passed `checks` already."""
         self._advance(now)
         number = self._admit(space)
         try:
-            check(request)
-            if isinstance(request, TxnRequest):
-                check_size(self._state.keys.get(space), request)
-            txn = keyspaces.write(space, request)
+            check_with(self._state.keys.get(space), request)
+            txn = request if isinstance(request, KeysTxn) else keyspaces.write(space, request)
             if len(txn.request) > REQUEST_BYTES_MAX:
                 raise Refusal(*TOO_LARGE)
             self._count(number, len(txn.request))
@@ -252,16 +253,22 @@ class KeyRequests(KeysListener):
         self._held.append((now, number, txn))
         return number
 
-    def read(self, request: Read, now: int, space: int = ETCD, is_stale: bool = False) -> int:
+    def read(
+        self,
+        request: Read,
+        now: int,
+        space: int = ETCD,
+        is_stale: bool = False,
+        is_checked: bool = False,
+    ) -> int:
         """Read a range, or carry out a transaction without writes.  `is_stale`: from what this
         member knows, as for a serializable range."""
         self._advance(now)
         number = self._admit(space)
         question = _Question(number, now, space, request)
         try:
-            check(request)
-            if isinstance(request, TxnRequest):
-                check_size(self._state.keys.get(space), request)
+            if not is_checked:
+                check_with(self._state.keys.get(space), request)
             self._count(number, 0)
         except Refusal as refusal:
             self._answer(number, refusal)
@@ -331,6 +338,11 @@ class KeyRequests(KeysListener):
         """The client of that request has gone.  A write may take effect all the same."""
         self._bytes -= self._open.pop(number, 0)
         self._consuls.pop(number, None)
+
+    def discard(self, message: object) -> None:
+        """Free a long message in the next passes."""
+        self._state.keys.leftovers.append(message)
+        self._frees = True
 
     def take_answers(self) -> list[tuple[int, Answer]]:
         """(number, answer) since the last call, on all keyspaces but Consul's."""
@@ -438,28 +450,38 @@ class KeyRequests(KeysListener):
             self._behind.append((0, question))
             return
         if not self._read(question.number, keys, request, self._work):
-            self._long.append(_LongRead(question.number, keys.freeze(), request, self._work))
+            frozen = self._freeze(question.space, keys)
+            self._long.append(_LongRead(question.number, frozen, request, self._work))
         if self._work.has_begun:
             self._work = Work()
+
+    def _freeze(self, space: int, keys: Keyspace) -> Keyspace:
+        frozen = self._frozen.get(space)
+        if frozen is None or frozen.revision != keys.revision or frozen.compacted != keys.compacted:
+            self._frozen[space] = frozen = keys.freeze()
+            self._answered_rows += ROWS_A_PASS
+        return frozen
 
     def _read(self, number: int, keys: Keyspace, request: Read, work: Work) -> bool:
         """Answer a read; returns False if that takes another pass."""
         work.begin(self._room)
         keys.work = work
+        answer: Answer
         try:
-            response = keyspaces.read(keys, request)
-            self._answer(number, response)
-            if isinstance(response, RangeResponse) and response.kvs:
-                self._answered_rows += len(response.kvs) * (1 + len(response.kvs[0]) // ROW_BYTES)
-            elif isinstance(response, ConsulResponse):
-                self._answered_rows += ENTRY_WEIGHT * len(response.entries)
+            answer = keyspaces.read(keys, request)
         except Refusal as refusal:
-            self._answer(number, refusal)
+            answer = refusal.with_traceback(None)
         except Later:
             return False
         finally:
             keys.work = None
             self._room = work.room
+            self._answered_rows += work.looked
+        self._answer(number, answer)
+        if isinstance(answer, RangeResponse) and answer.kvs:
+            self._answered_rows += len(answer.kvs) * (1 + len(answer.kvs[0]) // ROW_BYTES)
+        elif isinstance(answer, ConsulResponse):
+            self._answered_rows += ENTRY_WEIGHT * len(answer.entries)
         return True
 
     def _go_on(self) -> None:
@@ -473,7 +495,10 @@ class KeyRequests(KeysListener):
             is_wanted = oldest.number in self._open
             if not is_wanted or self._read(oldest.number, oldest.keys, oldest.request, oldest.work):
                 self._spent = [oldest.keys, *oldest.work.all_made()]
+                self._state.keys.discard(oldest.request, oldest.work)
                 del self._long[0]
+                if not self._long:
+                    self._frozen.clear()
 
     def _time_of(self, question: _Question) -> LeaseTime:
         keys = self._state.keys.get(question.space)

@@ -21,11 +21,12 @@ from zkpy.etcd.calls import Call, Stream
 from zkpy.etcd.cluster import VERSION
 from zkpy.etcd.grpc import MESSAGE_BYTES_MAX
 from zkpy.etcd.json_codec import JsonError, read_json, to_pieces
+from zkpy.etcd.long_messages import take_txn
 from zkpy.etcd.methods import BY_ROUTE, Method
 from zkpy.server.etcd import metrics
 from zkpy.server.http.step_runner import StepRunner
 from zkpy.web import JSON, Request, Response, is_own_host, say
-from zkpy.wire.etcd import WatchResponse
+from zkpy.wire.etcd import TxnRequest, WatchResponse
 from zkpy.wire.protobuf import read_varint
 from zkpy.wire.protobuf_message import Message
 
@@ -33,6 +34,8 @@ BODY_BYTES_MAX: Final = MESSAGE_BYTES_MAX * 3 // 2
 """Base64 is a third longer than its bytes."""
 SHORT_BYTES: Final = 2048
 """A body up to this length is taken at once, without waiting for a turn."""
+LONG_TXN_BYTES: Final = 32 * 1024
+"""A longer transaction may have more than a thousand operations."""
 QUEUE_MAX: Final = 16
 """Messages that wait for a client; watches wait instead of adding more."""
 PREFIXES: Final = re.compile("/v3(alpha|beta)?(?=/)")
@@ -146,6 +149,8 @@ class GatewaySite:
             except BaseException:  # the client may leave meanwhile
                 self._api.end(call)
                 raise
+        elif isinstance(messages[0], TxnRequest) and len(request.body) > LONG_TXN_BYTES:
+            self._api.walk(call, take_txn(self._api, call, messages[0]))
         else:
             assert method.handler is not None
             self._api.start(call, method.handler, messages[0])

@@ -6,6 +6,8 @@
     scanner     reads and sorts in such parts
     history     changes, and reads of old revisions
     keyspace    a table with revisions, history and leases
+    plans       transactions step by step, and in drafts
+    leftovers   frees long transactions in parts
     etcd        what etcd's requests do to a keyspace
     consul      what Consul's do
     keyspaces   all keyspaces of a state, and the transactions that change them

@@ -7,14 +7,15 @@ A revision is an index of Consul's.  The keys of the table begin with a letter:
     d  ms since 1970, key   the key cannot be locked before that time
 
 A session is a lease, to which its entry and the keys that it holds belong.  Its end releases or
-deletes them (`end_session`).  The rules are decided by the time in the transaction.
+deletes them (`_Work._end`).  The rules are decided by the time in the transaction.
 """
 
 import struct
-from collections.abc import Callable
-from typing import Final
+from collections.abc import Callable, Sequence
+from typing import Any, Final
 
 from zkpy.state.keys.keyspace import Keyspace, RowIndex
+from zkpy.state.keys.plans import Plan
 from zkpy.state.keys.row import Fields, key_of, pack
 from zkpy.state.keys.work import ALL
 from zkpy.wire.consul import ConsulError, ConsulRequest, ConsulResponse, Entry, Operation, Verb
@@ -32,7 +33,6 @@ RELEASE_WEIGHT: Final = 15
 """To release a lock and note its delay takes 7 to 15 us."""
 COPIED_MAX: Final = 4096
 """An answer refers to a row of this size or more, and does not copy it."""
-_CHANGE_LEASES: Final = (int(Verb.CREATE_SESSION), int(Verb.DESTROY_SESSION))
 _LEASE_MAX: Final = (1 << 62) - 1
 
 
@@ -64,40 +64,37 @@ def watched(key: bytes, is_prefix: bool) -> tuple[bytes, bytes]:
 
 
 def apply(keys: Keyspace, request: ConsulRequest, time_ms: int) -> ConsulResponse:
-    response = _carry_out(keys, request, time_ms)
-    if response.errors:
-        keys.roll_back()
+    return _write(keys, request.operations, time_ms)
+
+
+def end_session(keys: Keyspace, lease: int, time_ms: int) -> ConsulResponse:
+    """End the session with its locks, if it is there."""
+    return _write(keys, [lease], time_ms)
+
+
+def _write(keys: Keyspace, steps: Sequence[Operation | int], time_ms: int) -> ConsulResponse:
+    work: _Work | None = None if keys.work is None else keys.work.plan
+    if work is None:
+        work = _Work(keys, steps, time_ms, False)
+        if len(steps) > 1 or any(_ended_by(step) for step in steps):
+            work.draft_if_long(keys)
+    work.follow(keys)
     keys.end()
-    response.index = keys.revision
-    return response
+    return work.response(keys.revision)
 
 
 def read(keys: Keyspace, request: ConsulRequest) -> ConsulResponse:
     """Answer reads alone.  The index is that of the last change of what they read."""
-    response = _carry_out(keys, request, 0)
-    response.index = max([_last_change(keys, each) for each in request.operations], default=0)
-    return response
+    work: _Work = (keys.work and keys.work.plan) or _Work(keys, request.operations, 0, True)
+    work.follow(keys)
+    return work.response(work.index)
 
 
-def end_session(keys: Keyspace, lease: int, time_ms: int) -> None:
-    """End the session with its locks, if it is there."""
-    if lease not in keys.leases:
-        return
-    held = keys.keys_of(lease)
-    own = held[-1]
-    row = keys.table.get(own)
-    assert row is not None and own.startswith(SESSIONS)
-    rules = _entry_of(row).flags
-
-    def change(keyspace: Keyspace, key: bytes) -> None:
-        if key.startswith(_DELAYS):
-            keyspace.delete(key)
-        elif key != own:
-            _release(keyspace, key, time_ms, delay_ms=rules >> 1, deletes=bool(rules & 1))
-
-    keys.change_each(_past_delays(keys, time_ms) + held, change, RELEASE_WEIGHT)
-    keys.leases[lease].keys = {own: None}
-    keys.revoke(lease)
+def _ended_by(step: object) -> int:
+    """The lease of the session that a step ends, or 0."""
+    if isinstance(step, Operation):
+        return lease_of(step.session) if step.verb == Verb.DESTROY_SESSION else 0
+    return step if isinstance(step, int) else 0
 
 
 def _release(keys: Keyspace, key: bytes, time_ms: int, delay_ms: int, deletes: bool) -> None:
@@ -166,49 +163,87 @@ def _without_value(entry: Entry) -> Entry:
 # --- operations
 
 
-def _carry_out(keys: Keyspace, request: ConsulRequest, time_ms: int) -> ConsulResponse:
-    def act(keyspace: Keyspace, operation: Operation) -> tuple[str, list[Entry]]:
-        work = _Work(keyspace, time_ms)
-        return work.do(operation), work.entries
-
-    operations = list(request.operations)
-    if any(each.verb in _CHANGE_LEASES for each in operations):
-        results = [act(keys, each) for each in operations]
-    else:
-        results = keys.carry_out_each(operations, act, _weigh)
-    entries: list[Entry] = []
-    errors: list[ConsulError] = []
-    for number, (wrong, found) in enumerate(results):
-        entries += found
-        if wrong:
-            errors.append(ConsulError(operation=number, what=wrong))
-    return ConsulResponse(entries=[] if errors else entries, errors=errors)
-
-
-def _weigh(keys: Keyspace, op: Operation) -> int:
-    if op.verb != Verb.GET_TREE and op.verb != Verb.DELETE_TREE:
-        return ENTRY_WEIGHT
-    start = stored_key(op.key)
-    return ENTRY_WEIGHT * (1 + keys.table.number(start, after_prefix(start)))
-
-
-class _Work:
-    """An operation that is being carried out.
+class _Work(Plan):
+    """A request that is being carried out.  Its steps are operations, leases of sessions that end,
+    the keys that such an end changes, and None: undo everything if something went wrong.
 
     There is a method for each verb.  It gets the operation and the entry of its key, adds entries
     to the answer, and returns what went wrong."""
 
-    def __init__(self, keys: Keyspace, time_ms: int) -> None:
+    def __init__(
+        self, keys: Keyspace, steps: Sequence[Operation | int], time_ms: int, only_reads: bool
+    ) -> None:
+        Plan.__init__(self)
+        self.todo = [*steps] if only_reads else [*steps, None]
+        self.todo.reverse()
         self.keys = keys
         self.time_ms = time_ms
         self.entries: list[Entry] = []
+        self.made = [self.entries]
+        self.index = 0
+        """The last change of what was read."""
+        self._only_reads = only_reads
+        self._errors: list[ConsulError] = []
+        self._number = 0
+        """That of the next operation."""
+        self._rules = 0
+        """Those of the session that is ending."""
 
-    def do(self, op: Operation) -> str:
+    def response(self, index: int) -> ConsulResponse:
+        entries = [] if self._errors else self.entries
+        return ConsulResponse(index=index, entries=entries, errors=self._errors)
+
+    def weigh(self, keys: Keyspace, step: Any) -> int:
+        """Each other operation may add a key."""
+        if lease := _ended_by(step):
+            held = keys.leases.get(lease)
+            past = keys.table.number(_DELAYS, _DELAYS + _TIME.pack(self.time_ms + 1))
+            return RELEASE_WEIGHT * (len(self.todo) + past + (len(held.keys) if held else 0))
+        if isinstance(step, Operation) and step.verb in (Verb.GET_TREE, Verb.DELETE_TREE):
+            start = stored_key(step.key)
+            return ENTRY_WEIGHT * (len(self.todo) + keys.table.number(start, after_prefix(start)))
+        return ENTRY_WEIGHT
+
+    def do(self, keys: Keyspace, step: Any) -> int:
+        self.keys = keys
+        if isinstance(step, bytes):
+            self._let_go(step)
+            return RELEASE_WEIGHT
+        if isinstance(step, int):
+            self._end(step)
+        elif step is not None:
+            if self._only_reads:
+                self.index = max(self.index, _last_change(keys, step))
+            if wrong := self._operate(step):
+                self._errors.append(ConsulError(operation=self._number, what=wrong))
+            self._number += 1
+        elif self._errors:
+            keys.roll_back()
+        return ENTRY_WEIGHT
+
+    def _operate(self, op: Operation) -> str:
         act = _VERBS.get(op.verb)
         if act is None:
             return f"unknown KV verb {op.verb}"
         row = self.keys.table.get(stored_key(op.key))
         return act(self, op, None if row is None else _entry_of(row))
+
+    def _end(self, lease: int) -> None:
+        """Add the steps that end a session: lock delays that are over go first, its entry last."""
+        if lease in self.keys.leases:
+            held = self.keys.keys_of(lease)
+            row = self.keys.table.get(held[-1])
+            assert row is not None and held[-1].startswith(SESSIONS)
+            self._rules = _entry_of(row).flags
+            self.todo += (_past_delays(self.keys, self.time_ms) + held)[::-1]
+
+    def _let_go(self, key: bytes) -> None:
+        if key.startswith(_DELAYS):
+            self.keys.delete(key)
+        elif key.startswith(SESSIONS):
+            self.keys.revoke(lease_of(key[1:].decode()))
+        else:
+            _release(self.keys, key, self.time_ms, self._rules >> 1, bool(self._rules & 1))
 
     def set(self, op: Operation, found: Entry | None) -> str:
         """Store a value.  The lock on the key stays as it is."""
@@ -308,7 +343,7 @@ class _Work:
     def destroy_session(self, op: Operation, found: Entry | None) -> str:
         """A session that is not there is no error, as in Consul."""
         if self.keys.table.get(session_key(op.session)) is not None:
-            end_session(self.keys, lease_of(op.session), self.time_ms)
+            self._end(lease_of(op.session))
         return ""
 
     def get_session(self, op: Operation, found: Entry | None) -> str:

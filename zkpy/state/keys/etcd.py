@@ -10,7 +10,7 @@ anything has changed.
 
 import operator
 from bisect import insort_left, insort_right
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, Final, TypeAlias
 
@@ -18,6 +18,7 @@ from mypy_extensions import i64
 
 from zkpy.state.keys.history import read_at
 from zkpy.state.keys.keyspace import Keyspace
+from zkpy.state.keys.plans import Plan
 from zkpy.state.keys.refusals import (
     COMPACTED,
     FUTURE_REVISION,
@@ -40,7 +41,8 @@ from zkpy.state.keys.row import (
     value_of,
     without_value,
 )
-from zkpy.state.keys.work import ALL, Later, Work
+from zkpy.state.keys.table import BLOCK
+from zkpy.state.keys.work import ALL, FEW
 from zkpy.wire.etcd import (
     CompactionRequest,
     CompactionResponse,
@@ -95,6 +97,10 @@ INSERTED_BYTES: Final = 256
 """To insert so many bytes takes as long as to look at a row."""
 OPERATION_WEIGHT: Final = 10
 """An operation of a transaction takes 3 to 7 us."""
+CHECK_WEIGHT: Final = 2
+"""To check one, or to compare a key, takes 1 us."""
+COPIED_BYTES: Final = 1024
+"""To copy so many bytes of a value, and to sum them up, takes as long as to look at a row."""
 _NO_END: Final = b"\0"
 _EMPTY: Final = pack(b"", 0, 0, 0, b"", 0)
 """What a missing key is compared as."""
@@ -285,102 +291,101 @@ def _delete_range(keys: Keyspace, request: DeleteRangeRequest) -> DeleteRangeRes
 
 
 def _txn(keys: Keyspace, request: TxnRequest) -> TxnResponse:
-    """All compares, nested ones too, and all checks come before the first change."""
-    work = keys.work or Work()
-    path, operations = _plan(keys, request) if work.plan is None else work.plan
-    tasks = work.tasks_met
-    try:
-        responses = keys.carry_out_each(operations, _carry_out, _weigh)
-    except Later:
-        work.keep((path, operations), tasks)
-        raise
-    return _nest(request, iter(path), iter(responses), _header(keys))
+    txn: _Txn = (keys.work and keys.work.plan) or _Txn(request)
+    txn.follow(keys)
+    txn.response.header = _header(keys)
+    return txn.response
 
 
-def _plan(keys: Keyspace, request: TxnRequest) -> tuple[list[bool], list[RequestOp]]:
-    """Which branches are taken, and their operations."""
-    path: list[bool] = []
-    _choose(keys, request, path)
-    _check(keys, request, iter(path))
-    operations: list[RequestOp] = []
-    _flatten(request, iter(path), operations)
-    return path, operations
+class _Txn(Plan):
+    """All compares, nested ones too, and all checks come before the first change.
+
+    A step is a part of the request, with the part of the response that it fills in."""
+
+    def __init__(self, request: TxnRequest) -> None:
+        Plan.__init__(self)
+        self.response = TxnResponse()
+        self._operations: list[tuple[RequestOp, ResponseOp]] = []
+        """Those of the chosen branches that have been checked."""
+        self._writes = False
+        self._is_checked = False
+        self.made = [self.response, self._operations]
+        self._enter(request, self.response)
+
+    def _enter(self, request: TxnRequest, response: TxnResponse) -> None:
+        response.succeeded = True
+        self.todo.append((request, response))
+        for compare in request.compare:
+            self.todo.append((compare, response))
+
+    def do(self, keys: Keyspace, step: Any) -> int:
+        asked, answer = step
+        if self._is_checked:
+            return _carry_out(keys, asked, answer)
+        if isinstance(asked, Compare):
+            answer.succeeded = answer.succeeded and _holds(keys, asked)
+        elif isinstance(asked, TxnRequest):
+            self._choose(asked.success if answer.succeeded else asked.failure, answer)
+        elif asked.request_txn is not None:
+            answer.response_txn = TxnResponse(header=ResponseHeader())  # empty, as in etcd
+            self._enter(asked.request_txn, answer.response_txn)
+        else:
+            _check(keys, asked)
+            self._writes = self._writes or asked.request_range is None
+            self._operations.append(step)
+        if not self.todo:
+            self._operations.reverse()
+            self.todo, self._is_checked = self._operations, True
+            if self._writes and len(self.todo) > 1:
+                self.draft_if_long(keys)
+        return CHECK_WEIGHT
+
+    def _choose(self, branch: Sequence[RequestOp], response: TxnResponse) -> None:
+        response.responses = answers = [ResponseOp() for _ in branch]
+        for at in range(len(answers) - 1, -1, -1):
+            self.todo.append((branch[at], answers[at]))
+
+    def weigh(self, keys: Keyspace, step: Any) -> int:
+        read: RangeRequest | None = step[0].request_range
+        asked = read or step[0].request_delete_range
+        count = 0
+        if asked is not None and asked.range_end:  # each other operation may add a key to it
+            count = keys.table.number(asked.key, end_of(asked.key, asked.range_end))
+            count += len(self.todo)
+        rows = count
+        if read is not None and read.limit > 0 and not (read.sort_order or _has_filter(read)):
+            rows = min(count, read.limit)
+        if read is not None and read.revision > 0:
+            rows += len(keys.history) - keys.since(read.revision + 1)
+        return OPERATION_WEIGHT + rows + count // BLOCK + _weigh_kept(keys, step[0].request_put)
 
 
-def _choose(keys: Keyspace, request: TxnRequest, path: list[bool]) -> None:
-    """Add whether the compares hold, then the same for the transactions in that branch."""
-    holds = all(_holds(keys, compare) for compare in request.compare)
-    path.append(holds)
-    for operation in request.success if holds else request.failure:
-        if operation.request_txn is not None:
-            _choose(keys, operation.request_txn, path)
+def _weigh_kept(keys: Keyspace, put: PutRequest | None) -> int:
+    """A short put may keep a long value."""
+    return len(keys.table.get(put.key) or b"") // COPIED_BYTES if put and put.ignore_value else 0
 
 
-def _check(keys: Keyspace, request: TxnRequest, path: Any) -> None:
+def _check(keys: Keyspace, operation: RequestOp) -> None:
     """In etcd's order, which is not that of a single put or range."""
-    for operation in request.success if next(path) else request.failure:
-        if operation.request_range is not None:
-            _check_revision(keys, operation.request_range)
-        elif operation.request_put is not None:
-            if not operation.request_put.key:
-                raise Refusal(*NO_KEY)
-            _check_ignored(keys, operation.request_put)
-            _check_lease(keys, operation.request_put)
-        elif operation.request_txn is not None:
-            _check(keys, operation.request_txn, path)
-
-
-def _nested(operation: RequestOp) -> TxnRequest | None:
-    other = operation.request_range or operation.request_put or operation.request_delete_range
-    return operation.request_txn if other is None else None
-
-
-def _flatten(request: TxnRequest, path: Any, operations: list[RequestOp]) -> None:
-    """Add the operations of the chosen branches."""
-    for operation in request.success if next(path) else request.failure:
-        nested = _nested(operation)
-        if nested is None:
-            operations.append(operation)
-        else:
-            _flatten(nested, path, operations)
-
-
-def _weigh(keys: Keyspace, operation: RequestOp) -> int:
-    read = operation.request_range
-    asked = read or operation.request_delete_range
-    rows = 0
-    if asked is not None and asked.range_end:
-        rows = keys.table.number(asked.key, end_of(asked.key, asked.range_end))
-    if read is not None and read.limit > 0 and not (read.sort_order or _has_filter(read)):
-        rows = min(rows, read.limit)
-    if read is not None and read.revision > 0:
-        rows += len(keys.history) - keys.since(read.revision + 1)
-    return OPERATION_WEIGHT + rows
-
-
-def _carry_out(keys: Keyspace, operation: RequestOp) -> ResponseOp:
     if operation.request_range is not None:
-        return ResponseOp(response_range=_range(keys, operation.request_range))
+        _check_revision(keys, operation.request_range)
+    elif operation.request_put is not None:
+        if not operation.request_put.key:
+            raise Refusal(*NO_KEY)
+        _check_ignored(keys, operation.request_put)
+        _check_lease(keys, operation.request_put)
+
+
+def _carry_out(keys: Keyspace, operation: RequestOp, answer: ResponseOp) -> int:
+    """Returns for how many rows it counts."""
+    if operation.request_range is not None:
+        answer.response_range = found = _range(keys, operation.request_range)
+        return OPERATION_WEIGHT + min(len(found.kvs), FEW) + found.count // BLOCK
     if operation.request_put is not None:
-        return ResponseOp(response_put=_put_unchecked(keys, operation.request_put))
-    if operation.request_delete_range is not None:
-        deleted = _delete_range(keys, operation.request_delete_range)
-        return ResponseOp(response_delete_range=deleted)
-    return ResponseOp()
-
-
-def _nest(request: TxnRequest, path: Any, flat: Any, header: ResponseHeader) -> TxnResponse:
-    """Build the answer from `flat`, the answers to the operations.  That of a nested transaction
-    has an empty header, as in etcd."""
-    succeeded = next(path)
-    responses: list[ResponseOp] = []
-    for operation in request.success if succeeded else request.failure:
-        nested = _nested(operation)
-        if nested is None:
-            responses.append(next(flat))
-        else:
-            responses.append(ResponseOp(response_txn=_nest(nested, path, flat, ResponseHeader())))
-    return TxnResponse(header=header, succeeded=succeeded, responses=responses)
+        answer.response_put = _put_unchecked(keys, operation.request_put)
+    elif operation.request_delete_range is not None:
+        answer.response_delete_range = _delete_range(keys, operation.request_delete_range)
+    return OPERATION_WEIGHT + _weigh_kept(keys, operation.request_put)
 
 
 def _holds(keys: Keyspace, compare: Compare) -> bool:
@@ -393,6 +398,8 @@ def _holds(keys: Keyspace, compare: Compare) -> bool:
         rows = [] if row is None else [row]
     if not rows:
         return compare.target != CompareTarget.VALUE and _hold([_EMPTY], compare)
+    if compare.target == CompareTarget.VALUE and len(rows) <= FEW and keys.work is not None:
+        keys.work.looked += sum(map(len, rows)) // COPIED_BYTES
 
     def add(part: list[bytes], found: list[bool]) -> None:
         if not _hold(part, compare):

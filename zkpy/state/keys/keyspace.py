@@ -9,15 +9,15 @@ leader's matter, as with sessions (`replica.keys.leader`).
 Theory of operation.  `begin`, then changes, reads in between, then `end`: all changes between get
 the next revision.  Nothing here refuses: the rules of a protocol do that before the first change.
 
-Where a request concerns many keys, `read`, `gather` and all that call them may raise `Later`: see
-`zkpy.state.keys.work`.
+Where a request concerns many keys, the loops of `Scanner` and all that call them may raise `Later`:
+see `zkpy.state.keys.work`.  `zkpy.state.keys.plans` says what drafts are for.
 """
 
 from abc import abstractmethod
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from heapq import merge
 from itertools import islice
-from typing import Any, Final
+from typing import Final
 
 from mypy_extensions import i64, trait
 
@@ -27,6 +27,8 @@ from zkpy.state.keys.row import LEASE, key_of, number_of
 from zkpy.state.keys.scanner import Scanner
 from zkpy.state.keys.work import ALL, FEW, ROWS_A_PASS, Work
 
+UNDO_WEIGHT: Final = 6
+"""To undo a change takes 2 to 4 us."""
 RANGES_MAX: Final = 10_000
 """Ranges whose last change is remembered."""
 _REVISION: Final = 0x1000193B5C29A53
@@ -81,6 +83,7 @@ class Keyspace(Scanner):
     __slots__ = (
         "_forgotten",
         "_last_changes",
+        "_other_leases",
         "_spent",
         "_sum",
         "compacted",
@@ -113,6 +116,8 @@ class Keyspace(Scanner):
         """Leases that the present or last transaction has granted."""
         self.ended: list[tuple[int, int]] = []
         """Leases that it has ended, with their seconds."""
+        self._other_leases: dict[int, Lease | None] = {}
+        """What these leases were before it: see `_swap_leases`."""
         self._forgotten: list[list[Change]] = []
         """Changes that are not used any more, and so many that freeing their memory takes long."""
         self._spent: list[object] = []
@@ -140,47 +145,38 @@ class Keyspace(Scanner):
     def begin(self) -> None:
         """Begin a transaction that `roll_back` may undo."""
         self.granted, self.ended = [], []
+        self._other_leases.clear()
 
     def end(self) -> None:
         """The changes since the last call are one transaction."""
         if self.changed:
+            self._other_leases.clear()
             self.revision += 1
             self.changed = False
 
     def roll_back(self) -> None:
-        """Undo the present transaction."""
-        start = self.since(self.revision + 1)
-        rows: dict[bytes, bytes | None] = {}
-        for change in reversed(self.history[start:]):
-            key = change.key
-            rows[key] = change.before
-            if change.after is not None:
-                held = self.leases.get(number_of(change.after, LEASE))
-                if held is not None:
-                    held.keys.pop(key, None)
-            if change.before is None:
-                self.table.remove(key)
-            else:
-                self.table.put(key, change.before)
-            self._count(change.after, change.before)
-            self.history_bytes -= size_of(change)
-        del self.history[start:]
-        self._restore_leases()
-        for key, row in rows.items():
-            if row is not None:
-                self._attach(key, row)
-        self.changed = False
+        """Undo the present transaction.  In a draft, this may raise `Later`: call it again."""
+        self._swap_leases()
         self.begin()
+        while self.history and self.history[-1].revision > self.revision:
+            if self._is_draft and self.work is not None:
+                self.work.take(UNDO_WEIGHT)
+            self._undo(self.history.pop())
+        self.changed = False
 
-    def _restore_leases(self) -> None:
-        """The transaction may have ended a lease and granted it again, or the other way round."""
-        for lease in dict.fromkeys(self.granted + [lease for lease, _ in self.ended]):
-            ttls = [ttl for ended, ttl in self.ended if ended == lease]
-            existed = (lease in self.leases) + len(ttls) > self.granted.count(lease)
-            if lease in self.leases:
-                self._remove_lease(lease)
-            if existed:
-                self._add_lease(lease, ttls[0])
+    def _undo(self, change: Change) -> None:
+        """A lease that the transaction has granted is gone already."""
+        key, before, after = change.key, change.before, change.after
+        if after is not None and (held := self.leases.get(number_of(after, LEASE))) is not None:
+            held.keys.pop(key, None)
+        if before is None:
+            self.table.remove(key)
+        else:
+            self.table.put(key, before)
+            if number_of(before, LEASE) in self.leases:
+                self._attach(key, before)
+        self._count(after, before)
+        self.history_bytes -= size_of(change)
 
     @property
     def present(self) -> int:
@@ -242,77 +238,32 @@ class Keyspace(Scanner):
             if gone.detaches and self.leases:
                 self._detach(key_of(row), row)
 
-    # --- many changes: in a draft, which takes the place of table and history in the last pass
+    # --- drafts
 
-    def change_each(
-        self, keys: list[bytes], act: Callable[["Keyspace", bytes], None], weight: int
-    ) -> None:
-        """Have `act(keyspace, key)` make changes for each key.
-
-        A draft knows no leases here, so the caller has to correct their keys afterwards."""
-        if self._work_on(weight * len(keys)) is None:
-            for key in keys:
-                act(self, key)
-        else:
-            self._adopt(self.go_through(keys, act, self._draft, weight))
-
-    def carry_out_each(
-        self,
-        operations: list[Any],
-        act: Callable[["Keyspace", Any], Any],
-        weigh: Callable[["Keyspace", Any], int],
-    ) -> list[Any]:
-        """Call `act(keyspace, operation)` for each operation; returns the results.
-
-        `act` may raise `Later` before its own first change, and must neither grant nor end a lease.
-        `weigh` says about how many rows an operation looks at."""
-        work = self.work
-        if work is None or len(operations) < 2 or self._fit_a_pass(operations, weigh):
-            return [act(self, each) for each in operations]
-        results: list[Any] = work.task([]).made
-        task = work.task(None)
-        if task.made is None:
-            task.made = self._draft()
-        draft: Keyspace = task.made
-        draft.leases = self.leases
-        for at in range(len(results), len(operations)):
-            work.take(0)
-            weight = weigh(draft, operations[at])
-            draft.work = own = draft.work or Work()
-            own.begin(work.room)
-            try:
-                results.append(act(draft, operations[at]))
-            finally:
-                work.room = own.room
-                self.leases_differ |= draft.changed or draft.leases_differ
-            work.room -= min(weight, FEW, work.room)  # `act` counts only longer lists
-            draft._spent += own.all_made()
-            draft.work = None
-        if draft.changed:
-            self._adopt(draft)
-        return results
-
-    def _fit_a_pass(self, operations: list[Any], weigh: Callable[["Keyspace", Any], int]) -> bool:
-        rows = 0
-        for each in operations:
-            rows += weigh(self, each)
-            if rows > ROWS_A_PASS:
-                return False
-        return True
-
-    def _draft(self) -> "Keyspace":
-        """A copy to make changes in.  They reach the index at once, but only writes use that."""
+    def draft(self) -> "Keyspace":
+        """A copy to make changes in.  They reach the index and the keys of leases at once."""
         draft = self.freeze()
         draft.index, draft._is_draft = self.index, True
+        self.resume(draft)
         return draft
 
-    def _adopt(self, draft: "Keyspace") -> None:
+    def resume(self, draft: "Keyspace") -> None:
+        draft.leases, draft.work = self.leases, self.work
+        draft._swap_leases()
+
+    def suspend(self, draft: "Keyspace") -> None:
+        """The pass ends.  The two share their leases, and snapshots must find those from before."""
+        draft._swap_leases()
+        draft.work, self.leases_differ = None, True
+
+    def adopt(self, draft: "Keyspace") -> None:
+        """Take over all changes of the draft."""
         assert self.work is not None
-        for spent in (self.table, self.history, *draft._spent):
-            self.work.task(spent)  # for `retire`
-        draft._spent = []
-        self.table, self.history = draft.table, draft.history
-        self.changed, self.leases_differ = draft.changed, False
+        self.work.task(self.table)  # for `retire`
+        self.work.task(self.history)
+        self.table, self.history, self.index = draft.table, draft.history, draft.index
+        self.granted, self.ended = draft.granted, draft.ended
+        self.changed, self.leases_differ, draft.work = draft.changed, False, None
         self.history_bytes += draft.history_bytes
         self.row_bytes += draft.row_bytes
         self._sum += draft._sum
@@ -352,15 +303,23 @@ class Keyspace(Scanner):
         return None if held is None else held.ttl * 1000
 
     def grant(self, lease: int, ttl: int) -> None:
-        self._add_lease(lease, ttl)
+        self._other_leases.setdefault(lease, self._set_lease(lease, Lease(ttl)))
         self.granted.append(lease)
 
-    def _add_lease(self, lease: int, ttl: int) -> None:
-        self.leases[lease] = Lease(ttl)
-        self._sum += term_of_lease(lease, ttl)
+    def _set_lease(self, lease: int, held: Lease | None) -> Lease | None:
+        """Returns what it was before."""
+        before = self.leases.pop(lease, None)
+        if before is not None:
+            self._sum -= term_of_lease(lease, before.ttl)
+        if held is not None:
+            self.leases[lease] = held
+            self._sum += term_of_lease(lease, held.ttl)
+        return before
 
-    def _remove_lease(self, lease: int) -> None:
-        self._sum -= term_of_lease(lease, self.leases.pop(lease).ttl)
+    def _swap_leases(self) -> None:
+        """Undo the grants and ends of the present transaction.  A second call does them again."""
+        for lease, held in self._other_leases.items():
+            self._other_leases[lease] = self._set_lease(lease, held)
 
     def keys_of(self, lease: int) -> list[bytes]:
         """In byte order."""
@@ -375,7 +334,7 @@ class Keyspace(Scanner):
         self._remove(self.gather(keys, self._add_rows, (merge(*runs), []))[1], False)
         if len(keys) > FEW and self.work is not None:
             self.work.task(gone.keys)  # for `retire`
-        self._remove_lease(lease)
+        self._other_leases.setdefault(lease, self._set_lease(lease, None))
         self.ended.append((lease, gone.ttl))
 
     def _add_rows(self, part: list[bytes], made: tuple[Iterator[bytes], list[bytes]]) -> None:
@@ -409,7 +368,9 @@ class Keyspace(Scanner):
     def retire(self, work: Work) -> None:
         """Leave the long lists of a finished write to `free`, which drops one in each pass: 200,000
         rows take 3 ms.  The present pass has done enough, so it drops only the None."""
-        self._spent = [*work.all_made(), None]
+        made = work.all_made()
+        if made:
+            self._spent = [*made, None]
 
     def free(self) -> bool:
         """Free the memory of some forgotten objects; returns whether there are more."""
@@ -439,6 +400,7 @@ class Keyspace(Scanner):
                 break
             at -= 1
             task.at += 1
+        work.looked += task.at % FEW
         if len(self._last_changes) >= RANGES_MAX:
             self._last_changes.clear()
         self._last_changes[start, end] = found, self.revision

@@ -5,13 +5,14 @@ that took the request needs the answer.  A `KeysListener` gets it: `replica.keys
 """
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable
+from collections.abc import Iterator
 from typing import Final, TypeAlias
 
 from mypy_extensions import mypyc_attr
 
 from zkpy.state.keys import consul, etcd
 from zkpy.state.keys.keyspace import Keyspace
+from zkpy.state.keys.leftovers import free_some
 from zkpy.state.keys.refusals import MALFORMED, Refusal
 from zkpy.state.keys.work import ALL, Later, Work
 from zkpy.wire.consul import ConsulRequest, ConsulResponse
@@ -25,6 +26,9 @@ from zkpy.wire.etcd import (
     RangeRequest,
     TxnRequest,
 )
+from zkpy.wire.protobuf import is_long
+from zkpy.wire.protobuf_message import layout_of
+from zkpy.wire.protobuf_parts import decode_into
 from zkpy.wire.txn import KEYS_RULES, KeysTxn, TxnHeader
 
 Write: TypeAlias = etcd.Write | ConsulRequest
@@ -44,22 +48,27 @@ SPACES: Final = {
     ETCD_MEMBERS: "etcd's members",
 }
 
-_OPERATIONS: Final[dict[int, tuple[type, Callable[[bytes], Write]]]] = {
-    1: (PutRequest, PutRequest.decode),
-    2: (DeleteRangeRequest, DeleteRangeRequest.decode),
-    3: (TxnRequest, TxnRequest.decode),
-    4: (CompactionRequest, CompactionRequest.decode),
-    5: (LeaseGrantRequest, LeaseGrantRequest.decode),
-    6: (LeaseRevokeRequest, LeaseRevokeRequest.decode),
-    7: (ConsulRequest, ConsulRequest.decode),
+_OPERATIONS: Final[dict[int, type[Write]]] = {
+    1: PutRequest,
+    2: DeleteRangeRequest,
+    3: TxnRequest,
+    4: CompactionRequest,
+    5: LeaseGrantRequest,
+    6: LeaseRevokeRequest,
+    7: ConsulRequest,
 }
 """The number of an operation in the log -> its request."""
-_NUMBERS: Final[dict[type, int]] = {kind: number for number, (kind, _) in _OPERATIONS.items()}
+_NUMBERS: Final[dict[type, int]] = {kind: number for number, kind in _OPERATIONS.items()}
+_TXN: Final = layout_of(TxnRequest)
 
 
 def write(space: int, request: Write) -> KeysTxn:
     """The transaction for a request."""
-    return KeysTxn(space, KEYS_RULES, _NUMBERS[type(request)], request.encode())
+    return write_encoded(space, type(request), request.encode())
+
+
+def write_encoded(space: int, kind: type, request: bytes) -> KeysTxn:
+    return KeysTxn(space, KEYS_RULES, _NUMBERS[kind], request)
 
 
 def request_of(txn: KeysTxn) -> Write:
@@ -67,7 +76,7 @@ def request_of(txn: KeysTxn) -> Write:
     operation = _OPERATIONS.get(txn.operation)
     if operation is None:
         raise RemoteProtocolError(f"unknown operation {txn.operation} on keys")
-    return operation[1](txn.request)
+    return operation.decode(txn.request)
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)
@@ -94,7 +103,16 @@ class KeysListener(ABC):
 class Keyspaces:
     """Number -> keyspace, in order of their first transactions."""
 
-    __slots__ = ("_empty", "_request", "_work", "listener", "room", "spaces")
+    __slots__ = (
+        "_decoding",
+        "_empty",
+        "_request",
+        "_work",
+        "leftovers",
+        "listener",
+        "room",
+        "spaces",
+    )
 
     def __init__(self) -> None:
         self._empty = Keyspace()
@@ -105,7 +123,10 @@ class Keyspaces:
         self._work = Work()
         """That of the transaction to be applied next."""
         self._request: Write | None = None
-        """Its request, if an earlier pass has decoded it."""
+        """Its request, if an earlier pass has decoded it, or a part of it."""
+        self._decoding: Iterator[int] | None = None
+        self.leftovers: list[object] = []
+        """Long messages that are not used any more."""
 
     @property
     def in_use(self) -> bool:
@@ -122,7 +143,13 @@ class Keyspaces:
 
     def free(self) -> bool:
         """Free some memory that is not used any more; returns whether there is more."""
-        return any(keys.free() for keys in self.spaces.values())
+        if self.leftovers:
+            free_some(self.leftovers)
+        return any(keys.free() for keys in self.spaces.values()) or bool(self.leftovers)
+
+    def discard(self, request: object, work: Work) -> None:
+        """Leave to `free` what a request of several passes has used."""
+        self.leftovers += [request, *(() if work.plan is None else work.plan.made)]
 
     def apply(self, header: TxnHeader, txn: KeysTxn) -> int:
         """Carry out a committed transaction; returns what it adds to the state's digest.
@@ -130,7 +157,7 @@ class Keyspaces:
         With more work than there is room for, it raises `Later`, and has changed nothing but
         the keys of leases.  The next call has to be for the same transaction."""
         keys = self.spaces.get(txn.space)
-        is_new = keys is None
+        is_new, has_paused = keys is None, self._request is not None
         if keys is None:
             self.spaces[txn.space] = keys = Keyspace()
             before = 0
@@ -151,7 +178,9 @@ class Keyspaces:
             raise
         finally:
             keys.work = None
-        self.room, self._request = self._work.room, None
+        if has_paused:
+            self.discard(self._request, self._work)
+        self.room, self._request, self._decoding = self._work.room, None, None
         if self._work.has_begun:
             keys.retire(self._work)
             self._work = Work()
@@ -159,8 +188,20 @@ class Keyspaces:
             self.listener.answered(header, answer)
         return keys.digest - before
 
+    def _decode(self, txn: KeysTxn) -> Write:
+        if self._request is None:
+            if txn.operation == _NUMBERS[TxnRequest] and is_long(_TXN, txn.request):
+                self._request = TxnRequest()
+                self._decoding = decode_into(self._request, txn.request)
+            else:
+                self._request = request_of(txn)
+        if self._decoding is not None:
+            for fields in self._decoding:
+                self._work.end_step(fields, True)
+        return self._request
+
     def _decide(self, keys: Keyspace, header: TxnHeader, txn: KeysTxn) -> Response:
-        self._request = request = self._request or request_of(txn)
+        request = self._decode(txn)
         listener = self.listener
         if listener is not None and not self._work.has_begun:
             listener.deciding(txn.space, request)
@@ -179,9 +220,7 @@ def _apply(keys: Keyspace, space: int, request: Write, time_ms: int) -> Response
     if isinstance(request, ConsulRequest):
         return consul.apply(keys, request, time_ms)
     if space == CONSUL and isinstance(request, LeaseRevokeRequest):
-        consul.end_session(keys, request.ID, time_ms)
-        keys.end()
-        return ConsulResponse(index=keys.revision)
+        return consul.end_session(keys, request.ID, time_ms)
     return etcd.apply(keys, request)
 
 

@@ -38,7 +38,7 @@ class Scanner:
     def read(self, start: bytes, end: bytes | None, limit: int) -> list[bytes]:
         if limit > FEW:
             limit = min(limit, self.table.number(start, end))
-        work = self._work_on(limit)
+        work = self._work_on(limit, 0)  # slices take next to no time
         if work is None:
             return self.table.between(start, end, limit)
         found: list[bytes] = work.task([]).made
@@ -47,9 +47,18 @@ class Scanner:
             found += self.table.between(begin, end, work.take(limit - len(found)))
         return found
 
-    def _work_on(self, count: int) -> Work | None:
+    @property
+    def may_pause(self) -> bool:
+        """Other clients must not see a half of a transaction."""
+        return self._is_draft or not self.changed
+
+    def _work_on(self, count: int, weight: int = 1) -> Work | None:
         """None if so many rows are done at once."""
-        return None if count <= FEW or (self.changed and not self._is_draft) else self.work
+        if count > FEW and self.may_pause:
+            return self.work
+        if self.work is not None:
+            self.work.looked += count * weight
+        return None
 
     def gather(
         self,
@@ -64,7 +73,7 @@ class Scanner:
         other things than rows; returns `made`.  Each counts for `weight` of those that a pass may
         look at.  A caller's own slice would be made again in each pass."""
         end = min(end, len(rows))
-        work = self._work_on(end - first)
+        work = self._work_on(end - first, weight)
         if work is None:
             act(rows if end - first == len(rows) else rows[first:end], made)
             return made

@@ -1,9 +1,10 @@
 """Work on many rows, a part in each pass of the core.
 
 A request may concern hundreds of thousands of keys, and while a member works for one client, all
-others wait.  So requests look at rows by `Keyspace.read` and `Keyspace.gather`, which raise `Later`
+others wait.  So requests look at rows by `Scanner.read` and `Scanner.gather`, which raise `Later`
 when the pass has done enough.  In the next pass the same request is carried out again, from its
-beginning and on the same rows: it is given what it had made, and gets further.
+beginning and on the same rows: it is given what it had made, and gets further.  Of a transaction,
+only the present step is carried out again: see `zkpy.state.keys.plans`.
 
 That is possible as long as a request has changed nothing.  So the first change of a write comes
 behind all of this work, or it makes its changes in a draft, and other clients never see a half of
@@ -40,49 +41,59 @@ class Task:
 class Work:
     """What a request has made in earlier passes."""
 
-    __slots__ = ("_first", "_next", "_tasks", "plan", "room")
+    __slots__ = ("_counted", "_next", "_tasks", "has_begun", "looked", "plan", "room", "spent")
 
     def __init__(self) -> None:
         self._tasks: list[Task] = []
         """In the order in which the request comes to them, which is the same each time."""
-        self._first: i64 = 0
         self._next: i64 = 0
+        self.has_begun = False
+        """Whether this is of no use for another request."""
         self.plan: Any = None
-        """See `keep`."""
+        """That of a transaction that has paused."""
+        self.spent: list[object] = []
+        """What finished steps have used.  Each may take milliseconds to free."""
         self.room: i64 = ALL
         """So many rows may still be looked at in this pass."""
-
-    @property
-    def has_begun(self) -> bool:
-        return bool(self._tasks)
+        self.looked: i64 = 0
+        """Rows of this pass in pieces that were too short for a task."""
+        self._counted: i64 = 0
+        """Those of them that `room` has lost."""
 
     def begin(self, room: i64) -> None:
         """The request is carried out from its beginning."""
-        self._next = self._first
+        self._next = self.looked = self._counted = 0
         self.room = room
-
-    @property
-    def tasks_met(self) -> i64:
-        """How many tasks the request has come to so far."""
-        return self._next
-
-    def keep(self, plan: Any, tasks: i64) -> None:
-        """The request has made `plan` with its first tasks.  In later passes it skips them."""
-        self.plan, self._first = plan, tasks
 
     def task(self, made: Any) -> Task:
         """The request's next task; `made` is what it has if it is new."""
         if self._next == len(self._tasks):
             self._tasks.append(Task(made))
+            self.has_begun = True
         self._next += 1
         return self._tasks[self._next - 1]
 
     def all_made(self) -> list[object]:
-        return [task.made for task in self._tasks]
+        return self.spent + [task.made for task in self._tasks]
+
+    def end_step(self, rows: i64, may_pause: bool) -> None:
+        """The request will not come to its tasks so far again.  Short pieces add up, so this may
+        raise `Later`."""
+        if self._tasks:
+            self.spent += [task.made for task in self._tasks if task.made is not None]
+            self._tasks, self._next = [], 0
+        self.looked += rows
+        if self.looked > FEW:
+            self.room = max(self.room - self.looked + self._counted, 0)
+            self._counted = self.looked
+            if may_pause and self.room == 0:
+                self.has_begun = True
+                raise Later
 
     def take(self, wanted: i64) -> i64:
         """How many rows to look at now.  Raises Later if there is no room."""
         if self.room <= 0:
+            self.has_begun = True
             raise Later
         taken = min(wanted, self.room)
         self.room -= taken
