@@ -21,9 +21,16 @@ from tests.etcd.scene import Scene
 from tests.real_ensemble import RealEnsemble
 from tests.server.authority import Authority, lines_of
 from zkpy.catalog.steps import finish
+from zkpy.etcd.json_codec import to_pieces
 from zkpy.etcd.methods import BY_ROUTE
 from zkpy.server.etcd.gateway import GatewaySite, JsonCall, _pass_on, decode_parts
-from zkpy.server.etcd.port import BYTES_AT_ONCE, WRITES_AT_ONCE, EtcdConnection, EtcdPort
+from zkpy.server.etcd.port import (
+    BYTES_AT_ONCE,
+    SLICE_BYTES,
+    WRITES_AT_ONCE,
+    EtcdConnection,
+    EtcdPort,
+)
 from zkpy.server.http import step_runner
 from zkpy.server.http.step_runner import StepRunner
 from zkpy.state.keys.refusals import NO_LEADER, Refusal
@@ -36,6 +43,8 @@ from zkpy.wire.etcd import (
     LeaseTimeToLiveRequest,
     PutRequest,
     RangeRequest,
+    RequestOp,
+    TxnRequest,
     WatchCreateRequest,
     WatchRequest,
     WatchResponse,
@@ -311,6 +320,34 @@ def test_connections_with_much_to_send_take_turns():
         EtcdPort._flush(port)
         assert turns == expected
     assert port._driver.request_pass.call_count == 2
+
+
+@pytest.mark.parametrize("is_held", [False, True])
+async def test_a_read_with_many_requests_is_taken_in_several_turns(monkeypatch, is_held):
+    monkeypatch.setattr("zkpy.server.etcd.port.READING_MS", 0)
+    connection, transport, taken = EtcdConnection(Mock()), Mock(is_closing=lambda: False), []
+    connection._transport, connection._is_http2 = transport, True
+    connection._grpc = Mock(receive=taken.append)
+    data = bytes(range(256)) * (3 * SLICE_BYTES // 256)
+    connection.data_received(data)
+    connection.data_received(b"more")
+    connection.read(not is_held)
+    for turn in (1, 2, 3):
+        assert len(taken) == turn and not transport.resume_reading.called
+        await asyncio.sleep(0)
+    assert b"".join(taken) == data + b"more" and transport.resume_reading.called != is_held
+
+
+def test_a_long_transaction_over_grpc_and_as_json(port, client):
+    keys = [[b"long/%d/%d" % (row, each) for each in range(60)] for row in range(60)]
+    puts = [[RequestOp(request_put=PutRequest(key=key)) for key in row] for row in keys]
+    request = TxnRequest(success=[RequestOp(request_txn=TxnRequest(success=row)) for row in puts])
+    assert [len(row.response_txn.responses) for row in client.ask(request).responses] == [60] * 60
+    plain = json.loads(b"".join(to_pieces(request)))
+    with post(port, "kv/txn", **plain) as answer:
+        assert len(json.load(answer)["responses"]) == 60
+    found = client.ask(RangeRequest(key=b"long/", range_end=b"long0"))
+    assert [KeyValue.decode(row).version for row in found.kvs] == [2] * 3600
 
 
 def test_a_client_that_reads_again_gets_a_pass():

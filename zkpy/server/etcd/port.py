@@ -39,6 +39,9 @@ WRITES_AT_ONCE: Final = 2
 """A flush writes to a connection so many times, each time up to `http2.OUTPUT_BYTES_MAX`."""
 BYTES_AT_ONCE: Final = 4 * 1024 * 1024
 """After so many in one pass, which take 3 ms, further connections send in the next one."""
+SLICE_BYTES: Final = 4096
+READING_MS: Final = 2
+"""One read may bring thousands of operations.  Its slices are taken for so long in one step."""
 SURE: Final = 4
 """Bytes that tell HTTP/2 (`PRI `) from any method of HTTP/1.1."""
 
@@ -177,6 +180,10 @@ class EtcdConnection(asyncio.Protocol):
         self._is_http2 = False
         self._is_choked = False
         """The client does not read."""
+        self._is_held = False
+        """The port wants no requests."""
+        self._unread = b""
+        """What has come, and waits for the next turn of the event loop."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
@@ -199,14 +206,35 @@ class EtcdConnection(asyncio.Protocol):
                 self._first = data
                 return
             self._is_http2 = True
-        self._port.api.now = monotonic_ms()
+        if self._unread:  # TLS may bring more after a pause
+            self._unread += data
+        else:
+            self._take(data)
+
+    def _take(self, data: bytes) -> None:
+        self._port.api.now = begun = monotonic_ms()
+        at = SLICE_BYTES
         try:
-            self._grpc.receive(data)
+            self._grpc.receive(data[:at])
+            while at < len(data) and monotonic_ms() < begun + READING_MS:
+                self._grpc.receive(data[at : at + SLICE_BYTES])
+                at += SLICE_BYTES
         except Exception:  # a bug, which concerns this client alone
             complain()
+            at = len(data)
             if self._transport is not None:
                 self._transport.abort()
+        if at < len(data):
+            self._unread = data[at:]
+            self._pause_or_resume()
+            asyncio.get_running_loop().call_soon(self._take_unread)
         self._port.received(self)
+
+    def _take_unread(self) -> None:
+        data, self._unread = self._unread, b""
+        if self._transport is not None and not self._transport.is_closing():
+            self._take(data)
+            self._pause_or_resume()
 
     def _hand_over(self, data: bytes) -> None:
         """It is no HTTP/2: the gateway answers."""
@@ -226,26 +254,32 @@ class EtcdConnection(asyncio.Protocol):
         self._transport = None
         self._port.connections.pop(self, None)
         self._grpc.close()
+        if self._port.api.long_txns:  # it may be the turn of another client
+            self._port.come_back(self)
 
     def pause_writing(self) -> None:
         self._is_choked = True
-        self.read(False)
+        self._pause_or_resume()
 
     def resume_writing(self) -> None:
         self._is_choked = False
-        self.read(True)
+        self._pause_or_resume()
         self.flush()
         self._port.come_back(self)  # a watch that was behind goes on in a pass
 
     def read(self, wanted: bool) -> None:
         """Take requests, unless the client does not read its answers; or none."""
+        self._is_held = not wanted
+        self._pause_or_resume()
+
+    def _pause_or_resume(self) -> None:
         transport = self._transport
         if transport is None or transport.is_closing():
             return
-        if wanted and not self._is_choked:
-            transport.resume_reading()
-        elif not wanted:
+        if self._is_held or self._is_choked or self._unread:
             transport.pause_reading()
+        else:
+            transport.resume_reading()
 
     def _note_output(self) -> None:
         self._port.due[self] = None
