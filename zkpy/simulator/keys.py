@@ -63,6 +63,8 @@ DRIFT: Final = 0.05
 SHARED: Final = (b"a", b"a/1", b"a/2", b"b")
 READ_MAX: Final = 5
 """Changes that a watch reads at once."""
+LONG_TXN: Final = 18
+"""So many transactions of as many operations are more than one pass carries out."""
 _ALL: Final = b"\0"
 
 
@@ -273,9 +275,9 @@ class KeysClient:
         act = self._rng.choices(
             [
                 *(self._put, self._swap, self._delete, self._read),
-                *(self._use_lease, self._compact, self._use_session),
+                *(self._use_lease, self._compact, self._use_session, self._nest),
             ],
-            [6, 5, 2, 8, 5, 1, 8],
+            [6, 5, 2, 8, 5, 1, 8, 1],
         )[0]
         return act()
 
@@ -299,6 +301,17 @@ class KeysClient:
                 failure=[RequestOp(request_range=get)],
             )
         )
+
+    def _nest(self) -> Op:
+        """A transaction that needs a draft, with few changes."""
+        key = self._rng.choice(SHARED)
+        gets = [RequestOp(request_range=RangeRequest(key=key))] * LONG_TXN
+        reads = [RequestOp(request_txn=TxnRequest(success=gets))] * LONG_TXN
+        own = PutRequest(key=self._own_key, lease=self._lease)
+        gone = DeleteRangeRequest(key=key, range_end=b"c", prev_kv=True)
+        writes = [RequestOp(request_put=own), RequestOp(request_delete_range=gone)]
+        self._rng.shuffle(writes)
+        return self._op(TxnRequest(success=[writes[0], *reads, writes[1]]))
 
     def _delete(self) -> Op:
         end = self._rng.choice([b"", b"b"])
@@ -335,8 +348,21 @@ class KeysClient:
         if act < 0.5:
             ended, self._session = self._session, ""
             return self._ask_consul(Verb.DESTROY_SESSION, session=ended)
+        if act < 0.7:
+            return self._transact()
         verb = self._rng.choice((Verb.LOCK, Verb.LOCK, Verb.UNLOCK, Verb.SET, Verb.DELETE))
         return self._ask_consul(verb, key=self._rng.choice(SHARED), value=self._rng.randbytes(1))
+
+    def _transact(self) -> Op:
+        """Many of these fail, and are undone."""
+        verbs = Verb.LOCK, Verb.GET, Verb.DELETE_TREE, Verb.DESTROY_SESSION, Verb.CREATE_SESSION
+        key = self._rng.choice(SHARED)
+        operations = [Operation(key=each, value=self._rng.randbytes(1)) for each in SHARED[:2]]
+        operations += [
+            Operation(verb=verb, key=key, session=self._session, ttl_s=LEASE_S)
+            for verb in self._rng.choices(verbs, k=3)
+        ]
+        return self._op(ConsulRequest(operations=operations), space=CONSUL)
 
     def _ask_consul(self, verb: Verb, **fields: Any) -> Op:
         operation = Operation(**{"verb": verb, "session": self._session, **fields})
