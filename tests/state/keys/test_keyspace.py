@@ -1,6 +1,7 @@
 """The keyspace beside a model that keeps a dictionary for each revision."""
 
 import random
+import weakref
 from contextlib import suppress
 
 import pytest
@@ -271,6 +272,16 @@ def test_a_transaction_compares_before_it_changes():
     rows = answer.responses[2].response_range.kvs
     assert [(item.key, item.mod) for item in items_of(rows)] == [(b"a", 2), (b"b", 2)]
     assert not etcd.apply(keys, request).succeeded and keys.revision == 2
+
+
+def test_a_compare_leaves_nothing_to_the_garbage_collector():
+    """A server runs without it."""
+    keys, compare = Keyspace(), is_missing(b"a")
+    etcd.apply(keys, pb.PutRequest(key=b"a"))
+    etcd.apply(keys, pb.TxnRequest(compare=[compare]))
+    left = weakref.ref(compare)
+    del compare
+    assert left() is None
 
 
 def test_a_refused_transaction_changes_nothing():

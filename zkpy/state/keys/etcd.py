@@ -400,12 +400,13 @@ def _holds(keys: Keyspace, compare: Compare) -> bool:
         return compare.target != CompareTarget.VALUE and _hold([_EMPTY], compare)
     if compare.target == CompareTarget.VALUE and len(rows) <= FEW and keys.work is not None:
         keys.work.looked += sum(map(len, rows)) // COPIED_BYTES
+    return bool(keys.gather(rows, _drop_if_false, [compare]))
 
-    def add(part: list[bytes], found: list[bool]) -> None:
-        if not _hold(part, compare):
-            found.append(False)
 
-    return not keys.gather(rows, add, [])
+def _drop_if_false(rows: list[bytes], compares: list[Compare]) -> None:
+    """As a closure in `_holds`, mypyc makes this a cycle, which a server never frees."""
+    if compares and not _hold(rows, compares[0]):
+        compares.clear()
 
 
 def _hold(rows: list[bytes], compare: Compare) -> bool:
