@@ -190,14 +190,13 @@ def read_varint(raw: bytes, pos: i64, end: i64) -> tuple[i64, i64]:
 
 def decode(layout: Layout, raw: bytes) -> object:
     """The message that `raw` is; RemoteProtocolError if it is none."""
-    return decode_part(layout, raw, 0, len(raw), DEPTH_MAX)
+    return decode_part(layout, layout.make(), raw, 0, len(raw), DEPTH_MAX)
 
 
-def decode_part(layout: Layout, raw: bytes, pos: i64, end: i64, depth: i64) -> object:
-    """The message with the fields from `pos` to `end`; others may be within it up to `depth`."""
+def decode_part(layout: Layout, made: object, raw: bytes, pos: i64, end: i64, depth: i64) -> object:
+    """Give `made` the fields from `pos` to `end`, with messages up to `depth`; returns it."""
     if depth == 0:
         raise RemoteProtocolError(f"messages nested more than {DEPTH_MAX} deep")
-    made: object = layout.make()
     lists: dict[str, list[object]] | None = None
     while pos < end:
         tag, pos = read_varint(raw, pos, end)
@@ -222,7 +221,7 @@ def decode_part(layout: Layout, raw: bytes, pos: i64, end: i64, depth: i64) -> o
                 continue
             if field.kind == MESSAGE:
                 assert field.message is not None
-                value = decode_part(field.message, raw, pos, stop, depth - 1)
+                value = decode_part(field.message, field.message.make(), raw, pos, stop, depth - 1)
             elif field.kind == TEXT:
                 value = _read_text(raw[pos:stop])
             else:

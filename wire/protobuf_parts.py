@@ -4,7 +4,7 @@ The format is that of `wire.protobuf`, which reads each part.
 """
 
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import Final
 
 from zkpy.wire.protobuf import DEPTH_MAX, FIELDS_A_PART, decode_part, measure, read_varint
 from zkpy.wire.protobuf_message import Message, layout_of
@@ -21,10 +21,12 @@ def decode_into(message: Message, raw: bytes) -> Iterator[int]:
 
 def _fill(message: Message, raw: bytes, pos: int, end: int, depth: int) -> Iterator[int]:
     layout = layout_of(type(message))
+    lists: dict[str, list[object]] = {each.name: [] for each in layout.fields if each.is_repeated}
     while pos < end:
         stop, room = measure(layout, raw, pos, end, depth, FIELDS_A_PART)
         if stop > pos:
-            _merge(message, vars(decode_part(layout, raw, pos, stop, depth)))
+            decode_part(layout, message, raw, pos, stop, depth)
+            _join(message, lists)
             yield FIELDS_A_PART - room
         else:  # the next field is a message with too many fields of its own
             tag, pos = read_varint(raw, pos, end)
@@ -32,17 +34,16 @@ def _fill(message: Message, raw: bytes, pos: int, end: int, depth: int) -> Itera
             field, stop = layout.by_number[tag >> 3], pos + size
             assert field.message is not None
             inner = field.message.make()
-            _merge(message, {field.name: [inner] if field.is_repeated else inner})
+            setattr(message, field.name, [inner] if field.is_repeated else inner)
+            _join(message, lists)
             yield _OPENING_WEIGHT
             yield from _fill(inner, raw, pos, stop, depth - 1)
         pos = stop
 
 
-def _merge(message: Message, later: dict[str, Any]) -> None:
-    """Repeated fields grow; of others, the last one counts."""
-    fields = vars(message)
-    for name, value in later.items():
-        if isinstance(value, list) and name in fields:
-            fields[name] += value
-        else:
-            fields[name] = value
+def _join(message: Message, lists: dict[str, list[object]]) -> None:
+    """A part has replaced repeated fields: put its items behind the earlier ones instead."""
+    for name, items in lists.items():
+        if (later := getattr(message, name)) is not items:
+            items += later
+            setattr(message, name, items)

@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from zkpy.etcd.grpc import _encode_in_parts
+from zkpy.etcd.long_messages import encode_in_parts
 from zkpy.wire import etcd, etcd_admin
 from zkpy.wire.errors import RemoteProtocolError
 from zkpy.wire.etcd import (
@@ -49,7 +49,7 @@ def test_each_message_survives_its_codec(kind):
         assert decoded == message
         if kind.__name__ in LONG:
             parts = []
-            list(_encode_in_parts(message, parts))
+            list(encode_in_parts(message, parts))
             assert b"".join(parts) == message.encode()
         for field in layout_of(kind).fields:
             wanted, got = getattr(message, field.name), getattr(decoded, field.name)

@@ -30,7 +30,7 @@ PART_BYTES: Final = 512 * 1024
 """Rows of this size together are encoded or hashed in one pass, in some 2 ms."""
 ROW_BYTES: Final = 50
 """What a row counts for besides its bytes."""
-OPERATION_BYTES: Final = 400
+OPERATION_BYTES: Final = 800
 """What an operation of a transaction counts for, or its answer."""
 COUNTED_ROWS: Final = 10_000
 """So many are more than one part, however short they are."""

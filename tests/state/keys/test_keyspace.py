@@ -3,6 +3,7 @@
 import random
 import weakref
 from contextlib import suppress
+from itertools import product
 
 import pytest
 
@@ -282,6 +283,19 @@ def test_a_compare_leaves_nothing_to_the_garbage_collector():
     left = weakref.ref(compare)
     del compare
     assert left() is None
+
+
+@pytest.mark.parametrize("lease", [0, 7])
+def test_values_that_begin_alike_are_compared_as_wholes(lease):
+    keys, values = Keyspace(), [b"", b"a", b"aa", b"aab", b"ab"]
+    etcd.apply(keys, pb.LeaseGrantRequest(ID=7))
+    for stored, given in product(values, values):
+        etcd.apply(keys, pb.PutRequest(key=b"k", value=stored, lease=lease))
+        for result, holds in enumerate([stored == given, stored > given, stored < given]):
+            compare = pb.Compare(
+                key=b"k", target=pb.CompareTarget.VALUE, value=given, result=result
+            )
+            assert etcd.apply(keys, pb.TxnRequest(compare=[compare])).succeeded == holds
 
 
 def test_a_refused_transaction_changes_nothing():

@@ -206,6 +206,7 @@ def test_a_transaction_chooses_its_operations_in_the_first_pass_alone():
     assert taken(ROWS_A_PASS) == taken(1)
 
 
+@pytest.mark.patches
 def test_steps_are_weighed_once_and_only_until_they_need_a_draft():
     class Noting(Plan):
         def do(self, keys, step):
@@ -252,7 +253,7 @@ def test_long_values_that_are_kept_or_compared_add_up_to_passes():
     for number in range(20):
         etcd.apply(keys, PutRequest(key=name(number), value=bytes(1_000_000)))
     kept = [RequestOp(request_put=PutRequest(key=name(at), ignore_value=True)) for at in range(20)]
-    compares = [Compare(key=name(0), target=CompareTarget.VALUE, result=CompareResult.GREATER)] * 20
+    compares = [Compare(key=name(0), target=CompareTarget.VALUE, value=bytes(1_000_000))] * 20
     for request in (TxnRequest(success=kept), TxnRequest(compare=compares)):
         assert in_passes(keys, partial(etcd.apply, keys, request))[1] >= 5
 

@@ -42,6 +42,7 @@ _SORT_ORDERS: Final = frozenset(map(int, SortOrder))
 _SORT_TARGETS: Final = frozenset(map(int, SortTarget))
 BOUNDS_A_ROW: Final = 1000
 """To move so many items of a list takes as long as to look at a row."""
+BOUNDS_FREED: Final = 1000
 
 
 def check(request: object) -> None:
@@ -64,7 +65,11 @@ def check_in_parts(request: TxnRequest) -> Iterator[int]:
     yield from _check_txn(request, OPERATIONS_MAX)
     for branch in (request.success, request.failure):
         if len(branch) > 1 or (branch and branch[0].request_txn is not None):
-            yield from _check_writes(branch, _Writes())
+            writes = _Writes()
+            yield from _check_writes(branch, writes)
+            while len(writes.bounds) > BOUNDS_FREED:  # 300,000 take 5 ms to free
+                del writes.bounds[-BOUNDS_FREED:]
+                yield BOUNDS_FREED // 20
 
 
 def check_with(keys: Keyspace, request: object) -> None:

@@ -38,6 +38,7 @@ from zkpy.state.keys.row import (
     key_of,
     number_of,
     pack,
+    start_of_value,
     value_of,
     without_value,
 )
@@ -398,9 +399,8 @@ def _holds(keys: Keyspace, compare: Compare) -> bool:
         rows = [] if row is None else [row]
     if not rows:
         return compare.target != CompareTarget.VALUE and _hold([_EMPTY], compare)
-    if compare.target == CompareTarget.VALUE and len(rows) <= FEW and keys.work is not None:
-        keys.work.looked += sum(map(len, rows)) // COPIED_BYTES
-    return bool(keys.gather(rows, _drop_if_false, [compare]))
+    weight = 1 + len(compare.value) // COPIED_BYTES
+    return bool(keys.gather(rows, _drop_if_false, [compare], weight))
 
 
 def _drop_if_false(rows: list[bytes], compares: list[Compare]) -> None:
@@ -411,9 +411,12 @@ def _drop_if_false(rows: list[bytes], compares: list[Compare]) -> None:
 
 def _hold(rows: list[bytes], compare: Compare) -> bool:
     """Whether the compare holds for all of these rows."""
+    holds: Callable[[Any, Any], bool] = _RESULTS.get(compare.result, operator.ne)
+    if compare.target == CompareTarget.VALUE:  # one more byte decides as the whole value would
+        value = compare.value
+        return all(holds(start_of_value(row, len(value) + 1), value) for row in rows)
     read, name = _TARGETS.get(compare.target, _TARGETS[CompareTarget.LEASE])
     given = getattr(compare, name)
-    holds: Callable[[Any, Any], bool] = _RESULTS.get(compare.result, operator.ne)
     return all(holds(read(row), given) for row in rows)
 
 
@@ -421,7 +424,6 @@ _TARGETS: Final[dict[int, tuple[Callable[[bytes], Any], str]]] = {
     CompareTarget.VERSION: (_version_of, "version"),
     CompareTarget.CREATE: (_created_of, "create_revision"),
     CompareTarget.MOD: (_modified_of, "mod_revision"),
-    CompareTarget.VALUE: (value_of, "value"),
     CompareTarget.LEASE: (_lease_of, "lease"),
 }
 """What a compare reads, and its field with the value to compare that with."""

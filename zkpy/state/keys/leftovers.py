@@ -10,7 +10,7 @@ from itertools import islice
 from typing import Final
 
 from zkpy.wire.etcd import RequestOp, ResponseOp
-from zkpy.wire.protobuf_message import Message
+from zkpy.wire.protobuf_message import Message, layout_of
 
 ITEMS_A_PASS: Final = 4000
 """These take 1 to 2 ms.  A pass makes fewer."""
@@ -29,7 +29,8 @@ def free_some(leftovers: list[object]) -> None:
 def _take_apart(thing: object, parts: list[object]) -> int:
     """Add the parts that may be large; returns how many items that counts for."""
     if isinstance(thing, Message):
-        parts += [value for value in vars(thing).values() if isinstance(value, list)]
+        fields = layout_of(type(thing)).fields
+        parts += [getattr(thing, field.name) for field in fields if field.is_repeated]
     elif isinstance(thing, Iterator):
         if some := list(islice(thing, ITEMS_AT_ONCE)):
             parts += [some, thing]
@@ -41,7 +42,7 @@ def _take_apart(thing: object, parts: list[object]) -> int:
             parts += filter(None, map(_within, thing))
             return len(thing)
         parts.append(iter(thing))
-    return 3
+    return 2
 
 
 def _within(item: object) -> Message | None:

@@ -81,6 +81,13 @@ def value_of(row: bytes) -> bytes:
     return b"" if at == end else row[read_varint(row, at + 1, end)[1] : end]
 
 
+def start_of_value(row: bytes, size: i64) -> bytes:
+    """So many bytes at most."""
+    at, end = _find_value(row)
+    at = at if at == end else read_varint(row, at + 1, end)[1]
+    return row[at : min(end, at + size)]
+
+
 def without_value(row: bytes) -> bytes:
     """The row with an empty value."""
     at, end = _find_value(row)
