@@ -262,6 +262,15 @@ def test_many_reads_that_are_not_long_take_several_passes(world, keys, is_stale,
     assert answers == [(number, count) for number in numbers]
 
 
+def test_a_session_that_one_transaction_destroys_and_creates_again_expires(world, keys):
+    create = Operation(verb=Verb.CREATE_SESSION, session="a" * 36, ttl_s=10)
+    destroy = Operation(verb=Verb.DESTROY_SESSION, session="a" * 36)
+    for operations in ([create], [destroy, create]):
+        assert not keys.write(ConsulRequest(operations=operations), space=CONSUL).errors
+    world.advance(11_000)
+    assert not keys.keys.leases(CONSUL)
+
+
 def fill(keys, count):
     for start in range(0, count, 100):
         puts = [pb.PutRequest(key=b"%04d" % number) for number in range(start, start + 100)]

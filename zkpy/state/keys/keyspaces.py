@@ -208,11 +208,11 @@ class Keyspaces:
         keys.begin()
         response = _apply(keys, txn.space, request, header.time_ms)
         if listener is not None:
+            for lease, _ in keys.ended:  # first: the transaction may have granted it again
+                listener.ended(txn.space, lease)
             for lease in keys.granted:
                 if lease in keys.leases:
                     listener.granted(txn.space, lease, keys.leases[lease].ttl)
-            for lease, _ in keys.ended:
-                listener.ended(txn.space, lease)
         return response
 
 
