@@ -168,3 +168,31 @@ def test_many_keys_of_a_lease_are_sorted_in_several_passes(scene):
     scene.ask("LeaseRevoke", LeaseRevokeRequest(ID=1))
     deleted = scene.api.keys.keyspace(ETCD).history[len(keys) :]
     assert [change.key for change in deleted] == sorted(keys)
+
+
+@pytest.mark.parametrize("is_nested", [False, True])
+def test_all_of_a_transactions_answer_counts_as_unread(scene, is_nested):
+    scene.ask("Put", PutRequest(key=b"a", value=bytes(MIB)))
+    read = RequestOp(request_range=RangeRequest(key=b"a"))
+    reads = [read] * (QUEUED_BYTES_MAX // MIB)
+    if is_nested:
+        reads = [read, RequestOp(request_txn=TxnRequest(success=reads))]
+    client, request = Client(scene), TxnRequest(success=reads).encode()
+    streams = [client.open("/etcdserverpb.KV/Txn") for _ in range(2)]
+    for each in streams:
+        client.h2.send_data(each, len(request).to_bytes(5, "big") + request, end_stream=True)
+    client.pass_on()
+    scene.run()
+    client.pass_on()
+    assert [client.statuses[each] for each in streams] == [None, b"%d" % RESOURCE_EXHAUSTED]
+    assert client.server.encoding_bytes == 0
+
+
+def test_previous_values_are_encoded_in_passes(scene):
+    keys = [b"%d" % number for number in range(8)]
+    for key in keys:
+        scene.ask("Put", PutRequest(key=key, value=bytes(MIB)))
+    puts = [RequestOp(request_put=PutRequest(key=key, prev_kv=True)) for key in keys]
+    client, passes = Client(scene), scene.passes
+    client.send(client.open("/etcdserverpb.KV/Txn"), TxnRequest(success=puts), ends=True)
+    assert scene.passes - passes >= len(keys)

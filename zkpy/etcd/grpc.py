@@ -17,8 +17,9 @@ from zkpy.etcd.calls import Call, Steps, Stream
 from zkpy.etcd.hpack import HeaderField, literal
 from zkpy.etcd.http2 import Connection, Event
 from zkpy.etcd.kv import PART_BYTES, size_of
-from zkpy.etcd.long_messages import encode_in_parts, take_txn
+from zkpy.etcd.long_messages import count_in_parts, encode_in_parts, take_txn
 from zkpy.etcd.methods import BY_PATH, Method
+from zkpy.state.keys.refusals import Refusal
 from zkpy.wire.errors import RemoteProtocolError
 from zkpy.wire.etcd import TxnRequest
 from zkpy.wire.protobuf import is_long
@@ -113,12 +114,11 @@ class GrpcCall(Call):
         self.connection.on_output()
 
     def reply(self, message: Message) -> None:
-        if self.connection.http2.queued + self.connection.encoding_bytes > QUEUED_BYTES_MAX:
+        if self.connection.is_full:
             self.finish(RESOURCE_EXHAUSTED, UNREAD)
             return
-        size = size_of(message)
-        if size > PART_BYTES:
-            self.connection.api.walk(self, _reply_in_parts(self, message, size))
+        if size_of(message) > PART_BYTES:
+            self.connection.api.walk(self, _reply_in_parts(self, message))
             return
         data = message.encode()
         framed = b"\0" + len(data).to_bytes(4, "big") + data
@@ -134,10 +134,15 @@ class GrpcCall(Call):
         return True
 
 
-def _reply_in_parts(call: GrpcCall, response: Message, size: int) -> Steps:
+def _reply_in_parts(call: GrpcCall, response: Message) -> Steps:
     parts: list[bytes] = []
-    call.connection.encoding_bytes += size
+    size = 0
     try:
+        counted: int = yield from count_in_parts(response)
+        if call.connection.is_full:  # others may have been counted meanwhile
+            raise Refusal(RESOURCE_EXHAUSTED, UNREAD)
+        size = counted
+        call.connection.encoding_bytes += size
         yield from encode_in_parts(response, parts)
     finally:
         call.connection.encoding_bytes -= size
@@ -162,6 +167,10 @@ class GrpcConnection:
         """Long answers that are being encoded.  They count as unread."""
         self.slow: dict[GrpcCall, None] = {}
         """Calls that found no room for their next message."""
+
+    @property
+    def is_full(self) -> bool:
+        return self.http2.queued + self.encoding_bytes > QUEUED_BYTES_MAX
 
     def receive(self, data: bytes) -> None:
         for event in self.http2.receive(data):

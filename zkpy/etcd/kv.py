@@ -14,6 +14,7 @@ from zkpy.wire.etcd import (
     LeaseLeasesResponse,
     LeaseTimeToLiveResponse,
     PutRequest,
+    PutResponse,
     RangeRequest,
     RangeResponse,
     RangeStreamResponse,
@@ -34,7 +35,6 @@ OPERATION_BYTES: Final = 800
 """What an operation of a transaction counts for, or its answer."""
 COUNTED_ROWS: Final = 10_000
 """So many are more than one part, however short they are."""
-COUNTED_BYTES: Final = 16 * 1024 * 1024
 UNIMPLEMENTED: Final = 12
 
 
@@ -50,10 +50,13 @@ def in_parts(rows: Sequence[bytes]) -> Iterator[Sequence[bytes]]:
 
 def size_of(response: object, size: int = 0) -> int:
     """Add what its rows and operations count for to `size`.  All of a long answer would take too
-    long: of a range, only the first rows are counted, and of a transaction the first answers."""
+    long: of a range, only the first rows are counted, and of a transaction little more than one
+    part."""
     rows: Sequence[bytes] = ()
     if type(response) is RangeResponse:
         rows = response.kvs
+    elif type(response) is PutResponse:
+        size += len(response.prev_kv)
     elif type(response) is DeleteRangeResponse:
         rows = response.prev_kvs
     elif type(response) is LeaseTimeToLiveResponse:
@@ -61,16 +64,17 @@ def size_of(response: object, size: int = 0) -> int:
     elif type(response) is LeaseLeasesResponse:
         size += len(response.leases) * ROW_BYTES
     elif type(response) is ResponseOp:
-        inner = response.response_range or response.response_delete_range or response.response_txn
-        return size_of(inner, size + OPERATION_BYTES)
+        return size_of(answer_in(response), size + OPERATION_BYTES)
     elif type(response) is TxnResponse:
-        if size > PART_BYTES:
-            return size + PART_BYTES
         for each in response.responses:
-            size = size if size > COUNTED_BYTES else size_of(each, size)
+            size = size if size > PART_BYTES else size_of(each, size)
     for row in rows if len(rows) < COUNTED_ROWS else rows[:COUNTED_ROWS]:
         size += len(row) + ROW_BYTES
     return size
+
+
+def answer_in(op: ResponseOp) -> object:
+    return op.response_put or op.response_range or op.response_delete_range or op.response_txn
 
 
 def read_range(api: Api, call: Call, request: RangeRequest) -> int:

@@ -13,7 +13,7 @@ from typing import Final
 from zkpy.etcd import alarms
 from zkpy.etcd.api import Api
 from zkpy.etcd.calls import Call, Part, Pass, Steps
-from zkpy.etcd.kv import OPERATION_BYTES, PART_BYTES, in_parts, size_of, writes
+from zkpy.etcd.kv import OPERATION_BYTES, PART_BYTES, answer_in, in_parts, size_of, writes
 from zkpy.replica.keys.checks import COMPARED_MAX, OPERATIONS_MAX, check_in_parts, count_compared
 from zkpy.state.keys.keyspaces import ETCD, write_encoded
 from zkpy.state.keys.refusals import NO_LEADER, NO_SPACE, TOO_MANY_COMPARED, Refusal
@@ -122,6 +122,23 @@ def _flattened(request: TxnRequest) -> Iterator[TxnRequest]:
 # --- encoding
 
 
+def count_in_parts(response: Message) -> Part:
+    """Returns what the rows of all answers in it count for."""
+    size = done = 0
+    left: list[object] = [response]
+    while left:
+        if done >= ROWS_A_PASS:
+            done = 0
+            yield Pass()
+        if isinstance(answer := left.pop(), TxnResponse):
+            left += map(answer_in, answer.responses)
+            done += 1 + len(answer.responses)
+        else:
+            size += (more := size_of(answer))
+            done += 1 + min(more, PART_BYTES) // OPERATION_BYTES
+    return size
+
+
 def encode_in_parts(message: Message, parts: list[bytes]) -> Part:
     """Add its bytes to `parts`."""
     return _paced(_encode(message, parts))
@@ -144,7 +161,8 @@ def _encode(message: Message, parts: list[bytes]) -> Iterator[int]:
                 _add(parts, kind(**{field.name: rows}).encode())
                 yield ROWS_A_PASS
         else:
-            _add(parts, kind(**{field.name: value}).encode())
+            _add(parts, data := kind(**{field.name: value}).encode())
+            yield len(data) * ROWS_A_PASS // PART_BYTES
 
 
 def _encode_field(tag: bytes, message: Message, parts: list[bytes]) -> Iterator[int]:
