@@ -45,18 +45,21 @@ BOUNDS_A_ROW: Final = 1000
 BOUNDS_FREED: Final = 1000
 
 
-def check(request: object) -> None:
-    """Raise the Refusal that etcd would give before it looks at any key."""
-    if isinstance(request, TxnRequest):
+def check(request: object, keys: Keyspace | None = None) -> None:
+    """Raise the Refusal that etcd would give before it looks at any key; with `keys`, also if
+    compares look at too many of them.  Each request comes here, and this is not compiled."""
+    if type(request) is RangeRequest:
+        _check_range(request)
+    elif type(request) is PutRequest:
+        _check_put(request)
+    elif type(request) is TxnRequest:
         for _ in check_in_parts(request):
             continue
-    elif isinstance(request, PutRequest):
-        _check_put(request)
-    elif isinstance(request, RangeRequest):
-        _check_range(request)
-    elif isinstance(request, DeleteRangeRequest):
+        if keys is not None and count_compared(keys, request) > COMPARED_MAX:
+            raise Refusal(*TOO_MANY_COMPARED)
+    elif type(request) is DeleteRangeRequest:
         _check_key(request)
-    elif isinstance(request, ConsulRequest) and len(request.operations) > CONSUL_OPERATIONS_MAX:
+    elif type(request) is ConsulRequest and len(request.operations) > CONSUL_OPERATIONS_MAX:
         raise Refusal(*TOO_MANY_OPERATIONS)
 
 
@@ -72,13 +75,6 @@ def check_in_parts(request: TxnRequest) -> Iterator[int]:
                 yield BOUNDS_FREED // 20
 
 
-def check_with(keys: Keyspace, request: object) -> None:
-    """`check`, and raise Refusal if compares look at too many keys."""
-    check(request)
-    if isinstance(request, TxnRequest) and count_compared(keys, request) > COMPARED_MAX:
-        raise Refusal(*TOO_MANY_COMPARED)
-
-
 def count_compared(keys: Keyspace, request: TxnRequest) -> int:
     """Beyond `COMPARED_MAX`, not all keys are counted."""
     count = 0
@@ -91,19 +87,21 @@ def count_compared(keys: Keyspace, request: TxnRequest) -> int:
     return count
 
 
-def _check_key(request: RangeRequest | DeleteRangeRequest | PutRequest | Compare) -> None:
+def _check_key(request: DeleteRangeRequest | Compare) -> None:
     if not request.key:
         raise Refusal(*NO_KEY)
 
 
 def _check_range(request: RangeRequest) -> None:
-    _check_key(request)
+    if not request.key:
+        raise Refusal(*NO_KEY)
     if request.sort_order not in _SORT_ORDERS or request.sort_target not in _SORT_TARGETS:
         raise Refusal(*INVALID_SORT)
 
 
 def _check_put(request: PutRequest) -> None:
-    _check_key(request)
+    if not request.key:
+        raise Refusal(*NO_KEY)
     if request.ignore_value and request.value:
         raise Refusal(*VALUE_PROVIDED)
     if request.ignore_lease and request.lease:
@@ -117,22 +115,18 @@ def _check_txn(request: TxnRequest, room: int) -> Iterator[int]:
     for compare in request.compare:
         _check_key(compare)
     for operation in [*request.success, *request.failure]:
-        kinds = (
-            operation.request_range,
-            operation.request_put,
-            operation.request_delete_range,
-            operation.request_txn,
-        )
-        if sum([each is not None for each in kinds]) > 1:  # a write could pass as a read
-            raise Refusal(*MALFORMED)
-        if operation.request_txn is not None:
-            yield from _check_txn(operation.request_txn, room - most)
-        elif operation.request_put is not None:
-            _check_put(operation.request_put)
-        elif operation.request_range is not None:
-            _check_range(operation.request_range)
-        elif operation.request_delete_range is not None:
-            _check_key(operation.request_delete_range)
+        read, put = operation.request_range, operation.request_put
+        gone, inner = operation.request_delete_range, operation.request_txn
+        if (read is None) + (put is None) + (gone is None) + (inner is None) < 3:
+            raise Refusal(*MALFORMED)  # a write could pass as a read
+        if inner is not None:
+            yield from _check_txn(inner, room - most)
+        elif put is not None:
+            _check_put(put)
+        elif read is not None:
+            _check_range(read)
+        elif gone is not None:
+            _check_key(gone)
         else:
             raise Refusal(*KEY_NOT_FOUND)
     yield 2 + 3 * most

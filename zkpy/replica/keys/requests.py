@@ -17,7 +17,7 @@ from collections.abc import Callable
 from typing import Final, TypeAlias
 
 from zkpy.limits import Limits
-from zkpy.replica.keys.checks import check_with
+from zkpy.replica.keys.checks import check
 from zkpy.replica.keys.roles import ENDED, FIRST_KEYS_NUMBER, NUMBER_BITS, KeysRole
 from zkpy.replica.keys.watches import KeyWatches, WatchNews
 from zkpy.state.apply import ReplicatedState
@@ -242,7 +242,7 @@ class KeyRequests(KeysListener):
         self._advance(now)
         number = self._admit(space)
         try:
-            check_with(self._state.keys.get(space), request)
+            check(request, self._state.keys.get(space))
             txn = request if isinstance(request, KeysTxn) else keyspaces.write(space, request)
             if len(txn.request) > REQUEST_BYTES_MAX:
                 raise Refusal(*TOO_LARGE)
@@ -268,7 +268,7 @@ class KeyRequests(KeysListener):
         question = _Question(number, now, space, request)
         try:
             if not is_checked:
-                check_with(self._state.keys.get(space), request)
+                check(request, self._state.keys.get(space))
             self._count(number, 0)
         except Refusal as refusal:
             self._answer(number, refusal)
