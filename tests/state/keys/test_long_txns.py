@@ -310,3 +310,16 @@ def test_a_message_that_is_still_used_stays_whole_among_the_leftovers():
     while left:
         leftovers.free_some(left)
     assert request.encode() == before
+
+
+@pytest.mark.parametrize("first", [[], [{"verb": Verb.SET, "key": b"a"}]], ids=["alone", "second"])
+@pytest.mark.parametrize("key", [b"00000", b"free"])
+def test_the_index_of_lock_delays_is_built_in_passes(first, key):
+    store = many_locks(2 * FEW, False)
+    assert store.works(Verb.DESTROY_SESSION, session=ONE)
+    store.open(TWO)
+    whole, store.keys.index = store.keys.index.times, None  # as after a start
+    lock = {"verb": Verb.LOCK, "key": key, "session": TWO}
+    answer, passes = in_passes(store.keys, lambda: store.do(*first, lock))
+    assert passes > 2 and bool(answer.errors) == (key != b"free")
+    assert store.keys.index.times == whole

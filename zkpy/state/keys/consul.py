@@ -31,6 +31,8 @@ ENTRY_WEIGHT: Final = 10
 """To make an entry takes 2 to 4 us."""
 RELEASE_WEIGHT: Final = 15
 """To release a lock and note its delay takes 7 to 15 us."""
+DELAY_WEIGHT: Final = 3
+"""To add a delay to the index takes 1 to 2 us."""
 COPIED_MAX: Final = 4096
 """An answer refers to a row of this size or more, and does not copy it."""
 _LEASE_MAX: Final = (1 << 62) - 1
@@ -202,6 +204,8 @@ class _Work(Plan):
         if isinstance(step, Operation) and step.verb in (Verb.GET_TREE, Verb.DELETE_TREE):
             start = stored_key(step.key)
             return ENTRY_WEIGHT * (len(self.todo) + keys.table.number(start, after_prefix(start)))
+        if keys.index is None and isinstance(step, Operation) and step.verb == Verb.LOCK:
+            return ENTRY_WEIGHT + DELAY_WEIGHT * keys.table.number(_DELAYS, _DELAYS_END)
         return ENTRY_WEIGHT
 
     def do(self, keys: Keyspace, step: Any) -> int:
@@ -407,14 +411,16 @@ class _Delays(RowIndex):
 
 
 def _is_delayed(keys: Keyspace, key: bytes, time_ms: int) -> bool:
-    delays = keys.index
-    if delays is None:
-        keys.index = delays = _Delays()
-        # `keys.read` may raise Later, and the next attempt would take the empty index for whole.
-        for row in keys.table.between(_DELAYS, _DELAYS_END, ALL):
-            delays.replace(None, row)
-    assert isinstance(delays, _Delays)
-    return max(delays.times.get(key, ()), default=0) > time_ms
+    if keys.index is None:
+        rows = keys.read(_DELAYS, _DELAYS_END, ALL)
+        keys.index = keys.gather(rows, _add_delays, _Delays(), DELAY_WEIGHT)
+    assert isinstance(keys.index, _Delays)
+    return max(keys.index.times.get(key, ()), default=0) > time_ms
+
+
+def _add_delays(rows: list[bytes], delays: _Delays) -> None:
+    for row in rows:
+        delays.replace(None, row)
 
 
 def _past_delays(keys: Keyspace, time_ms: int) -> list[bytes]:
