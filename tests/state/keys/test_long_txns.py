@@ -323,3 +323,13 @@ def test_the_index_of_lock_delays_is_built_in_passes(first, key):
     answer, passes = in_passes(store.keys, lambda: store.do(*first, lock))
     assert passes > 2 and bool(answer.errors) == (key != b"free")
     assert store.keys.index.times == whole
+
+
+def test_a_few_long_values_are_deleted_in_passes():
+    keys, at_once = Keyspace(), Keyspace()
+    for each, number in product((keys, at_once), range(30)):
+        etcd.apply(each, PutRequest(key=name(number), value=bytes(1_000_000)))
+    request = DeleteRangeRequest(key=name(0), range_end=name(30))
+    answer, passes = in_passes(keys, lambda: etcd.apply(keys, request))
+    assert passes > 3 and answer == etcd.apply(at_once, request)
+    assert visible(keys) == visible(at_once)

@@ -29,6 +29,8 @@ from zkpy.state.keys.work import ALL, FEW, ROWS_A_PASS, Work
 
 UNDO_WEIGHT: Final = 6
 """To undo a change takes 2 to 4 us."""
+SUMMED_BYTES: Final = 2048
+"""So many bytes of a removed row count for one more.  The first row stands for all."""
 RANGES_MAX: Final = 10_000
 """Ranges whose last change is remembered."""
 _REVISION: Final = 0x1000193B5C29A53
@@ -212,7 +214,8 @@ class Keyspace(Scanner):
 
         Their leases lose them in the passes before: see `leases_differ`."""
         self.leases_differ = True
-        gone: _Gone = self.gather(rows, self._prepare_removal, _Gone(detaches))
+        weight = 1 + len(rows[0]) // SUMMED_BYTES if rows else 1
+        gone: _Gone = self.gather(rows, self._prepare_removal, _Gone(detaches), weight)
         self.leases_differ = False
         if not rows:
             return

@@ -15,6 +15,8 @@ from zkpy.state.keys.work import ALL, FEW, Work
 
 MERGE_WEIGHT: Final = 2
 """To merge a row takes as long as to look at so many."""
+HEAVY: Final = 10 * FEW
+"""Even a few rows take passes if they count for more."""
 
 
 def _add_next(part: list[bytes], made: tuple[Iterator[bytes], list[bytes]]) -> None:
@@ -54,7 +56,7 @@ class Scanner:
 
     def _work_on(self, count: int, weight: int = 1) -> Work | None:
         """None if so many rows are done at once."""
-        if count > FEW and self.may_pause:
+        if (count > FEW or count * weight > HEAVY) and self.may_pause:
             return self.work
         if self.work is not None:
             self.work.looked += count * weight
