@@ -1,5 +1,7 @@
 """zkpy/etcd/users.py, auth.py, permissions.py: users, roles, tokens."""
 
+import random
+
 import pytest
 
 from tests.etcd.test_long_messages import finish, nested, put, start
@@ -240,3 +242,13 @@ def test_ranges_that_touch_are_one():
     assert ranges.cover(b"z", b"\0") and ranges.cover(b"yy", b"zz")
     assert not ranges.cover(b"a", b"d\0") and not ranges.cover(b"x", b"y")
     assert not ranges.cover(b"a", b"\0") and not ranges.cover(b"d", b"")
+
+
+def test_many_keys_are_covered_as_each_one_is(seed):
+    rng = random.Random(seed)
+    names = [bytes([letter]) + end for letter in b"abcde" for end in (b"", b"\0")]
+    for _ in range(500):
+        spans = [(rng.choice(names), rng.choice([b"", b"\0", *names])) for _ in range(3)]
+        ranges = Ranges([Permission(key=key, range_end=end) for key, end in spans])
+        keys = rng.sample(names, rng.randrange(3))
+        assert ranges.cover_keys(keys) == all(ranges.cover(key, b"") for key in keys)

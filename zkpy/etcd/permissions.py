@@ -5,6 +5,7 @@ list of members, but Patroni asks for that before it logs in.
 """
 
 from collections.abc import Callable
+from itertools import chain
 from typing import Any, Final
 
 from zkpy.etcd.users import Users
@@ -28,12 +29,14 @@ from zkpy.wire.etcd_admin import AlarmAction, AlarmRequest, AuthRoleGetRequest, 
 class Caller:
     """A user who asks for something.  The methods raise Refusal."""
 
-    __slots__ = ("keys", "name", "users")
+    __slots__ = ("_endable", "keys", "name", "users")
 
     def __init__(self, users: Users, keys: KeyRequests, name: str) -> None:
         self.users = users
         self.keys = keys
         self.name = name
+        self._endable: set[int] = set()
+        """Leases that have been checked: many puts of a transaction may name the same."""
 
     def read(self, request: RangeRequest | WatchCreateRequest) -> None:
         self.users.check_read(self.name, request.key, request.range_end)
@@ -66,16 +69,15 @@ class Caller:
     def end_lease(self, lease: int) -> None:
         """Or renew it, or give it one more key: who may not change all its keys must not decide on
         their end."""
-        if lease and not self.users.is_root(self.name):
-            for key in self.keys.keys_of(lease):
-                self.users.check_write(self.name, key, b"")
+        if lease and lease not in self._endable and not self.users.is_root(self.name):
+            self.users.check_keys(self.name, self.keys.keys_of(lease), writes=True)
+            self._endable.add(lease)
 
     def see_leases(self, request: LeaseLeasesRequest) -> None:
         self.users.require_user(self.name)
         if not self.users.is_root(self.name):
-            for lease in self.keys.leases():
-                for key in self.keys.keys_of(lease):
-                    self.users.check_read(self.name, key, b"")
+            keys = chain.from_iterable(map(self.keys.keys_of, self.keys.leases()))
+            self.users.check_keys(self.name, keys, writes=False)
 
     def keep_lease(self, request: LeaseKeepAliveRequest | LeaseRevokeRequest) -> None:
         self.users.require_user(self.name)
@@ -84,8 +86,7 @@ class Caller:
     def see_lease(self, request: LeaseTimeToLiveRequest) -> None:
         self.users.require_user(self.name)
         if request.keys and not self.users.is_root(self.name):
-            for key in self.keys.keys_of(request.ID):
-                self.users.check_read(self.name, key, b"")
+            self.users.check_keys(self.name, self.keys.keys_of(request.ID), writes=False)
 
     def be_known(self, request: object) -> None:
         self.users.require_user(self.name)

@@ -18,7 +18,9 @@ used it last, as long as it is in use.
 import base64
 import hashlib
 import hmac
+from bisect import bisect_right
 from collections.abc import Callable, Iterable, Sequence
+from itertools import repeat
 from typing import Final
 
 from zkpy.state.keys.refusals import Refusal
@@ -81,6 +83,12 @@ class Ranges:
                 self._ranges.append((start, end))
             elif before[1] is not None and (end is None or end > before[1]):
                 self._ranges[-1] = before[0], end
+        filled = [(low, high) for low, high in self._ranges if high is None or low < high]
+        self._bounds = [bound for each in filled for bound in each if bound is not None]
+
+    def cover_keys(self, keys: Iterable[bytes]) -> bool:
+        """A lease may have hundreds of thousands, so no Python runs for each."""
+        return all(place % 2 for place in set(map(bisect_right, repeat(self._bounds), keys)))
 
     def cover(self, key: bytes, range_end: bytes) -> bool:
         start, end = _range_of(key, range_end)
@@ -207,6 +215,13 @@ class Users:
         if user is None:
             raise Refusal(*DENIED)
         if not user.is_root and not (user.writes if writes else user.reads).cover(key, range_end):
+            raise Refusal(*DENIED)
+
+    def check_keys(self, name: str, keys: Iterable[bytes], *, writes: bool) -> None:
+        """For a caller who is not root.  Without keys, even an unknown one passes."""
+        user = self._users.get(name)
+        ranges = Ranges([]) if user is None else user.writes if writes else user.reads
+        if not ranges.cover_keys(keys):
             raise Refusal(*DENIED)
 
     def has_role(self, name: str, role: str) -> bool:
