@@ -1,11 +1,13 @@
 """zkpy/etcd/json_codec.py: bodies of many messages, or deep ones."""
 
 import json
+import random
 from base64 import b64encode, urlsafe_b64encode
 
 import pytest
 
 from zkpy.catalog.steps import finish
+from zkpy.etcd import json_codec
 from zkpy.etcd.json_codec import BASE64_BYTES, MESSAGES_MAX, JsonError, read_json, to_pieces
 from zkpy.state.keys.row import pack
 from zkpy.wire.etcd import (
@@ -109,3 +111,26 @@ def test_a_short_message_of_many_events_is_one_piece():
     event = Event(kv=pack(b"a", 1, 1, 1, b"b", 0)).encode()
     (text,) = filter(None, to_pieces(WatchResponse(events=[event] * 500)))
     assert len(json.loads(text)["events"]) == 500
+
+
+def test_a_long_text_is_parsed_in_steps():
+    text = json.dumps({"unknown": [[0] * 100] * 100, "key": "YQ=="}).encode()
+    assert len([*read_json(PutRequest, text)]) > 100
+    assert finish(read_json(PutRequest, text)) == [PutRequest(key=b"a")]
+
+
+def test_parts_give_the_same_value_also_if_the_text_is_damaged(seed, monkeypatch):
+    def outcome(parse, text):
+        try:
+            return parse(text)
+        except ValueError:
+            return None
+
+    rng, value = random.Random(seed), {"a": [1.5, {}, [], ["]", None]], "b": {"": {"c": 12}}}
+    for _ in range(2000):
+        monkeypatch.setattr(json_codec, "PARSED_MAX", rng.randrange(1, 30))
+        text = json.dumps(value, indent=rng.choice([None, 1]))
+        at = rng.randrange(len(text))
+        text = text[:at] + rng.choice(["", *'{}[],:" 1']) + text[at + rng.randrange(2) :]
+        found = outcome(lambda text: finish(json_codec._parse(text, 0)), text)
+        assert found == outcome(json.JSONDecoder().raw_decode, text)

@@ -11,6 +11,7 @@ import json
 import re
 from base64 import b64encode
 from collections.abc import Generator, Iterable, Iterator, Sequence
+from contextlib import suppress
 from functools import cache
 from typing import Any, Final, TypeVar
 
@@ -28,10 +29,14 @@ BASE64_BYTES: Final = 3 * 64 * 1024
 behind each three bytes, which are four characters."""
 MESSAGES_MAX: Final = 10_000
 """Messages in one text."""
+PARSED_MAX: Final = 16 * 1024
+"""A longer object or array is parsed member by member."""
+_CLOSING: Final = {"{": "}", "[": "]"}
 _SPACE: Final = re.compile(r"\s*")
 _UNDERSCORE: Final = re.compile("_([a-z])")
 _URL_SAFE: Final = str.maketrans("-_", "+/")
 _dump = json.JSONEncoder(separators=(",", ":")).encode
+_load = json.JSONDecoder().raw_decode
 _Kind = TypeVar("_Kind", bound=Message)
 
 
@@ -119,7 +124,6 @@ def _write_base64(value: bytes) -> Iterator[str]:
 
 def read_json(kind: type[_Kind], text: bytes) -> Generator[None, None, list[_Kind]]:
     """The messages in a text, one after the other; an empty text is one without fields."""
-    decoder = json.JSONDecoder()
     messages: list[_Kind] = []
     try:
         rest = text.decode().strip()
@@ -127,13 +131,47 @@ def read_json(kind: type[_Kind], text: bytes) -> Generator[None, None, list[_Kin
         while at < len(rest):
             if len(messages) == MESSAGES_MAX:
                 raise JsonError(f"a request has {MESSAGES_MAX} messages at most")
-            yield
-            value, at = decoder.raw_decode(rest, at)
+            value, at = yield from _parse(rest, at)
             messages.append((yield from _read_message(layout_of(kind), value, kind.__name__)))
-            at = _SPACE.match(rest, at).end()  # type: ignore[union-attr]
+            at = _skip_space(rest, at)
     except (ValueError, RecursionError) as error:
         raise JsonError(str(error)) from None
     return messages or [kind()]
+
+
+def _parse(text: str, at: int) -> Generator[None, None, tuple[Any, int]]:
+    """The value that begins here, and its end."""
+    yield
+    closing = _CLOSING.get(text[at : at + 1])
+    if closing is None or len(text) - at <= PARSED_MAX:
+        return _load(text, at)
+    with suppress(ValueError):  # it is longer, or one of its members is malformed
+        value, size = _load(text[at : at + PARSED_MAX])
+        return value, at + size
+    made: Any = [] if closing == "]" else {}
+    at = _skip_space(text, at + 1)
+    while not text.startswith(closing, at):
+        if made:
+            at = _skip_mark(text, at, ",")
+        if closing == "]":
+            value, at = yield from _parse(text, at)
+            made.append(value)
+        else:
+            _skip_mark(text, at, '"')
+            name, at = _load(text, at)
+            made[name], at = yield from _parse(text, _skip_mark(text, _skip_space(text, at), ":"))
+        at = _skip_space(text, at)
+    return made, at + 1
+
+
+def _skip_space(text: str, at: int) -> int:
+    return _SPACE.match(text, at).end()  # type: ignore[union-attr]
+
+
+def _skip_mark(text: str, at: int, mark: str) -> int:
+    if not text.startswith(mark, at):
+        raise json.JSONDecodeError(f"Expecting {mark!r}", text, at)
+    return _skip_space(text, at + 1)
 
 
 def _read_message(layout: Layout, value: object, name: str) -> Generator[None, None, Any]:
@@ -148,10 +186,11 @@ def _read_message(layout: Layout, value: object, name: str) -> Generator[None, N
             continue
         if field.is_repeated and not isinstance(found, list):
             raise JsonError(f"{field.name} is {_show(found)}, not an array")
-        items = []
-        for each in found if field.is_repeated else [found]:
+        items, left = [], found if field.is_repeated else [found]
+        left.reverse()
+        while left:  # what has been read is freed in the same step
             yield
-            items.append((yield from _read_value(field, each)))
+            items.append((yield from _read_value(field, left.pop())))
         setattr(made, field.name, items if field.is_repeated else items[0])
     return made
 

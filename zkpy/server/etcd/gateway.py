@@ -10,7 +10,7 @@ whose host name points to this machine sends that name as `Host` (see `zkpy.web`
 import asyncio
 import json
 import re
-from collections.abc import AsyncIterator, Awaitable
+from collections.abc import AsyncIterator, Awaitable, Iterator
 from itertools import chain, islice
 from typing import Any, Final, TypeVar
 
@@ -149,8 +149,9 @@ class GatewaySite:
             except BaseException:  # the client may leave meanwhile
                 self._api.end(call)
                 raise
-        elif isinstance(messages[0], TxnRequest) and len(request.body) > LONG_TXN_BYTES:
-            self._api.walk(call, take_txn(self._api, call, messages[0]))
+        elif isinstance(asked := messages[0], TxnRequest) and len(request.body) > LONG_TXN_BYTES:
+            self._api.walk(call, take_txn(self._api, call, asked))
+            del asked, messages  # `take_txn` has it freed in parts
         else:
             assert method.handler is not None
             self._api.start(call, method.handler, messages[0])
@@ -167,9 +168,18 @@ class GatewaySite:
         if code:
             return _show_error(code, text)
         await self._step_runner.pace()
-        assert isinstance(message := call.messages[0], Message)
+        assert isinstance(message := call.messages.pop(0), Message)
         first, *more = islice(pieces := to_pieces(message), 2)
-        return Response(200, JSON, chain([first, *more], pieces) if more else first)
+        if not more:
+            return Response(200, JSON, first)
+        return Response(200, JSON, self._then_discard(chain([first, *more], pieces), message))
+
+    def _then_discard(self, pieces: Iterator[bytes], message: Message) -> Iterator[bytes]:
+        """The port's next tick brings a pass to free it, if nothing else does."""
+        try:
+            yield from pieces
+        finally:
+            self._api.keys.discard(message)
 
     async def _take(self, request: Request, work: Steps[_T]) -> _T:
         """Do work that grows with the request's body."""
