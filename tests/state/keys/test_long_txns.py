@@ -333,3 +333,15 @@ def test_a_few_long_values_are_deleted_in_passes():
     answer, passes = in_passes(keys, lambda: etcd.apply(keys, request))
     assert passes > 3 and answer == etcd.apply(at_once, request)
     assert visible(keys) == visible(at_once)
+
+
+@pytest.mark.parametrize(
+    "operations",
+    [[put(at) for at in range(20)], [delete(at, at + 1) for at in range(20)]],
+    ids=["puts", "deletes"],
+)
+def test_long_values_that_a_transaction_replaces_add_up_to_passes(operations):
+    keys = Keyspace()
+    for number in range(20):
+        etcd.apply(keys, PutRequest(key=name(number), value=bytes(1_000_000)))
+    assert in_passes(keys, partial(etcd.apply, keys, TxnRequest(success=operations)))[1] >= 5

@@ -358,12 +358,15 @@ class _Txn(Plan):
             rows = min(count, read.limit)
         if read is not None and read.revision > 0:
             rows += len(keys.history) - keys.since(read.revision + 1)
-        return OPERATION_WEIGHT + rows + count // BLOCK + _weigh_kept(keys, step[0].request_put)
+        if read is None:  # a short write may replace long values
+            rows += max(count, 1) * len(_first_replaced(keys, step[0])) // COPIED_BYTES
+        return OPERATION_WEIGHT + rows + count // BLOCK
 
 
-def _weigh_kept(keys: Keyspace, put: PutRequest | None) -> int:
-    """A short put may keep a long value."""
-    return len(keys.table.get(put.key) or b"") // COPIED_BYTES if put and put.ignore_value else 0
+def _first_replaced(keys: Keyspace, operation: RequestOp) -> bytes:
+    if (gone := operation.request_delete_range) is not None:
+        return b"".join(keys.table.between(gone.key, end_of(gone.key, gone.range_end), 1))
+    return (operation.request_put and keys.table.get(operation.request_put.key)) or b""
 
 
 def _check(keys: Keyspace, operation: RequestOp) -> None:
@@ -382,11 +385,12 @@ def _carry_out(keys: Keyspace, operation: RequestOp, answer: ResponseOp) -> int:
     if operation.request_range is not None:
         answer.response_range = found = _range(keys, operation.request_range)
         return OPERATION_WEIGHT + min(len(found.kvs), FEW) + found.count // BLOCK
+    before = keys.history_bytes
     if operation.request_put is not None:
         answer.response_put = _put_unchecked(keys, operation.request_put)
     elif operation.request_delete_range is not None:
         answer.response_delete_range = _delete_range(keys, operation.request_delete_range)
-    return OPERATION_WEIGHT + _weigh_kept(keys, operation.request_put)
+    return OPERATION_WEIGHT + (keys.history_bytes - before) // COPIED_BYTES
 
 
 def _holds(keys: Keyspace, compare: Compare) -> bool:
