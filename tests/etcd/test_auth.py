@@ -1,7 +1,10 @@
 """zkpy/etcd/users.py, auth.py, permissions.py: users, roles, tokens."""
 
+import random
+
 import pytest
 
+from tests.etcd.test_long_messages import finish, nested, put, start
 from zkpy.etcd import auth, users
 from zkpy.etcd.users import Ranges
 from zkpy.state.keys.keyspaces import ETCD, ETCD_AUTH
@@ -67,6 +70,13 @@ def anna(scene):
     scene.ask("AuthEnable")
     scene.token = login(scene, "root")
     return login(scene, "anna")
+
+
+@pytest.mark.parametrize(("last", "status"), [(b"w", (0, "")), (b"r", DENIED)])
+def test_each_operation_of_a_long_transaction_needs_permission(scene, anna, last, status):
+    request = nested([*(put(b"w%d" % number) for number in range(1000)), put(last)])
+    assert finish(scene, start(scene, request, anna)).status == status
+    assert finish(scene, start(scene, request)).status == EMPTY
 
 
 def test_keys_need_permission(scene, anna):
@@ -232,3 +242,13 @@ def test_ranges_that_touch_are_one():
     assert ranges.cover(b"z", b"\0") and ranges.cover(b"yy", b"zz")
     assert not ranges.cover(b"a", b"d\0") and not ranges.cover(b"x", b"y")
     assert not ranges.cover(b"a", b"\0") and not ranges.cover(b"d", b"")
+
+
+def test_many_keys_are_covered_as_each_one_is(seed):
+    rng = random.Random(seed)
+    names = [bytes([letter]) + end for letter in b"abcde" for end in (b"", b"\0")]
+    for _ in range(500):
+        spans = [(rng.choice(names), rng.choice([b"", b"\0", *names])) for _ in range(3)]
+        ranges = Ranges([Permission(key=key, range_end=end) for key, end in spans])
+        keys = rng.sample(names, rng.randrange(3))
+        assert ranges.cover_keys(keys) == all(ranges.cover(key, b"") for key in keys)

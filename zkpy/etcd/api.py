@@ -22,7 +22,7 @@ from zkpy.etcd.users import Users
 from zkpy.replica.keys.requests import KeyRequests, KeyStatus
 from zkpy.replica.keys.watches import WatchNews
 from zkpy.state.keys.etcd import Write
-from zkpy.state.keys.keyspace import Change
+from zkpy.state.keys.history import Change
 from zkpy.state.keys.keyspaces import ETCD, ETCD_AUTH
 from zkpy.state.keys.refusals import NO_LEADER, NO_SPACE, Refusal
 from zkpy.state.keys.row import pack_gone
@@ -180,6 +180,8 @@ class Api:
         """Calls that go on with the next tick."""
         self.passing: dict[Call, Waiter] = {}
         """Calls with more work to do: one of them goes on in each pass."""
+        self.long_txns: dict[Call, None] = {}
+        """The first is being prepared, and the others wait: see `zkpy.etcd.long_messages`."""
         self.watch_streams: dict[ProgressTeller, None] = {}
         self.telling: dict[ProgressTeller, None] = {}
         """Streams with progress to tell."""

@@ -1,12 +1,14 @@
 """The keyspace beside a model that keeps a dictionary for each revision."""
 
 import random
+import weakref
 from contextlib import suppress
+from itertools import product
 
 import pytest
 
 from tests.state.keys.model import Item, Model, inside, random_range, refusal_of
-from zkpy.state.keys import etcd, keyspace
+from zkpy.state.keys import etcd, keyspace, plans, scanner, work
 from zkpy.state.keys.keyspace import Keyspace
 from zkpy.state.keys.keyspaces import ETCD, Keyspaces, write
 from zkpy.state.keys.row import Fields, key_of, pack, without_value
@@ -237,7 +239,9 @@ def test_requests_do_what_the_model_says(seed, run):
 
 @pytest.mark.patches
 def test_work_in_parts_has_the_same_results(seed, monkeypatch):
-    monkeypatch.setattr(keyspace, "FEW", 1)
+    for where in (keyspace, scanner, work):
+        monkeypatch.setattr(where, "FEW", 1)
+    monkeypatch.setattr(plans, "ROWS_A_PASS", 30)
     pair = Pair(seed, in_parts)
     for _ in range(1500):
         pair.step()
@@ -269,6 +273,29 @@ def test_a_transaction_compares_before_it_changes():
     rows = answer.responses[2].response_range.kvs
     assert [(item.key, item.mod) for item in items_of(rows)] == [(b"a", 2), (b"b", 2)]
     assert not etcd.apply(keys, request).succeeded and keys.revision == 2
+
+
+def test_a_compare_leaves_nothing_to_the_garbage_collector():
+    """A server runs without it."""
+    keys, compare = Keyspace(), is_missing(b"a")
+    etcd.apply(keys, pb.PutRequest(key=b"a"))
+    etcd.apply(keys, pb.TxnRequest(compare=[compare]))
+    left = weakref.ref(compare)
+    del compare
+    assert left() is None
+
+
+@pytest.mark.parametrize("lease", [0, 7])
+def test_values_that_begin_alike_are_compared_as_wholes(lease):
+    keys, values = Keyspace(), [b"", b"a", b"aa", b"aab", b"ab"]
+    etcd.apply(keys, pb.LeaseGrantRequest(ID=7))
+    for stored, given in product(values, values):
+        etcd.apply(keys, pb.PutRequest(key=b"k", value=stored, lease=lease))
+        for result, holds in enumerate([stored == given, stored > given, stored < given]):
+            compare = pb.Compare(
+                key=b"k", target=pb.CompareTarget.VALUE, value=given, result=result
+            )
+            assert etcd.apply(keys, pb.TxnRequest(compare=[compare])).succeeded == holds
 
 
 def test_a_refused_transaction_changes_nothing():
