@@ -415,6 +415,7 @@ def leaders(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
     for lease in range(2, count + 1):
         table.keys.keyspace(ETCD).grant(lease, 1 << 20)
     yield "a new leader has as many leases", table.world, lambda: lead_anew(table.world)
+    yield "a snapshot is made", table.world, lambda: save(table.world.connect())
 
 
 def stand_still(world: Solo) -> None:

@@ -1,6 +1,7 @@
 """zkpy/etcd/long_messages.py: a long transaction gets the answer that it would get at once."""
 
 import random
+from types import SimpleNamespace
 
 import pytest
 
@@ -94,6 +95,15 @@ def test_grpc_takes_a_long_transaction_in_passes(scene):
     client.send(stream, request, ends=True)
     assert scene.passes - passes >= 8 and client.data[5:] == whole
     assert client.server.partial_bytes == client.server.encoding_bytes == 0
+
+
+@pytest.mark.parametrize("path", ["KV/Range", "Lease/LeaseKeepAlive"])
+def test_other_requests_with_too_many_fields_are_refused(scene, path):
+    client, unknown_field = Client(scene), b"\xf8\x01\x00"
+    stream = client.open(f"/etcdserverpb.{path}")
+    padded = SimpleNamespace(encode=lambda: unknown_field * (FIELDS_A_PART + 1))
+    client.send(stream, padded, ends=True)
+    assert client.statuses == {stream: b"%d" % INTERNAL}
 
 
 @pytest.mark.parametrize("leaving", range(3))

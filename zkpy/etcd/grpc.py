@@ -22,7 +22,7 @@ from zkpy.etcd.methods import BY_PATH, Method
 from zkpy.state.keys.refusals import Refusal
 from zkpy.wire.errors import RemoteProtocolError
 from zkpy.wire.etcd import TxnRequest
-from zkpy.wire.protobuf import is_long
+from zkpy.wire.protobuf import FIELDS_A_PART, is_long
 from zkpy.wire.protobuf_message import Message, layout_of
 
 MESSAGE_BYTES_MAX: Final = 2 * 1024 * 1024
@@ -323,7 +323,7 @@ class GrpcConnection:
             self._count(call, len(data))  # until the client ends the request
             return
         try:
-            request = call.method.request.decode(data)
+            request = _decode(call.method, data)
         except RemoteProtocolError as error:
             call.finish(INTERNAL, f"grpc: error unmarshalling request: {error}")
             return
@@ -347,11 +347,18 @@ class GrpcConnection:
                 self.api.walk(call, take_txn(self.api, call, call.request))
                 return  # its bytes count until it is over
             self._count(call, -call.partial_bytes)
-            request = method.request.decode(call.request)
+            request = _decode(method, call.request)
         except RemoteProtocolError as error:
             call.finish(INTERNAL, f"grpc: error unmarshalling request: {error}")
             return
         self.api.start(call, method.handler, request)
+
+
+def _decode(method: Method, data: bytes) -> Message:
+    """Only a transaction has a use for thousands of fields.  A million take 0.1 s to read."""
+    if len(data) > FIELDS_A_PART and is_long(layout_of(method.request), data):
+        raise RemoteProtocolError(f"more than {FIELDS_A_PART:,} fields")
+    return method.request.decode(data)
 
 
 def _refuse_message(call: GrpcCall, size: i64) -> None:

@@ -16,6 +16,8 @@ from collections.abc import Iterator
 from itertools import accumulate, islice, pairwise
 from typing import Final
 
+from librt.strings import BytesWriter, write_i64_be
+
 from zkpy.state.keys.history import Change
 from zkpy.state.keys.keyspace import Keyspace
 from zkpy.state.keys.row import key_of
@@ -81,12 +83,13 @@ class KeysWriter:
 
 
 def _pack_keyspace(space: int, keys: Keyspace) -> bytes:
-    leases = [(lease, held.ttl) for lease, held in keys.leases.items()]
-    sizes = keys.table.count, len(keys.history), len(leases)
-    head = _KEYSPACE.pack(KIND_KEYSPACE, space, keys.revision, keys.compacted, *sizes)
-    return head + struct.pack(
-        f">{2 * len(leases)}q", *[number for pair in leases for number in pair]
-    )
+    sizes = keys.table.count, len(keys.history), len(keys.leases)
+    out = BytesWriter()
+    out.write(_KEYSPACE.pack(KIND_KEYSPACE, space, keys.revision, keys.compacted, *sizes))
+    for lease, held in keys.leases.items():
+        write_i64_be(out, lease)
+        write_i64_be(out, held.ttl)
+    return out.getvalue()
 
 
 def _pack_row_chunk(space: int, rows: list[bytes]) -> bytes:
