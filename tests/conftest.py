@@ -9,6 +9,7 @@ tests against Apache ZooKeeper.
 import asyncio
 import gc
 import inspect
+import os
 import random
 
 import pytest
@@ -17,6 +18,9 @@ from hypothesis import HealthCheck, settings
 DEFAULT_SEED = 1
 ASYNC_LIMIT_S = 30
 """An async test that waits for ever is reported after this time."""
+
+# Otherwise grpcio starts threads in a forked child, which may abort it before it runs its program.
+os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"
 
 settings.register_profile(
     "zkpy",
