@@ -119,12 +119,9 @@ def test_a_long_answer_is_encoded_in_several_passes(scene, monkeypatch, value):
     assert client.data == b"\0" + len(whole).to_bytes(4, "big") + whole
 
 
-@pytest.mark.patches
-def test_answers_that_are_being_encoded_count_as_unread(scene, monkeypatch):
-    monkeypatch.setattr("zkpy.etcd.grpc.QUEUED_BYTES_MAX", MIB)
-    scene.ask("Put", PutRequest(key=b"a", value=bytes(MIB)))
-    client, request = Client(scene), RangeRequest(key=b"a").encode()
-    streams = [client.open("/etcdserverpb.KV/Range") for _ in range(2)]
+def assert_second_call_is_refused(scene, method, request):
+    client = Client(scene)
+    streams = [client.open(f"/etcdserverpb.KV/{method}") for _ in range(2)]
     for each in streams:
         client.h2.send_data(each, len(request).to_bytes(5, "big") + request, end_stream=True)
     client.pass_on()
@@ -132,6 +129,13 @@ def test_answers_that_are_being_encoded_count_as_unread(scene, monkeypatch):
     client.pass_on()
     assert [client.statuses[each] for each in streams] == [None, b"%d" % RESOURCE_EXHAUSTED]
     assert client.server.encoding_bytes == 0
+
+
+@pytest.mark.patches
+def test_answers_that_are_being_encoded_count_as_unread(scene, monkeypatch):
+    monkeypatch.setattr("zkpy.etcd.grpc.QUEUED_BYTES_MAX", MIB)
+    scene.ask("Put", PutRequest(key=b"a", value=bytes(MIB)))
+    assert_second_call_is_refused(scene, "Range", RangeRequest(key=b"a").encode())
 
 
 def ask_in_passes(scene, name, request):
@@ -177,15 +181,7 @@ def test_all_of_a_transactions_answer_counts_as_unread(scene, is_nested):
     reads = [read] * (QUEUED_BYTES_MAX // MIB)
     if is_nested:
         reads = [read, RequestOp(request_txn=TxnRequest(success=reads))]
-    client, request = Client(scene), TxnRequest(success=reads).encode()
-    streams = [client.open("/etcdserverpb.KV/Txn") for _ in range(2)]
-    for each in streams:
-        client.h2.send_data(each, len(request).to_bytes(5, "big") + request, end_stream=True)
-    client.pass_on()
-    scene.run()
-    client.pass_on()
-    assert [client.statuses[each] for each in streams] == [None, b"%d" % RESOURCE_EXHAUSTED]
-    assert client.server.encoding_bytes == 0
+    assert_second_call_is_refused(scene, "Txn", TxnRequest(success=reads).encode())
 
 
 def test_previous_values_are_encoded_in_passes(scene):

@@ -135,7 +135,7 @@ async def test_a_write_waits_for_others_as_long_as_a_sync_takes(monkeypatch):
 
 
 async def test_the_rest_of_a_split_crowd_waits_only_for_the_commit(monkeypatch):
-    """Nobody writes again, so no later pass would find the rest overdue."""
+    """No client writes again, so no later pass would send the waiting writes."""
     crowd = Crowd(monkeypatch, 2 * FEWEST)
     crowd.write(1)
     await crowd.settle()

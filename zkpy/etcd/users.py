@@ -218,7 +218,8 @@ class Users:
             raise Refusal(*DENIED)
 
     def check_keys(self, name: str, keys: Iterable[bytes], *, writes: bool) -> None:
-        """For a caller who is not root.  Without keys, even an unknown one passes."""
+        """Refuse unless the user, which is not root, has rights to all keys.  With no keys, even an
+        unknown user passes."""
         user = self._users.get(name)
         ranges = Ranges([]) if user is None else user.writes if writes else user.reads
         if not ranges.cover_keys(keys):

@@ -352,8 +352,8 @@ class Replica(ClientServer):
         """A batch of the writes that wait for others, if they are `enough` and the last batch is
         committed.
 
-        Only for a server without links: in an ensemble, the own disk does not tell what a batch
-        costs, or how long its commit takes."""
+        A server with links returns None: its batches also wait for other members, so the times of
+        its disk say too little."""
         is_alone = not self.zab.member.links
         return self._take_batch(now) if is_alone and self.zab.hurry(enough) else None
 

@@ -175,7 +175,7 @@ class ReceivedSnapshot:
         """None after damage too: the rest of that snapshot is ignored."""
         self._state: ReplicatedState | None = None
         self.counting: Iterator[None] | None = None
-        """What is left to do after `finish`: to count the znodes below quotas."""
+        """Counts the znodes below quotas, in parts, after `finish`."""
 
     def begin(self) -> None:
         self._reader, self._state, self.counting = SnapshotReader(), None, None

@@ -63,7 +63,7 @@ class Clients:
         """None without an audit log."""
         self.notices: list[str] = []
         self.spent: list[object] = []
-        """What is not used any more, and later passes free: see `zkpy.replica.spent`."""
+        """Unused objects, which later passes free: see `zkpy.replica.spent`."""
         self.links = links = LinkTable(limits.frame_bytes_max, self._forget)
         self.failures, self.counts = links.failures, links.counts
         self._authentication = Authentication(authenticator, limits, rng, links)

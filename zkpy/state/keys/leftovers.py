@@ -1,8 +1,8 @@
 """Frees long transactions and their answers, a part in each pass.
 
-200,000 operations are a million objects, which take 40 ms to free.  So whoever is done with such a
-message adds it to a list, where its parts take its place.  Nothing is changed: a message that
-someone else still uses stays whole, and that user adds it again.
+200,000 operations are a million objects, which take 40 ms to free.  So a caller that is done with
+such a message adds it to a list, where its parts take its place.  No message is changed: if another
+caller still uses it, it stays whole, and that caller adds it again.
 """
 
 from collections.abc import Iterator

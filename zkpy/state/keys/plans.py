@@ -21,7 +21,7 @@ class Plan:
         self.todo: list[Any] = []
         """Steps; the next one is the last."""
         self.made: list[object] = []
-        """What may grow too large to be freed at once: see `zkpy.state.keys.leftovers`."""
+        """Objects that may be too large to free at once: see `zkpy.state.keys.leftovers`."""
         self._draft: Keyspace | None = None
 
     @abstractmethod
