@@ -11,6 +11,7 @@ record.py     the byte format of the log
 snapshots.py  their files
 inspect.py    reads logs and snapshots for the commands, beside a running server
 fs.py         the calls of the operating system that the others use
+shrinking.py  frees large removed files in pieces
 uring.py      writes and syncs without a Python thread
 """
 

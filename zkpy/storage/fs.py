@@ -26,6 +26,8 @@ from typing import Final, Protocol
 
 import attrs
 
+from zkpy.storage.shrinking import open_large, shrink
+
 
 class File(Protocol):
     """An open file; offsets are absolute, there is no cursor."""
@@ -489,7 +491,14 @@ class OsFileSystem:
         os.rename(old, new)
 
     def unlink(self, path: str) -> None:
-        os.unlink(path)
+        fd = open_large(path)
+        if fd is None:
+            os.unlink(path)
+            return
+        with closing(OsFile(path, fd)):
+            os.unlink(path)
+            self.sync_dir(parent(path))  # or a crash could bring the name back, with half a file
+            shrink(fd)
 
     def rmdir(self, path: str) -> None:
         os.rmdir(path)

@@ -177,7 +177,7 @@ class KernelSync:
 
 
 # PyDLL: none of these calls blocks, so the interpreter need not be let go for them.
-_libc: Final = ctypes.PyDLL(None, use_errno=True)
+_libc: Final = ctypes.PyDLL(None)
 
 
 def _system_call(*arguments: object) -> Callable[[], int]:
