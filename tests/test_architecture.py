@@ -55,9 +55,11 @@ MAY_IMPORT = {
         "zkpy.summary",
     }
     | {"zkpy.compiled", "zkpy.web", "zkpy.zxid"},
-    "zkpy.etcd": {"zkpy.wire", "zkpy.state.keys", "zkpy.replica.keys"},
+    "zkpy.etcd": {"zkpy.wire", "zkpy.state.keys", "zkpy.replica.keys", "zkpy.long_json"},
     "zkpy.formats": set(),
-    "zkpy.catalog": {"zkpy.formats", "zkpy.wire", "zkpy.state", "zkpy.errors", "zkpy.hosts"},
+    "zkpy.long_json": set(),
+    "zkpy.catalog": {"zkpy.formats", "zkpy.wire", "zkpy.state", "zkpy.errors", "zkpy.hosts"}
+    | {"zkpy.long_json"},
     "zkpy.console": {"zkpy.config", "zkpy.errors", "zkpy.hosts", "zkpy.summary", "zkpy.web"}
     | {"zkpy.wire", "zkpy.state", "zkpy.admin", "zkpy.replica.status", "zkpy.catalog.instances"}
     | {"zkpy.formats", "zkpy.zxid"},

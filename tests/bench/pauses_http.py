@@ -15,6 +15,7 @@ from tests.bench.big import creating
 from tests.bench.pauses import HOST, fetch
 from tests.etcd.client import calls_of, watch_call
 from zkpy.catalog.instances import encode
+from zkpy.catalog.steps import finish
 from zkpy.wire.codes import OpCode
 from zkpy.wire.etcd import PutRequest, RangeRequest, WatchCreateRequest, WatchRequest
 from zkpy.wire.records import SetDataRequest
@@ -23,7 +24,7 @@ from zkpy.wire.records import SetDataRequest
 def large_service(run):
     """One of 10,000 instances changes between two rounds of questions."""
     run.start({"catalogPort": run.catalog})
-    session, data = run.session(), encode("web", "a", "10.0.0.5", 80, {}, [], "", 1)
+    session, data = run.session(), finish(encode("web", "a", "10.0.0.5", 80, {}, [], "", 1))
     for path in ("/services", "/services/web"):
         session.create(path)
     for first in range(0, 10_000, 100):
@@ -34,6 +35,23 @@ def large_service(run):
             for path in ("health/service/web", "catalog/nodes", "agent/services"):
                 fetch(run.catalog, f"/v1/{path}")
             session.ask(OpCode.SET_DATA, SetDataRequest("/services/web/0", data, -1))
+
+
+def many_tags(run):
+    """A service with 35,000 tags and eight checks is registered, heard from and listed, beside an
+    instance of ZooKeeper's client with as many pairs of metadata."""
+    run.start({"catalogPort": run.catalog})
+    session, tags = run.session(), [f"tag-{number * 7919 % 35_000:06}" for number in range(35_000)]
+    checks = [{"CheckID": f"c{number}", "TTL": "60s", "Status": "passing"} for number in range(8)]
+    body = json.dumps({"Name": "web", "Port": 80, "Tags": tags, "Checks": checks})
+    data = finish(encode("web", "b", "10.0.0.5", 80, dict.fromkeys(tags, "v"), [], "", 1))
+    fetch(run.catalog, "/v1/catalog/services")
+    with run.measured():
+        fetch(run.catalog, "/v1/agent/service/register", body)
+        fetch(run.catalog, "/v1/agent/check/warn/c0", " ")
+        session.ask(OpCode.MULTI, creating(["/services/web/b"], data))
+        for path in ("/v1/catalog/services", "/v1/health/service/web?pretty", "/targets"):
+            fetch(run.catalog, path)
 
 
 def blocking_queries(run):
@@ -83,6 +101,7 @@ def megabytes(run):
 
 CASES = {
     "large-service": large_service,
+    "many-tags": many_tags,
     "blocking-queries": blocking_queries,
     "large-values": large_values,
     "megabytes": megabytes,

@@ -2,7 +2,7 @@
 
 import attrs
 
-from tests.catalog.trees import Tree
+from tests.catalog.trees import Tree, encoded
 from zkpy.catalog import registration_paths
 from zkpy.catalog.changes import Planner
 from zkpy.catalog.definitions import Check, Service
@@ -24,7 +24,7 @@ class Scene:
 
     def change(self, before, after, heard=""):
         planner = Planner(self.tree.data, self.catalog, after, has_user=False)
-        plan = planner.change(before, after, heard)
+        plan = planner.change(before, encoded(after), heard)
         self.last = self.tree.carry_out(plan)
         self.service = after
         return plan
@@ -154,7 +154,7 @@ def test_an_expired_check_hides_an_instance_that_another_session_owns():
 
 def test_a_users_registration_can_be_changed_by_that_user_alone():
     tree, catalog, service = Tree(), Catalog("/services"), Service("web", "a")
-    plan = Planner(tree.data, catalog, service, has_user=True).change(None, service)
+    plan = Planner(tree.data, catalog, service, has_user=True).change(None, encoded(service))
     acls = {body.path: body.acl for opcode, body in plan.operations if opcode == OpCode.CREATE}
     assert [each.scheme for each in acls[INSTANCE]] == ["auth", "world"]
     assert [each.scheme for each in acls["/services"]] == ["world"]

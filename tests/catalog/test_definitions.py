@@ -6,6 +6,7 @@ from zkpy.catalog import definitions
 from zkpy.catalog.definitions import parse_check, parse_service, read_json
 from zkpy.catalog.durations import parse_ms, show_ms
 from zkpy.catalog.errors import Refusal
+from zkpy.catalog.steps import finish
 
 
 def test_names_are_read_in_any_case_and_with_underscores():
@@ -69,7 +70,7 @@ def test_a_refusal_names_the_field(body, text):
 
 
 def test_a_body_that_is_no_json_is_refused():
-    for body in (b"", b"{", b"[" * 100_000, rb'{"Name": "\ud800"}'):
+    for body in (b"", b"{", b"[" * 100_000, rb'["\ud800"]', rb'["\uD800"]', b'["\xed\xa0\x80"]'):
         with pytest.raises(Refusal):
             read_json(body)
 
@@ -80,8 +81,8 @@ def test_a_registration_survives_its_znode():
         "h",
     )
     path = "/zkpy/catalog/web/web"
-    assert definitions.decode(definitions.encode(service), path) == service
-    newer = definitions.encode(service).replace(b'{"name"', b'{"later":1,"name"', 1)
+    assert definitions.decode(finish(definitions.encode(service)), path) == service
+    newer = finish(definitions.encode(service)).replace(b'{"name"', b'{"later":1,"name"', 1)
     assert definitions.decode(newer, path) == service
 
 

@@ -5,7 +5,7 @@ import random
 import attrs
 import pytest
 
-from tests.catalog.trees import Tree
+from tests.catalog.trees import Tree, encoded
 from zkpy.catalog import definitions, registration_paths
 from zkpy.catalog.changes import Planner
 from zkpy.catalog.definitions import Check, Service
@@ -21,7 +21,7 @@ PRIVATE = (ACL(31, "digest", "ann:x"),)
 
 
 def instance(name, id, port=80, **metadata):
-    return encode(name, id, "10.0.0.5", port, metadata, [], "", 1)
+    return finish(encode(name, id, "10.0.0.5", port, metadata, [], "", 1))
 
 
 def ids(entries):
@@ -101,7 +101,7 @@ def test_a_registration_is_found_by_its_id_and_its_checks():
     tree, catalog = Tree(), Catalog("/services")
     service = Service("web", "a/1", checks=(Check("beat", "beat", "ttl", ttl_ms=1000),))
     path = registration_paths.record_path("web", "a/1")
-    tree.create(path, definitions.encode(service))
+    tree.create(path, finish(definitions.encode(service)))
     assert catalog.note(tree.data, path) == "web"
 
     def find(*machines):
@@ -111,7 +111,7 @@ def test_a_registration_is_found_by_its_id_and_its_checks():
 
     assert find("10.0.0.7") == service  # a release without owners has stored it
     service = attrs.evolve(service, owner="10.0.0.5", address="10.1.0.5")
-    tree.set(path, definitions.encode(service))
+    tree.set(path, finish(definitions.encode(service)))
     catalog.note(tree.data, path)
     assert find("zk1", "10.0.0.5") == find("10.1.0.5") == service
     assert find("10.0.0.7") is None
@@ -143,7 +143,9 @@ def test_a_service_is_found_in_any_case():
 def test_a_registration_whose_instance_was_deleted_is_not_shown():
     tree, catalog = Tree(), Catalog("/services")
     service = Service("web", "a")
-    tree.carry_out(Planner(tree.data, catalog, service, has_user=False).change(None, service))
+    tree.carry_out(
+        Planner(tree.data, catalog, service, has_user=False).change(None, encoded(service))
+    )
     assert ids(catalog.entries(tree.data, "web")) == ["a"]
     tree.delete("/services/web/a")
     assert ids(catalog.entries(tree.data, "web")) == []
@@ -168,7 +170,7 @@ def test_registrations_take_the_form_of_dubbos_instances_beside_them():
     tree, catalog = Tree(), Catalog("/services")
     tree.create("/services/web/a", instance("web", "a"))
     assert catalog.form_of(tree.data, "web") == ""
-    tree.create("/services/web/b", encode("web", "b", "10.0.0.5", 80, {}, (), DUBBO, 0))
+    tree.create("/services/web/b", finish(encode("web", "b", "10.0.0.5", 80, {}, (), DUBBO, 0)))
     catalog.note(tree.data, "/services/web/b")
     assert catalog.form_of(tree.data, "web") == DUBBO
 
@@ -246,7 +248,7 @@ def change(rng, tree, catalog):
         case 3 | 4:
             service = Service(name, f"ours-{id}", port=rng.randrange(9), checks=(TTL_CHECK,))
             planner = Planner(tree.data, catalog, service, has_user=False)
-            tree.carry_out(planner.change(None, service, rng.choice(("", "beat"))))
+            tree.carry_out(planner.change(None, encoded(service), rng.choice(("", "beat"))))
         case 5:
             tree.expire(rng.randrange(8, tree.session + 2))
 
@@ -265,3 +267,27 @@ def test_a_change_of_one_instance_leaves_the_entries_of_the_others():
     same, changed = catalog.entries(tree.data, "web")
     assert same is before[0] and changed.service.port == 81
     assert "/services/web/c" not in catalog._entries
+
+
+def test_a_long_instance_is_read_in_steps_and_only_once():
+    tree, catalog = Tree(), Catalog("/services")
+    pairs = {f"k{number}": "v" for number in range(3000)}
+    tree.create("/services/web/a", instance("web", "a", tags="x,y,x", **pairs))
+    catalog.note(tree.data, "/services/web/a")
+    assert not catalog._read
+    assert len([*catalog.read(tree.data, "web")]) > len(pairs)
+    tree.create("/services/web/b", instance("web", "b"))
+    assert len([*catalog.read(tree.data, "web")]) < 20
+    service = catalog.entries(tree.data, "web")[0].service
+    assert (service.meta, service.tags) == (pairs, ["x", "y", *(f"{key}=v" for key in pairs)])
+
+
+def test_an_instance_that_goes_while_it_is_read_leaves_nothing():
+    tree, catalog = Tree(), Catalog("/services")
+    tree.create("/services/web/a", instance("web", "a", **{f"k{n}": "v" for n in range(3000)}))
+    reading = catalog.read(tree.data, "web")
+    for _ in range(100):
+        next(reading)
+    tree.delete("/services/web/a")
+    catalog.note(tree.data, "/services/web/a")
+    assert finish(reading)[1] == [] and not catalog._read and not catalog._entries

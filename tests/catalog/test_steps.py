@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from zkpy.catalog import kv
+from zkpy.catalog import kv, steps
 from zkpy.catalog.steps import PIECE_BYTES, SORTED_AT_ONCE, collect, encode, finish, sort, use_up
 from zkpy.wire.consul import ConsulError, Entry
 
@@ -17,6 +17,41 @@ def test_json_is_written_as_python_does(content):
     pretty = json.dumps(content, indent=4).encode()
     assert finish(encode(json.loads(compact), is_pretty=False)) == [compact]
     assert finish(encode(json.loads(compact), is_pretty=True)) == [pretty]
+
+
+MANY = [f"ü\n{number}" for number in range(3 * steps.VALUES_AT_ONCE)]
+
+
+@pytest.mark.parametrize("layout", [{"indent": 4}, {"separators": (",", ":")}])
+@pytest.mark.parametrize(
+    "item",
+    [
+        MANY,
+        {"a": {}, "tags": MANY, "checks": [{"tags": MANY, "b": []}, 1]},
+        {each: {"port": 1} for each in MANY},
+        ["x" * 60_000] * 8,
+    ],
+)
+def test_a_long_item_is_written_in_short_steps(item, layout, monkeypatch):
+    whole, lengths, write = json.dumps([item], **layout), [], json.JSONEncoder.encode
+    monkeypatch.setattr(
+        json.JSONEncoder, "encode", lambda *of: lengths.append(len(text := write(*of))) or text
+    )
+    taken = len([*encode([item], is_pretty="indent" in layout)])
+    assert taken >= len(lengths) and max(lengths) < len(whole) / 5
+    assert b"".join(finish(encode([item], is_pretty="indent" in layout))).decode() == whole
+    assert finish(steps.dump(item, json.JSONEncoder())) == json.dumps(item)
+
+
+def test_long_json_may_be_deep():
+    item = MANY
+    for _ in range(600):
+        item = [0, item]
+    assert finish(steps.dump(item)) == steps.STORED.encode(item)
+
+
+def test_short_json_is_stored_without_a_step():
+    assert not [*steps.dump({"tags": ["a", "b"]})]
 
 
 def test_items_leave_their_list_one_in_each_step():
@@ -37,7 +72,7 @@ def test_the_answer_to_a_transaction_takes_steps_for_each_result(layout, count, 
     is_pretty = "indent" in layout
     assert len(list(kv.encode_txn(entries, errors, is_pretty=is_pretty))) >= 2 * count
     body = finish(kv.encode_txn(entries, errors, is_pretty=is_pretty))
-    assert len(body) == (count if size else 1)
+    assert len(body) == (count + 1 if size else 1)
     assert b"".join(body).decode() == json.dumps(whole, **layout)
 
 

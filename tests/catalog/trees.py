@@ -1,5 +1,7 @@
 """A tree whose znodes tests create, change and delete one after the other."""
 
+from zkpy.catalog.changes import encode
+from zkpy.catalog.steps import finish
 from zkpy.state import paths
 from zkpy.state import znode as zn
 from zkpy.state.tree import DataTree
@@ -77,3 +79,7 @@ class Tree:
         ]
         for path in gone:
             self.data.delete(path, self.zxid, self.changes)
+
+
+def encoded(service):
+    return finish(encode(service, ""))

@@ -6,8 +6,8 @@ from base64 import b64encode, urlsafe_b64encode
 
 import pytest
 
+from zkpy import long_json
 from zkpy.catalog.steps import finish
-from zkpy.etcd import json_codec
 from zkpy.etcd.json_codec import BASE64_BYTES, MESSAGES_MAX, JsonError, read_json, to_pieces
 from zkpy.state.keys.row import pack
 from zkpy.wire.etcd import (
@@ -128,9 +128,13 @@ def test_parts_give_the_same_value_also_if_the_text_is_damaged(seed, monkeypatch
 
     rng, value = random.Random(seed), {"a": [1.5, {}, [], ["]", None]], "b": {"": {"c": 12}}}
     for _ in range(2000):
-        monkeypatch.setattr(json_codec, "PARSED_MAX", rng.randrange(1, 30))
+        monkeypatch.setattr(long_json, "PARSED_MAX", rng.randrange(1, 30))
         text = json.dumps(value, indent=rng.choice([None, 1]))
         at = rng.randrange(len(text))
         text = text[:at] + rng.choice(["", *'{}[],:" 1']) + text[at + rng.randrange(2) :]
-        found = outcome(lambda text: finish(json_codec._parse(text, 0)), text)
+        found = outcome(lambda text: finish(long_json.parse(text, 0)), text)
         assert found == outcome(json.JSONDecoder().raw_decode, text)
+        data = f" {text}\n".encode(rng.choice(["utf-8", "utf-8-sig", "utf-16"]))
+        assert outcome(lambda data: finish(long_json.loads(data)), data) == outcome(
+            json.loads, data
+        )

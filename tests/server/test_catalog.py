@@ -15,13 +15,14 @@ from dns.message import make_query
 from tests.server.fakes import until
 from tests.server.test_garbage import collect
 from zkpy.catalog import definitions, queries
+from zkpy.catalog.steps import finish
 from zkpy.config import option_setting, standalone
 from zkpy.errors import ZkError
 from zkpy.offline.data import open_storage
 from zkpy.replica.status import Tables, status_of
 from zkpy.server.app import Server
 from zkpy.server.boot import bind_clients, build_replica
-from zkpy.server.catalog import short_connections
+from zkpy.server.catalog import registrations, short_connections
 from zkpy.server.catalog.checks import Calls
 from zkpy.server.catalog.short_connections import Login, send_requests
 from zkpy.server.http.admin_ports import CATALOG, DNS, bind_http
@@ -183,6 +184,26 @@ async def test_a_long_poll_sees_a_change_that_comes_while_its_answer_is_made(tmp
         assert [each["Service"]["ID"] for each in found] == ["a", "b"]
 
 
+async def test_a_registration_that_goes_while_it_is_encoded_stays_away(tmp_path, monkeypatch):
+    begun, paths = [], ["/services/web/a", "/zkpy/catalog/web/a"]
+
+    def encode(service, form, original=registrations.encode):
+        begun.append(service)
+        while port.has(paths[-1]):  # other clients are served meanwhile
+            yield
+        return (yield from original(service, form))
+
+    async with serving(tmp_path) as port:
+        await port.register(ID="a")
+        monkeypatch.setattr(registrations, "encode", encode)
+        change = asyncio.create_task(port.put("agent/service/maintenance/a?enable=true"))
+        await until(lambda: begun)
+        deletes = [(OpCode.DELETE, DeleteRequest(path, -1)) for path in paths]
+        await send_requests(port.driver, Login((), timeout_ms=1000), [*deletes, CLOSE])
+        assert await change == (200, "")
+        assert not any(map(port.has, paths))
+
+
 async def test_a_users_service_is_changed_by_that_user_alone(tmp_path):
     async with serving(tmp_path) as port:
         ann = {"X_Consul_Token": "ann:secret"}
@@ -277,7 +298,7 @@ async def test_a_service_that_an_older_release_has_stored_is_everybodys(tmp_path
         znodes = dict.fromkeys(parents, b"")
         for id in ("a", "b"):
             service = definitions.Service("web", id, "127.0.0.2", 80)
-            znodes[f"/zkpy/catalog/web/{id}"] = definitions.encode(service)
+            znodes[f"/zkpy/catalog/web/{id}"] = finish(definitions.encode(service))
             znodes[f"/services/web/{id}"] = b"{}"
         create = [
             (OpCode.CREATE, CreateRequest(path, data, anyone, 0)) for path, data in znodes.items()
@@ -562,7 +583,7 @@ async def test_no_client_of_zookeeper_can_have_the_server_call_others(tmp_path, 
         known = definitions.decode(data_of(service.nodes[path]), path)
         (check,) = known.checks
         forged = attrs.evolve(check, target=f"127.0.0.1:{there.port}")
-        data = definitions.encode(known.with_check(forged))
+        data = finish(definitions.encode(known.with_check(forged)))
         await send_requests(
             port.driver,
             Login((), timeout_ms=1000),

@@ -4,6 +4,7 @@ import random
 
 import pytest
 
+from tests.catalog.trees import encoded
 from tests.simulator.raw import TICK_MS, Raw
 from tests.simulator.stages import begin, leader_of, play, run
 from zkpy.catalog import definitions, registration_paths
@@ -43,7 +44,7 @@ class Heart:
         record = state.tree.nodes.get(path)
         before = None if record is None else definitions.decode(zn.data_of(record), path)
         planner = Planner(state.tree, Catalog("/services"), SERVICE, has_user=False)
-        plan = planner.change(before, SERVICE, "beat")
+        plan = planner.change(before, encoded(SERVICE), "beat")
         held = state.sessions.get(plan.session)
         if plan.session and held is None:
             return False

@@ -22,6 +22,7 @@ import attrs
 from zkpy.catalog import definitions, instances, registration_paths
 from zkpy.catalog.definitions import CRITICAL, TTL, Check, Service
 from zkpy.catalog.model import Catalog
+from zkpy.catalog.steps import Steps
 from zkpy.state import paths
 from zkpy.state import znode as zn
 from zkpy.state.acl import Identity, allowed
@@ -44,6 +45,31 @@ class Plan:
     """The timeout of a new session that goes on afterwards; 0: close the session."""
     closes: tuple[int, ...] = ()
     """Further sessions to close afterwards: they own nothing then, and a TTL may be weeks."""
+
+
+@attrs.frozen
+class Encoded:
+    """A service, with the data of its two znodes."""
+
+    service: Service
+    record: bytes
+    instance: bytes
+
+
+def encode(service: Service, form: str) -> Steps[Encoded]:
+    """`form`: see `instances.encode`."""
+    record = yield from definitions.encode(service)
+    instance = yield from instances.encode(
+        service.name,
+        registration_paths.node_of(service.key),
+        service.address,
+        service.port,
+        service.meta,
+        service.tags,
+        form,
+        service.registered_ms,
+    )
+    return Encoded(service, record, instance)
 
 
 def may_change(tree: DataTree, service: Service, who: Sequence[Identity]) -> bool:
@@ -80,9 +106,10 @@ class Planner:
         self._hide()
         return self._plan()
 
-    def change(self, before: Service | None, after: Service, heard: str = "") -> Plan:
-        """Store `after`.  `heard` is the id of a check with a TTL that was heard from just now."""
-        self._store(after)
+    def change(self, before: Service | None, wanted: Encoded, heard: str = "") -> Plan:
+        """Store `wanted`.  `heard` is the id of a check with a TTL that was heard from just now."""
+        after = wanted.service
+        self._store(wanted.record)
         ended = []
         """Checks whose session does not fit any more."""
         for check in before.checks if before is not None else ():
@@ -107,7 +134,7 @@ class Planner:
             self._create(self._lease(beating), b"", CreateMode.EPHEMERAL)
         alive = [check for check in after.checks if self._is_well(check, owners, heard)]
         is_wanted = len(alive) == len(after.checks) and after.maintenance is None
-        needs_session = self._show(after, owners, is_wanted=is_wanted)
+        needs_session = self._show(wanted, owners, is_wanted=is_wanted)
         if beating is not None and begins:
             return self._plan(0, beating.ttl_ms)
         if beating is not None:
@@ -132,8 +159,7 @@ class Planner:
 
     # --- znodes
 
-    def _store(self, service: Service) -> None:
-        data = definitions.encode(service)
+    def _store(self, data: bytes) -> None:
         znode = self._tree.nodes.get(self._record)
         if znode is None:
             self._make_parents(self._record)
@@ -141,9 +167,10 @@ class Planner:
         elif zn.data_of(znode) != data:
             self._set(self._record, data, znode)
 
-    def _show(self, service: Service, owners: dict[str, int], *, is_wanted: bool) -> bool:
+    def _show(self, wanted: Encoded, owners: dict[str, int], *, is_wanted: bool) -> bool:
         """Create, change or delete the instance's znode; returns whether that needs the session of
         one of the checks."""
+        service, data = wanted.service, wanted.instance
         if not service.name:  # a machine
             return False
         znode = self._tree.nodes.get(self._instance)
@@ -151,16 +178,6 @@ class Planner:
         if not is_wanted:
             self._hide()
             return False
-        data = instances.encode(
-            service.name,
-            registration_paths.node_of(service.key),
-            service.address,
-            service.port,
-            service.meta,
-            service.tags,
-            self._catalog.form_of(self._tree, service.name),
-            service.registered_ms,
-        )
         if znode is not None:
             owner = zn.ephemeral_owner(znode)
             if owner in owners.values() if is_mortal else not owner:

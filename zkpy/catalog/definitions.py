@@ -10,7 +10,6 @@ is not in here: see `zkpy.catalog.model`.
 
 import json
 from collections.abc import Sequence
-from functools import partial
 from types import UnionType
 from typing import Any, Final, TypeVar, get_args, get_origin
 
@@ -19,6 +18,7 @@ import attrs
 from zkpy.catalog.durations import parse_ms
 from zkpy.catalog.errors import Refusal, bad_request
 from zkpy.catalog.registration_paths import record_path
+from zkpy.catalog.steps import Steps, dump
 from zkpy.errors import ZkError
 from zkpy.hosts import is_any_address
 from zkpy.state import paths
@@ -171,7 +171,7 @@ class Fields:
 
     def texts(self, name: str) -> list[str]:
         found = self._take(name, list, [], "a list of texts")
-        if not all(isinstance(each, str) for each in found):
+        if not _fits(found, list[str]):
             raise self.wrong(name, "a list of texts")
         return found
 
@@ -180,7 +180,7 @@ class Fields:
 
     def named_texts(self, name: str) -> dict[str, str]:
         found = self.mapping(name)
-        if not all(isinstance(each, str) for each in found.values()):
+        if not _fits(found, dict[str, str]):
             raise self.wrong(name, "an object of texts")
         return found
 
@@ -212,8 +212,10 @@ def fold(name: str) -> str:
 
 def read_json(body: bytes) -> Any:
     try:
-        found = json.loads(body)
-        json.dumps(found, ensure_ascii=False).encode()  # half of a surrogate pair cannot be stored
+        text = body.decode(json.detect_encoding(body))
+        found = json.loads(text)
+        if "\\ud" in text or "\\uD" in text:  # half of a surrogate pair cannot be stored
+            json.dumps(found, ensure_ascii=False).encode()
         return found
     except (ValueError, RecursionError) as why:
         raise bad_request(f"Request decode failed: {why}") from None
@@ -385,9 +387,8 @@ def parse_told(plain: object) -> Check:
 
 def _header(fields: Fields) -> dict[str, list[str]]:
     header = fields.mapping("Header")
-    for values in header.values():
-        if not isinstance(values, list) or not all(isinstance(each, str) for each in values):
-            raise fields.wrong("Header", "an object of lists of texts")
+    if not _fits(header, dict[str, list[str]]):
+        raise fields.wrong("Header", "an object of lists of texts")
     return header
 
 
@@ -407,9 +408,10 @@ def check_name(name: str, what: str) -> str:
 # --- the znode
 
 
-def encode(service: Service) -> bytes:
-    fields = partial(attrs.asdict, recurse=False)
-    return json.dumps(service, default=fields, ensure_ascii=False, separators=(",", ":")).encode()
+def encode(service: Service) -> Steps[bytes]:
+    plain = attrs.asdict(service, recurse=False)
+    plain["checks"] = [attrs.asdict(check, recurse=False) for check in service.checks]
+    return (yield from dump(plain)).encode()
 
 
 def decode(data: bytes | None, path: str) -> Service | None:
@@ -444,7 +446,8 @@ def _fits(value: Any, kind: Any) -> bool:
     inner = get_args(kind)
     if get_origin(kind) is UnionType:
         return any(_fits(value, each) for each in inner)
-    if isinstance(value, dict | list) and inner:
-        parts = value.values() if isinstance(value, dict) else value
-        return type(value) is get_origin(kind) and all(_fits(each, inner[-1]) for each in parts)
-    return False
+    if type(value) is not get_origin(kind):
+        return False
+    parts = value.values() if isinstance(value, dict) else value
+    is_plain = inner[-1] is Any or {*map(type, parts)} <= {inner[-1]}  # no call for each part
+    return is_plain or all(_fits(each, inner[-1]) for each in parts)

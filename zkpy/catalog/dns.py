@@ -228,7 +228,7 @@ def _healthy(entries: Iterable[Entry], tag: str) -> Steps[list[Entry]]:
     """The instances that may be called and have the tag.  Raises NoSuchNameError if none does."""
     found = []
     for each in entries:
-        has_tag = not tag or tag in (known.lower() for known in each.service.tags)
+        has_tag = not tag or tag in map(str.lower, each.service.tags)
         if has_tag and each.status != CRITICAL:
             found.append(each)
         yield

@@ -7,11 +7,13 @@ Traefik read their settings from tags.
 """
 
 import json
-from collections.abc import Mapping
-from typing import Final
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
 
 import attrs
 
+from zkpy import long_json
+from zkpy.catalog.steps import Steps, add_keys, dump
 from zkpy.formats import instances
 from zkpy.formats.departures import decode_departed, encode_departed
 from zkpy.formats.instances import CLASS, DISABLED, DUBBO, ENABLED, SPRING, STATUS, metadata_of
@@ -19,6 +21,7 @@ from zkpy.formats.instances import CLASS, DISABLED, DUBBO, ENABLED, SPRING, STAT
 TAGS: Final = "tags"
 SAY_STATUS: Final = (STATUS, ENABLED, DISABLED, "returns")
 """Metadata that say whether the instance is in service."""
+_TAGS_LAYOUT: Final = json.JSONEncoder(ensure_ascii=False)
 
 
 @attrs.frozen
@@ -35,26 +38,31 @@ class Instance:
 
     @property
     def meta(self) -> dict[str, str]:
-        return {key: value for key, value in self.metadata.items() if key != TAGS}
+        meta = dict(self.metadata)
+        meta.pop(TAGS, None)
+        return meta
 
-    @property
-    def tags(self) -> list[str]:
-        others = [
+    def find_tags(self) -> Steps[list[str]]:
+        others = (
             f"{key}={value}"
             for key, value in self.metadata.items()
             if key != TAGS and key not in SAY_STATUS
-        ]
-        return list(dict.fromkeys(split_tags(self.metadata.get(TAGS, "")) + others))
+        )
+        found: dict[str, None] = {}
+        if TAGS in self.metadata:
+            yield from add_keys(found, split_tags(self.metadata[TAGS]))
+        yield from add_keys(found, others)
+        return [*found]
 
 
-def split_tags(text: str) -> list[str]:
+def split_tags(text: str) -> Iterator[str]:
     try:
         found = json.loads(text)
     except (ValueError, RecursionError):
         found = None
     if isinstance(found, list):
-        return [str(each) for each in found]
-    return [each.strip() for each in text.split(",") if each.strip()]
+        return map(str, found)
+    return filter(None, map(str.strip, text.split(",")))
 
 
 # --- reading
@@ -64,9 +72,19 @@ def decode(data: bytes | None, node: str) -> Instance | None:
     """The instance in a znode's data; None if they are something else.  The znode's name is the id,
     whatever the data say."""
     try:
-        plain = instances.read(data)
+        return _instance_of(instances.read(data), node)
     except ValueError:
         return None
+
+
+def decode_in_steps(data: bytes | None, node: str) -> Steps[Instance | None]:
+    try:
+        return _instance_of(instances.check((yield from long_json.loads(data or b""))), node)
+    except (ValueError, RecursionError):
+        return None
+
+
+def _instance_of(plain: dict[str, Any], node: str) -> Instance:
     metadata = metadata_of(plain["payload"])
     port = plain["sslPort"] if plain["port"] is None else plain["port"]
     form = plain["payload"].get(CLASS) if isinstance(plain["payload"], dict) else None
@@ -92,16 +110,16 @@ def encode(
     tags: list[str],
     form: str,
     time_ms: int,
-) -> bytes:
+) -> Steps[bytes]:
     """The data of an instance's znode.  `form` is the class of the other instances' payloads: Java
     readers accept one class in a service, and all but Dubbo accept none."""
     if tags:
-        metadata = {**metadata, TAGS: json.dumps(tags, ensure_ascii=False)}
+        metadata = {**metadata, TAGS: (yield from dump(tags, _TAGS_LAYOUT))}
     wanted = form if form == DUBBO else SPRING if metadata else None
     payload = wanted and {CLASS: wanted, "id": id, "name": name, "metadata": dict(metadata)}
     # Readers put the address in as it is.
     host = "[{address}]" if ":" in address else "{address}"
-    return instances.write(
+    plain = instances.plain_of(
         f"{{scheme}}://{host}:{{port}}",
         name=name,
         id=id,
@@ -110,6 +128,7 @@ def encode(
         payload=payload,
         registrationTimeUTC=time_ms,
     )
+    return (yield from dump(plain)).encode()
 
 
 def add_departure(data: bytes | None, czxid: int) -> bytes:

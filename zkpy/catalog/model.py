@@ -139,8 +139,7 @@ class Catalog:
         if not path.startswith(registration_paths.RECORDS + "/"):
             name = path.removeprefix(self.base + "/").rpartition("/")[0]
             self._shown.pop(name, None)
-            found = self._parse(tree, path, instances.decode)
-            if self._forms.get(name) or (found is not None and found.form == DUBBO):
+            if self._forms.get(name) or self._is_dubbos(tree, path):
                 self._forms.pop(name, None)
             return name
         name = registration_paths.service_of(path)
@@ -321,8 +320,9 @@ class Catalog:
         known = self._shown.get(name)
         if known is None or known[0] != state:
             found: list[tuple[str, str, Entry]] = []
-            for node, path, entry in self._find_entries(tree, name):
-                insort(found, (node, path, self._reuse(path, entry)), key=itemgetter(0))
+            for each in self._find_entries(tree, name):
+                if each is not None:
+                    insort(found, each, key=itemgetter(0))
                 yield
             known = state, found
             if found:
@@ -345,13 +345,13 @@ class Catalog:
         """The instances alone, at once."""
         return finish(self.read(tree, name, who))[1]
 
-    def _find_entries(self, tree: DataTree, name: str) -> Iterator[tuple[str, str, Entry]]:
-        """The name of each instance's znode, where it is described, and the instance.  What was
-        registered over HTTP comes last, and counts."""
-        for node, found in self._instances(tree, name):
+    def _find_entries(self, tree: DataTree, name: str) -> Iterator[tuple[str, str, Entry] | None]:
+        """The name of each instance's znode, where it is described, and the instance; None only
+        ends a step.  What was registered over HTTP comes last, and counts."""
+        for node in [*tree.children_of(f"{self.base}/{name}")]:
             path = f"{self.base}/{name}/{node}"
-            entry = _of_zookeeper(name, found, tree.nodes[path])
-            yield node, path, attrs.evolve(entry, datacenter=self.datacenter)
+            entry = yield from self._read_instance(tree, name, path)
+            yield None if entry is None else (node, path, entry)
         above = registration_paths.records_path(name)
         for each in [*tree.children_of(above)]:
             path = f"{above}/{each}"
@@ -362,7 +362,27 @@ class Catalog:
             entry = self._entry(tree, service, path)
             # A client of ZooKeeper's protocol may have deleted the instance: it is deregistered.
             if f"{self.base}/{name}/{node}" in tree.nodes or entry.status == CRITICAL:
-                yield node, path, entry
+                yield node, path, self._reuse(path, entry)
+
+    def _read_instance(self, tree: DataTree, name: str, path: str) -> Steps[Entry | None]:
+        """The instance in a znode below `base`.  It is read once after each change."""
+        znode = tree.nodes.get(path)
+        if znode is None:
+            return None
+        zxid, last = zn.mzxid(znode), self._entries.get(path)
+        if last is not None and last.modified == zxid:
+            return last
+        read_at, found = self._read.get(path, (None, None))
+        if read_at != zxid:
+            found = yield from instances.decode_in_steps(tree.data_of(path), paths.name(path))
+        entry = None
+        if found is not None:
+            entry = yield from _of_zookeeper(name, found, znode, self.datacenter)
+        if path in tree.nodes:  # otherwise no `note` would remove them
+            self._read[path] = zxid, found
+            if entry is not None:
+                self._entries[path] = entry
+        return entry
 
     def machines(self, tree: DataTree, who: tuple[Identity, ...] = ()) -> Steps[list[Entry]]:
         """The machines that `catalog/register` has described."""
@@ -390,19 +410,21 @@ class Catalog:
             datacenter=self.datacenter,
         )
 
-    def _instances(self, tree: DataTree, name: str) -> Iterator[tuple[str, Instance]]:
-        above = f"{self.base}/{name}"
-        for node in [*tree.children_of(above)]:
-            found = self._parse(tree, f"{above}/{node}", instances.decode)
-            if found is not None:
-                yield node, found
-
     def form_of(self, tree: DataTree, name: str) -> str:
         """The class of the payloads in a service: Dubbo's, if an instance has it."""
         if name not in self._forms:
-            is_dubbos = any(each.form == DUBBO for _, each in self._instances(tree, name))
+            above = f"{self.base}/{name}"
+            nodes = tree.children_of(above)
+            is_dubbos = any(self._is_dubbos(tree, f"{above}/{node}") for node in nodes)
             self._forms[name] = DUBBO if is_dubbos else ""
         return self._forms[name]
+
+    def _is_dubbos(self, tree: DataTree, path: str) -> bool:
+        """Others are not parsed before a client asks for them, which is answered in steps."""
+        if path not in tree.nodes or b"dubbo" not in (tree.data_of(path) or b""):
+            return False
+        found = self._parse(tree, path, instances.decode)
+        return found is not None and found.form == DUBBO
 
     def _find_index(self, tree: DataTree, name: str) -> Steps[int]:
         """The index of an answer about one service.
@@ -478,7 +500,7 @@ def _maintenance(id: str, reason: str) -> Health:
     return Health(MAINTENANCE + id, MAINTENANCE_NAME, CRITICAL, "", reason, "maintenance")
 
 
-def _of_zookeeper(name: str, found: Instance, znode: bytes) -> Entry:
+def _of_zookeeper(name: str, found: Instance, znode: bytes, datacenter: str) -> Steps[Entry]:
     """An instance that a client of ZooKeeper's protocol registered."""
     weight = found.metadata.get("weight", "")
     passing = int(weight) if weight.isascii() and weight.isdigit() and len(weight) < 10 else 1
@@ -487,11 +509,13 @@ def _of_zookeeper(name: str, found: Instance, znode: bytes) -> Entry:
         found.id,
         found.address,
         found.port,
-        found.tags,
+        (yield from found.find_tags()),
         found.meta,
         weights={"Passing": passing, "Warning": 1},
     )
     checks = [_session_check("the session that registered it is alive")]
     if not found.is_in_service:
         checks.append(_maintenance(found.id, "its znode says that it is out of service"))
-    return Entry(service, tuple(checks), False, zn.czxid(znode), zn.mzxid(znode))
+    return Entry(
+        service, tuple(checks), False, zn.czxid(znode), zn.mzxid(znode), datacenter=datacenter
+    )

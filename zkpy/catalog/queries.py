@@ -5,6 +5,7 @@ changes can give a query a new answer, so that a long poll sleeps through all ot
 services may be long, and are made in steps.
 """
 
+import re
 from bisect import insort
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final, TypeVar
@@ -18,7 +19,7 @@ from zkpy.catalog.durations import parse_ms
 from zkpy.catalog.errors import Refusal, bad_request
 from zkpy.catalog.filters import compile_filter
 from zkpy.catalog.model import DATACENTER, SESSION, Catalog, Entry, Health
-from zkpy.catalog.steps import Steps, collect, encode, finish, sort, use_up
+from zkpy.catalog.steps import Steps, add_keys, collect, encode, finish, in_parts, sort, use_up
 from zkpy.hosts import join_address
 from zkpy.state.acl import Identity
 from zkpy.state.tree import DataTree
@@ -195,7 +196,7 @@ def _services(query: Query, view: View, rest: str) -> Steps[Answer]:
     tags: dict[str, Any] = {}
     for entry in use_up((yield from view.everything())):
         if test is None or test(consul_json.show_instance(entry)):
-            tags.setdefault(entry.service.name, {}).update(dict.fromkeys(entry.service.tags))
+            yield from add_keys(tags.setdefault(entry.service.name, {}), entry.service.tags)
         yield
     for name, found in tags.items():
         tags[name] = yield from sort([*found])
@@ -447,7 +448,7 @@ def _wants_meta(query: Query) -> bool:
 def _has_tags(query: Query) -> Callable[[Entry], bool]:
     """Whether an instance has all tags that the query names, in any case, as in Consul."""
     wanted = {tag.lower() for tag in query.parameters.get("tag", ()) if tag}
-    return lambda entry: not wanted or wanted <= {tag.lower() for tag in entry.service.tags}
+    return lambda entry: not wanted or not wanted.difference(map(str.lower, entry.service.tags))
 
 
 def _filter(query: Query) -> Callable[[Mapping[str, Any]], bool] | None:
@@ -578,15 +579,17 @@ def _targets(query: Query, view: View, rest: str) -> Steps[Answer]:
         _, entries = yield from view.read(name)
         for entry in entries:
             if entry.service.port and not entry.server and has_tags(entry):
-                shown.append(_target(entry))
+                shown.append((yield from _target(entry)))
             yield
     return Answer(shown)
 
 
 TARGETS: Final = Route(_targets)
+_LABEL: Final = "__meta_consul_"
+_NOT_IN_LABELS: Final = re.compile("[^a-zA-Z0-9]")
 
 
-def _target(entry: Entry) -> dict[str, Any]:
+def _target(entry: Entry) -> Steps[dict[str, Any]]:
     service, node = entry.service, consul_json.show_node(entry)
     labels = {
         "address": node["Address"],
@@ -599,17 +602,13 @@ def _target(entry: Entry) -> dict[str, Any]:
         "service_port": str(service.port),
         "tags": f",{','.join(service.tags)},",
     }
+    labels = {_LABEL + name: value for name, value in labels.items()}
     for prefix, values in (
         ("metadata_", node["Meta"]),
         ("service_metadata_", service.meta),
         ("tagged_address_", node["TaggedAddresses"]),
     ):
-        labels |= {prefix + _label(key): value for key, value in values.items()}
-    return {
-        "targets": [join_address(service.address, service.port)],
-        "labels": {f"__meta_consul_{name}": value for name, value in labels.items()},
-    }
-
-
-def _label(key: str) -> str:
-    return "".join(each if each.isascii() and each.isalnum() else "_" for each in key)
+        for part in in_parts(values.items()):
+            labels |= {_LABEL + prefix + _NOT_IN_LABELS.sub("_", key): each for key, each in part}
+            yield
+    return {"targets": [join_address(service.address, service.port)], "labels": labels}

@@ -7,12 +7,23 @@ A function that does such work is a generator: it yields after each step, and re
 import heapq
 import json
 from collections.abc import Generator, Iterable, Iterator
+from itertools import islice
 from typing import Any, Final, TypeVar
 
 _T = TypeVar("_T")
 Steps = Generator[None, None, _T]
 PIECE_BYTES: Final = 256 * 1024
 SORTED_AT_ONCE: Final = 2000
+PART_ITEMS: Final = 500
+VALUES_AT_ONCE: Final = 2000
+"""So many values of JSON are written in one step, which takes up to a millisecond."""
+VALUE_CHARACTERS: Final = 100
+"""So many characters of a text count as one more value."""
+DEPTH_MAX: Final = 16
+"""What lies deeper is written at once: each level takes room on the stack."""
+STORED: Final = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"))
+_COMPACT: Final = json.JSONEncoder(separators=(",", ":"))
+_PRETTY: Final = json.JSONEncoder(indent=4)
 
 
 def finish(steps: Steps[_T]) -> _T:
@@ -42,6 +53,19 @@ def collect(items: Iterable[_T | None]) -> Steps[list[_T]]:
     return found
 
 
+def in_parts(items: Iterable[_T], size: int = PART_ITEMS) -> Iterator[list[_T]]:
+    """For items that take too little time for a step each."""
+    left = iter(items)
+    while part := [*islice(left, size)]:
+        yield part
+
+
+def add_keys(found: dict[_T, None], keys: Iterable[_T]) -> Steps[None]:
+    for part in in_parts(keys):
+        found.update(dict.fromkeys(part))
+        yield
+
+
 def sort(texts: list[str]) -> Steps[list[str]]:
     """Parts are sorted first, and then merged."""
     if len(texts) <= SORTED_AT_ONCE:
@@ -54,18 +78,71 @@ def sort(texts: list[str]) -> Steps[list[str]]:
 def encode(content: Any, *, is_pretty: bool) -> Steps[list[bytes]]:
     """Write JSON, in pieces if it is long: to join them would take long.  This uses up a list or an
     object: to free all of it at once takes long, too."""
-    layout: dict[str, Any] = {"indent": 4} if is_pretty else {"separators": (",", ":")}
+    layout = _PRETTY if is_pretty else _COMPACT
     if not content or not isinstance(content, list | dict):
-        return [json.dumps(content, **layout).encode()]
-    end = 2 if is_pretty else 1  # a bracket, and perhaps a line break
-    pieces, out, separator = [], bytearray(), b",\n" if is_pretty else b","
-    for key in range(len(content)) if isinstance(content, list) else content:
+        return [layout.encode(content).encode()]
+    is_list = isinstance(content, list)
+    pieces, out = [], bytearray()
+    for key in range(len(content)) if is_list else content:
         value, content[key] = content[key], None
-        whole = json.dumps([value] if isinstance(content, list) else {key: value}, **layout)
-        text = separator + whole[end:-end].encode() if out else whole[:-end].encode()
-        if len(out) >= PIECE_BYTES:
-            pieces.append(bytes(out))
-            out.clear()
-        out += text
-        yield
-    return [*pieces, bytes(out) + whole[-end:].encode()]
+        out += b"," if out else b"[" if is_list else b"{"
+        for text in _write_members([value] if is_list else {key: value}, layout):
+            if len(out) >= PIECE_BYTES:
+                pieces.append(bytes(out))
+                out.clear()
+            out += text.encode()
+            yield
+    return [*pieces, bytes(out) + b"\n" * is_pretty + (b"]" if is_list else b"}")]
+
+
+def dump(content: Any, layout: json.JSONEncoder = STORED) -> Steps[str]:
+    """Write JSON in one line.  A short one takes no step."""
+    if not _is_long(content):
+        return layout.encode(content)
+    return "".join((yield from collect(_write_members([content], layout))))
+
+
+def _write_members(group: Any, layout: json.JSONEncoder, depth: int = 0) -> Iterator[str]:
+    """The members of a list or an object, without its brackets, in parts that take a step each."""
+    is_list = isinstance(group, list)
+    if depth > DEPTH_MAX or not _is_long(group):
+        yield _write_at_once(group, layout, depth)
+    elif len(group) > 1:
+        size = PART_ITEMS if len(group) > PART_ITEMS else 1
+        for number, part in enumerate(in_parts(group if is_list else group.items(), size)):
+            if number:
+                yield layout.item_separator
+            yield from _write_members(part if is_list else dict(part), layout, depth)
+    else:
+        ((key, value),) = enumerate(group) if is_list else group.items()
+        if not isinstance(value, list | dict):
+            yield _write_at_once(group, layout, depth)
+            return
+        empty = _write_at_once([type(value)()] if is_list else {key: type(value)()}, layout, depth)
+        yield empty[:-1]
+        yield from _write_members(value, layout, depth + 1)
+        yield _new_line(layout, depth + 1) + empty[-1]
+
+
+def _write_at_once(group: Any, layout: json.JSONEncoder, depth: int) -> str:
+    text = layout.encode(group)
+    return text[1:-2].replace("\n", _new_line(layout, depth)) if layout.indent else text[1:-1]
+
+
+def _new_line(layout: json.JSONEncoder, depth: int) -> str:
+    return "\n" + "    " * depth if layout.indent else ""
+
+
+def _is_long(content: Any) -> bool:
+    """Whether it is too much for one step."""
+    groups, count = [content], 0
+    for group in groups:
+        count += len(group)
+        if count > VALUES_AT_ONCE:
+            return True
+        for value in group.values() if type(group) is dict else group:
+            if type(value) is str:
+                count += len(value) // VALUE_CHARACTERS
+            elif type(value) is dict or type(value) is list:
+                groups.append(value)
+    return count > VALUES_AT_ONCE

@@ -11,10 +11,10 @@ import json
 import re
 from base64 import b64encode
 from collections.abc import Generator, Iterable, Iterator, Sequence
-from contextlib import suppress
 from functools import cache
 from typing import Any, Final, TypeVar
 
+from zkpy.long_json import parse, skip_space
 from zkpy.state.keys.row import Fields, key_of
 from zkpy.wire import protobuf
 from zkpy.wire.etcd import KeyValue, LeaseStatus
@@ -29,14 +29,9 @@ BASE64_BYTES: Final = 3 * 64 * 1024
 behind each three bytes, which are four characters."""
 MESSAGES_MAX: Final = 10_000
 """Messages in one text."""
-PARSED_MAX: Final = 16 * 1024
-"""A longer object or array is parsed member by member."""
-_CLOSING: Final = {"{": "}", "[": "]"}
-_SPACE: Final = re.compile(r"\s*")
 _UNDERSCORE: Final = re.compile("_([a-z])")
 _URL_SAFE: Final = str.maketrans("-_", "+/")
 _dump = json.JSONEncoder(separators=(",", ":")).encode
-_load = json.JSONDecoder().raw_decode
 _Kind = TypeVar("_Kind", bound=Message)
 
 
@@ -131,47 +126,12 @@ def read_json(kind: type[_Kind], text: bytes) -> Generator[None, None, list[_Kin
         while at < len(rest):
             if len(messages) == MESSAGES_MAX:
                 raise JsonError(f"a request has {MESSAGES_MAX} messages at most")
-            value, at = yield from _parse(rest, at)
+            value, at = yield from parse(rest, at)
             messages.append((yield from _read_message(layout_of(kind), value, kind.__name__)))
-            at = _skip_space(rest, at)
+            at = skip_space(rest, at)
     except (ValueError, RecursionError) as error:
         raise JsonError(str(error)) from None
     return messages or [kind()]
-
-
-def _parse(text: str, at: int) -> Generator[None, None, tuple[Any, int]]:
-    """The value that begins here, and its end."""
-    yield
-    closing = _CLOSING.get(text[at : at + 1])
-    if closing is None or len(text) - at <= PARSED_MAX:
-        return _load(text, at)
-    with suppress(ValueError):  # it is longer, or one of its members is malformed
-        value, size = _load(text[at : at + PARSED_MAX])
-        return value, at + size
-    made: Any = [] if closing == "]" else {}
-    at = _skip_space(text, at + 1)
-    while not text.startswith(closing, at):
-        if made:
-            at = _skip_mark(text, at, ",")
-        if closing == "]":
-            value, at = yield from _parse(text, at)
-            made.append(value)
-        else:
-            _skip_mark(text, at, '"')
-            name, at = _load(text, at)
-            made[name], at = yield from _parse(text, _skip_mark(text, _skip_space(text, at), ":"))
-        at = _skip_space(text, at)
-    return made, at + 1
-
-
-def _skip_space(text: str, at: int) -> int:
-    return _SPACE.match(text, at).end()  # type: ignore[union-attr]
-
-
-def _skip_mark(text: str, at: int, mark: str) -> int:
-    if not text.startswith(mark, at):
-        raise json.JSONDecodeError(f"Expecting {mark!r}", text, at)
-    return _skip_space(text, at + 1)
 
 
 def _read_message(layout: Layout, value: object, name: str) -> Generator[None, None, Any]:

@@ -22,7 +22,7 @@ from weakref import WeakValueDictionary
 import attrs
 
 from zkpy.catalog import registration_paths
-from zkpy.catalog.changes import Plan, Planner, may_change
+from zkpy.catalog.changes import Plan, Planner, encode, may_change
 from zkpy.catalog.definitions import (
     CRITICAL,
     OUTPUT_MAX,
@@ -47,6 +47,7 @@ from zkpy.server.catalog.checks import Calls
 from zkpy.server.catalog.short_connections import Asked, Login, send_requests
 from zkpy.server.clock import monotonic_ms, wall_ms
 from zkpy.server.driver import Driver
+from zkpy.server.http.step_runner import StepRunner
 from zkpy.state import znode as zn
 from zkpy.state.apply import ReplicatedState
 from zkpy.wire.codes import ErrorCode, OpCode, Perm
@@ -95,8 +96,8 @@ class NotOwnError(Exception):
 class Registrations:
     _driver: Driver
     _state: Callable[[], ReplicatedState]
-    _until_free: Callable[[], Awaitable[None]]
-    """To be awaited between any other wait and `_state`: see `StepRunner`."""
+    _step_runner: StepRunner
+    """Its `until_free` is to be awaited between any other wait and `_state`."""
     _catalog: Catalog
     _sync: Callable[[], Awaitable[object]]
     """Returns when this member has caught up."""
@@ -311,7 +312,7 @@ class Registrations:
         found = look(self._tree, caller.machines, id)
         if found is None:
             await self._sync()
-            await self._until_free()
+            await self._step_runner.until_free()
             found = look(self._tree, caller.machines, id)
         return found
 
@@ -331,7 +332,7 @@ class Registrations:
         the machine has: that one would lose its check."""
         admitted = []
         for check in checks:
-            await self._until_free()
+            await self._step_runner.until_free()
             other = self._catalog.find_check(self._tree, caller.machines, check.id)
             if other is not None and other.owner in caller.machines and other.id != id:
                 raise bad_request(
@@ -367,21 +368,9 @@ class Registrations:
     ) -> None:
         deadline = monotonic_ms() + PATIENCE_MS
         while True:
-            await self._until_free()
-            tree = self._tree
-            if not may_change(tree, service, caller.identities):
-                raise refusal_of(ErrorCode.NO_AUTH)
-            before = self._catalog.record(tree, path)
-            after = edit(before)
-            if before is None and after is None:
-                return
-            planner = Planner(tree, self._catalog, service, has_user=caller.has_user)
-            if after is None:
-                assert before is not None
-                plan = planner.remove(before)
-            else:
-                plan = planner.change(before, after, heard)
+            await self._step_runner.until_free()
             try:
+                plan = await self._plan(caller, service, path, edit, heard)
                 await self._carry_out(plan, caller.identities)
                 return
             except ZkError as why:
@@ -391,6 +380,29 @@ class Registrations:
                 raise refusal_of(ErrorCode.CONNECTION_LOSS)
             await asyncio.sleep(PAUSE_S)
             await self._sync()
+
+    async def _plan(
+        self,
+        caller: Caller,
+        service: Service,
+        path: str,
+        edit: Callable[[Service | None], Service | None],
+        heard: str,
+    ) -> Plan:
+        """Raises ZkError if a long registration changes while it is encoded in steps."""
+        tree = self._tree
+        if not may_change(tree, service, caller.identities):
+            raise refusal_of(ErrorCode.NO_AUTH)
+        znode, before = tree.nodes.get(path), self._catalog.record(tree, path)
+        after = edit(before)
+        planner = Planner(tree, self._catalog, service, has_user=caller.has_user)
+        if after is None:
+            return Plan() if before is None else planner.remove(before)
+        form = self._catalog.form_of(tree, service.name)
+        wanted = await self._step_runner.finish(encode(after, form))
+        if self._tree is not tree or tree.nodes.get(path) is not znode:
+            raise ZkError(ErrorCode.BAD_VERSION)
+        return planner.change(before, wanted, heard)
 
     async def _carry_out(self, plan: Plan, identities: Identities) -> None:
         if not plan.operations and not plan.session:
@@ -406,11 +418,11 @@ class Registrations:
             requests.append((OpCode.CLOSE_SESSION, None))
         await send_requests(self._driver, login, requests)
         for session in plan.closes:
-            await self._until_free()
+            await self._step_runner.until_free()
             with suppress(ZkError):  # it is gone, or ends with its timeout
                 login = self._resume(session, identities)
                 await send_requests(self._driver, login, [(OpCode.CLOSE_SESSION, None)])
-        await self._until_free()
+        await self._step_runner.until_free()
         # The watch tells it, too, but perhaps after the answer to this client.
         for _, operation in plan.operations:
             self._catalog.note(self._tree, operation.path)
@@ -470,10 +482,9 @@ def renew(before: Service, asked: Service, *, replaces: bool) -> Service:
 
 def with_checks(service: Service, *others: Service | None) -> Service:
     """The service with the checks of the others; the last one counts."""
-    for other in others:
-        for check in other.checks if other is not None else ():
-            service = service.with_check(check)
-    return service
+    owners = [each for each in (service, *others) if each is not None]
+    checks = {check.id: check for each in owners for check in each.checks}
+    return attrs.evolve(service, checks=tuple(checks.values()))
 
 
 def without_check(before: Service | None, id: str) -> Service | None:
