@@ -20,20 +20,20 @@ _HEAD_BYTES: Final = 13
 assert _ENTRY.size == _HEAD_BYTES
 
 
-def encode_entries(head: bytes, entries: Sequence[tuple[int, int, bytes]]) -> bytes:
-    """`head`, and behind it the entries: (zxid, kind, data)."""
+def encode_entries(head: bytes, entries: Sequence[tuple[int, int, bytes]]) -> list[bytes]:
+    """`head`, and behind it the entries: (zxid, kind, data).  The caller joins the parts."""
     parts = [head]
     for zxid, kind, data in entries:
         parts.append(_pack_entry(zxid, kind, len(data)))
         parts.append(data)
-    return b"".join(parts)
+    return parts
 
 
-def decode_entries(body: bytes, pos: int) -> list[tuple[int, int, bytes]]:
-    """The entries from `pos` to the end; RemoteProtocolError if they do not end there."""
+def decode_entries(body: bytes, pos: int, stop: int) -> list[tuple[int, int, bytes]]:
+    """The entries from `pos` to `stop`; RemoteProtocolError if they do not end there."""
     entries: list[tuple[int, int, bytes]] = []
     at: i64 = pos
-    end: i64 = len(body)
+    end: i64 = stop
     while at < end:
         if end - at < _HEAD_BYTES:
             raise RemoteProtocolError("Propose ends within an entry")

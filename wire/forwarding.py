@@ -234,16 +234,18 @@ def _fits(value: object, kind: type | range) -> bool:
 
 def _pack_forward(message: Forward) -> bytes:
     places: dict[Identities, int] = {}
-    writes = BytesWriter()
+    parts = [b""]  # joined in the end, so that a long body is copied once
     for each in message.writes:
         body: bytes = b"" if each.body is None else each.body.encode()
-        write_i64_be(writes, each.number)
-        write_i32_be(writes, each.opcode)
-        write_i64_be(writes, each.session)
-        write_i32_be(writes, each.cxid)
-        write_i32_be(writes, places.setdefault(each.identities, len(places)))
-        write_i32_be(writes, len(body))
-        writes.write(body)
+        head = BytesWriter()
+        write_i64_be(head, each.number)
+        write_i32_be(head, each.opcode)
+        write_i64_be(head, each.session)
+        write_i32_be(head, each.cxid)
+        write_i32_be(head, places.setdefault(each.identities, len(places)))
+        write_i32_be(head, len(body))
+        parts.append(head.getvalue())
+        parts.append(body)
     out = BytesWriter()
     out.write(_FORWARD)
     write_u64_be(out, message.incarnation)
@@ -253,7 +255,8 @@ def _pack_forward(message: Forward) -> bytes:
         for scheme, name in identities:
             write_ustring(out, scheme)
             write_ustring(out, name)
-    return out.getvalue() + writes.getvalue()
+    parts[0] = out.getvalue()
+    return b"".join(parts)
 
 
 def _unpack_forward(data: bytes) -> Forward:

@@ -20,8 +20,10 @@ from zkpy.wire.peer import (
     TYPES,
     Hello,
     Login,
+    Propose,
     check_version,
-    encode_message,
+    decode_propose,
+    encode_pieces,
 )
 
 
@@ -66,11 +68,15 @@ class PeerConnection:
 
     def send(self, message: object) -> bytes:
         """The frame of a message; the first one has to be Hello."""
+        return b"".join(self.send_pieces(message))
+
+    def send_pieces(self, message: object) -> list[bytes]:
+        """The same without a copy of long data."""
         if self.phase is Phase.ERROR or type(message) not in self._says:
             raise LocalProtocolError(f"the {self.side.value} may not send {type(message).__name__}")
         if self._says is _HELLO_FIRST:
             self._says = _SAYS[self.side]
-        return encode_message(message)
+        return encode_pieces(message)
 
     def receive_data(self, data: bytes) -> list[object]:
         """All messages that these bytes complete, the other side's Hello first."""
@@ -106,14 +112,14 @@ class PeerConnection:
             if end > size or not 0 < length <= limit:
                 self._buffer.check(length)
                 break
-            messages.append(self._decode(number, data[pos + FRAME.size : end]))
+            messages.append(self._decode(number, data, pos + FRAME.size, end))
             pos = end
             if one:
                 break
         self._buffer.keep(data, pos)
         return messages
 
-    def _decode(self, number: int, body: bytes) -> object:
+    def _decode(self, number: int, data: bytes, pos: int, end: int) -> object:
         cls = TYPES.get(number)
         if cls is Login:
             raise RemoteProtocolError("a login by SASL: compare quorum.auth.* on both servers")
@@ -121,7 +127,9 @@ class PeerConnection:
             name = cls.__name__ if cls else f"message {number}"
             wanted = ", expected Hello" if self.phase is Phase.HELLO else ""
             raise RemoteProtocolError(f"the {self.side.value} received {name}{wanted}")
-        message = DECODERS[cls](body)
+        if cls is Propose:
+            return decode_propose(data, pos, end)
+        message = DECODERS[cls](data[pos:end])
         if isinstance(message, Hello):
             self._accept(message)
         return message

@@ -60,6 +60,8 @@ PROTOCOL_VERSION: Final = 3
 OLDEST_VERSION: Final = 3
 NO_CLUSTER: Final = bytes(16)
 NO_VOTE: Final = -1
+LONG_BYTES: Final = 256 * 1024
+"""So many are sent without a copy: one into new memory takes 1 to 3 ms a megabyte."""
 Mark = tuple[int, int]
 """zxid and chain value there."""
 
@@ -342,10 +344,10 @@ def _checks_of(cls: type) -> list[Callable[[object], bool]]:
     return [CHECKS[hints[field.name]] for field in attrs.fields(cls)]
 
 
-def _encode_fields(message: Any) -> bytes:
+def _encode_fields(message: Any) -> list[bytes]:
     # attrs.astuple would copy nested values.
     values = [getattr(message, field.name) for field in attrs.fields(type(message))]
-    return cbor2.dumps(values)
+    return [cbor2.dumps(values)]
 
 
 def _fields_decoder(cls: type) -> Callable[[bytes], object]:
@@ -372,16 +374,18 @@ def _decode_ack_epoch(body: bytes) -> object:
     return message
 
 
-def _encode_propose(message: Propose) -> bytes:
+def _encode_propose(message: Propose) -> list[bytes]:
     head = _PROPOSE.pack(message.committed, message.digest_zxid, message.digest, message.chain)
     return encode_entries(head, message.entries)
 
 
-def _decode_propose(body: bytes) -> object:
-    if len(body) < _PROPOSE.size:
+def decode_propose(data: bytes, pos: int, end: int) -> Propose:
+    """The body between `pos` and `end`.  It is not cut out first, since it may be long."""
+    if end - pos < _PROPOSE.size:
         raise RemoteProtocolError("Propose is too short")
-    committed, digest_zxid, digest, chain = _PROPOSE.unpack_from(body)
-    return Propose(committed, digest_zxid, digest, chain, decode_entries(body, _PROPOSE.size))
+    committed, digest_zxid, digest, chain = _PROPOSE.unpack_from(data, pos)
+    entries = decode_entries(data, pos + _PROPOSE.size, end)
+    return Propose(committed, digest_zxid, digest, chain, entries)
 
 
 def _fixed_decoder(cls: type, layout: struct.Struct) -> Callable[[bytes], object]:
@@ -393,27 +397,27 @@ def _fixed_decoder(cls: type, layout: struct.Struct) -> Callable[[bytes], object
     return decode
 
 
-ENCODERS: Final[dict[type, Callable[[Any], bytes]]] = {
+ENCODERS: Final[dict[type, Callable[[Any], list[bytes]]]] = {
     **dict.fromkeys(TYPES.values(), _encode_fields),
     Propose: _encode_propose,
-    Commit: lambda m: _COMMIT.pack(m.committed, m.digest_zxid, m.digest),
-    Ack: lambda m: _ZXID.pack(m.zxid),
-    SnapChunk: lambda m: m.data,
-    ReplicaMessage: lambda m: m.data,
+    Commit: lambda m: [_COMMIT.pack(m.committed, m.digest_zxid, m.digest)],
+    Ack: lambda m: [_ZXID.pack(m.zxid)],
+    SnapChunk: lambda m: [m.data],
+    ReplicaMessage: lambda m: [m.data],
 }
 _DECODE_ACK_EPOCH: Final = _fields_decoder(AckEpoch)
 _BY_HAND: Final[dict[type, Callable[[bytes], object]]] = {
     AckEpoch: _decode_ack_epoch,
-    Propose: _decode_propose,
     Commit: _fixed_decoder(Commit, _COMMIT),
     Ack: _fixed_decoder(Ack, _ZXID),
     SnapChunk: SnapChunk,
     ReplicaMessage: ReplicaMessage,
 }
-_BY_FIELDS: Final = [cls for cls in TYPES.values() if cls not in _BY_HAND]
+_BY_FIELDS: Final = [cls for cls in TYPES.values() if cls not in (*_BY_HAND, Propose)]
 DECODERS: Final[dict[type, Callable[[bytes], object]]] = _BY_HAND | {
     cls: _fields_decoder(cls) for cls in _BY_FIELDS
 }
+"""For all but Propose."""
 _NUMBERS: Final = {cls: number for number, cls in TYPES.items()}
 
 
@@ -427,10 +431,18 @@ def check_version(version: int) -> None:
 
 
 def encode_message(message: object) -> bytes:
-    """One whole frame, which can be sent on several links."""
+    """One whole frame."""
+    return b"".join(encode_pieces(message))
+
+
+def encode_pieces(message: object) -> list[bytes]:
+    """One frame, which can be sent on several links.  Long data at its end are a second piece."""
     cls = type(message)
-    body = ENCODERS[cls](message)
-    return FRAME.pack(len(body) + 1, _NUMBERS[cls]) + body
+    parts = ENCODERS[cls](message)
+    long = parts.pop() if len(parts[-1]) >= LONG_BYTES else b""
+    body = b"".join(parts)
+    first = FRAME.pack(len(body) + len(long) + 1, _NUMBERS[cls]) + body
+    return [first, long] if long else [first]
 
 
 # --- election datagrams

@@ -98,12 +98,12 @@ def pack(kind: int, body: bytes = b"") -> bytes:
 
 
 def pack_entries(digest: int, entries: Sequence[tuple[int, int, bytes]]) -> bytes:
-    return pack(Kind.ENTRIES, encode_entries(DIGEST.pack(digest), entries))
+    return pack(Kind.ENTRIES, b"".join(encode_entries(DIGEST.pack(digest), entries)))
 
 
 def unpack_entries(body: bytes) -> tuple[int, list[tuple[int, int, bytes]]]:
     """The digest, and (zxid, kind, data) of each entry."""
-    return DIGEST.unpack_from(body)[0], decode_entries(body, DIGEST.size)
+    return DIGEST.unpack_from(body)[0], decode_entries(body, DIGEST.size, len(body))
 
 
 class Frames:

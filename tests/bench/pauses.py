@@ -16,6 +16,7 @@ import statistics
 import struct
 import tempfile
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
@@ -312,6 +313,20 @@ def large_reads(run):
             read_reply(replies)
 
 
+def large_writes(run):
+    """A client of each of three members creates znodes of a megabyte, four at a time."""
+    run.start(voters=3)
+
+    def create(server):
+        paths = [f"/{server.port}-{number}" for number in range(50)]
+        with Session(f"{HOST}:{server.port}") as session:
+            creates = (CreateRequest(path, bytes(1_000_000), list(OPEN_ACL), 0) for path in paths)
+            session.ask_many(OpCode.CREATE, creates)
+
+    with run.measured(), ThreadPoolExecutor(3) as threads:
+        list(threads.map(create, run.peer.servers))
+
+
 def encode(opcode, body):
     payload = struct.pack(">ii", 1, opcode) + body.encode()
     return struct.pack(">i", len(payload)) + payload
@@ -347,6 +362,7 @@ CASES = {
     "wchc-readers": partial(watches, "wchc", 1),
     "wchp-readers": partial(watches, "wchp", 1),
     "large-reads": large_reads,
+    "large-writes": large_writes,
 }
 
 

@@ -337,7 +337,7 @@ async def test_a_slow_large_read_is_the_last_one_of_its_loop_turn(monkeypatch, h
 
 async def test_frame_for_several_links_is_encoded_once(monkeypatch):
     encoded = []
-    plain = PeerConnection.send
+    plain = PeerConnection.send_pieces
 
     def send(self, message):
         encoded.append(message)
@@ -348,7 +348,7 @@ async def test_frame_for_several_links_is_encoded_once(monkeypatch):
         one = it.members[1]
         await one.inputs.until(("up", 2), ("up", 3))
         info = LeaderInfo(4, bytes(16), True)
-        monkeypatch.setattr(PeerConnection, "send", send)
+        monkeypatch.setattr(PeerConnection, "send_pieces", send)
         one.peers.send([(2, info), (3, info)])
         want = encode_message(one.hello) + encode_message(info)
         for reader, _ in links:
@@ -358,8 +358,8 @@ async def test_frame_for_several_links_is_encoded_once(monkeypatch):
 
 def test_a_long_frame_is_sent_in_its_turn_without_a_copy():
     peers, link = Member(1, {1: 2888}, Limits()).peers, Mock()
-    link.wire.send = lambda frame: frame
-    peers.up[2], long = link, bytes(peers_module.LONG_FRAME_BYTES)
-    peers.send([(2, frame) for frame in (b"a", b"b", long, long, b"c", b"d")])
+    link.wire.send_pieces = lambda frame: frame
+    peers.up[2], long = link, bytes(peers_module.LONG_BYTES)
+    peers.send([(2, frame) for frame in ([b"a"], [b"b", long], [long], [b"c"], [b"d"])])
     written = [call.args[0] for call in link.write.call_args_list]
     assert written == [b"ab", long, long, b"cd"] and written[1] is long

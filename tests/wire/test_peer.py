@@ -13,6 +13,7 @@ from zkpy.wire.peer import (
     FRAME,
     LEADER_SAYS,
     LEARNER_SAYS,
+    LONG_BYTES,
     NO_CLUSTER,
     NOTIFICATION_BYTES,
     OLDEST_VERSION,
@@ -43,6 +44,7 @@ from zkpy.wire.peer import (
     decode_notification,
     encode_message,
     encode_notification,
+    encode_pieces,
 )
 
 CLUSTER = bytes(range(16))
@@ -123,6 +125,26 @@ def test_messages_behind_a_hello_wait_until_asked_for(step):
     assert hello == HELLO
     received = connection.receive_data(b"")
     assert received + connection.receive_data(data[pos:]) == FROM_LEADER
+
+
+def test_long_data_at_the_end_of_a_frame_are_not_copied():
+    long = b"x" * LONG_BYTES
+    for message in (
+        Propose(1, 0, 0, 9, [(2, 0, b"short"), (3, 0, long)]),
+        ReplicaMessage(long),
+        SnapChunk(long),
+    ):
+        first, second = encode_pieces(message)
+        assert second is long
+        assert opened(Side.LEARNER).receive_data(2 * (first + second)) == [message, message]
+
+
+@pytest.mark.parametrize("kept", [10, 30, 44])
+def test_a_propose_that_is_cut_short_takes_nothing_of_the_next_frame(kept):
+    frame = encode_message(Propose(1, 0, 0, 9, [(2, 0, b"value")]))
+    cut = FRAME.pack(1 + kept, frame[4]) + frame[FRAME.size :][:kept]
+    with pytest.raises(RemoteProtocolError, match="Propose"):
+        opened(Side.LEARNER).receive_data(cut + frame)
 
 
 def test_the_first_message_has_to_be_a_hello():

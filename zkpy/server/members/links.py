@@ -33,7 +33,7 @@ from zkpy.server.sockets import Place, keep_alive, plain_host
 from zkpy.wire.errors import RemoteProtocolError
 from zkpy.wire.link import PeerConnection, Phase, Side
 from zkpy.wire.other_protocols import recognize
-from zkpy.wire.peer import Hello
+from zkpy.wire.peer import LONG_BYTES, Hello
 
 log = logging.getLogger("zkpy.server")
 
@@ -44,8 +44,6 @@ REDIAL_MIN_S: Final = 0.05
 REDIAL_MAX_S: Final = 1.0
 STRANGERS_MAX: Final = 64
 """Accepted connections without a Hello."""
-LONG_FRAME_BYTES: Final = 256 * 1024
-"""Such a frame is not joined with others: a copy into new memory takes 1 to 3 ms a megabyte."""
 LARGE_READ_BYTES: Final = 64 * 1024
 SLOW_READ_NS: Final = 1_000_000
 """After a large read that took so long, clients get a turn.  uvloop would go on for up to 8 MB,
@@ -127,23 +125,24 @@ class Peers:
     # --- from the driver --------------------------------------------------------
 
     def send(self, messages: Sequence[tuple[int, object]]) -> None:
-        """Send messages with one write per link, and one for each long frame.  A message for
+        """Send messages with one write per link, and one for each long piece.  A message for
         several links is encoded once."""
         frames: dict[int, list[bytes]] = {}
-        made: dict[int, bytes] = {}
+        made: dict[int, list[bytes]] = {}
         for sid, message in messages:
             link = self.up.get(sid)
             if link is None:
                 continue
-            frame = made.get(id(message))
-            if frame is None:
-                frame = made[id(message)] = link.wire.send(message)
-            if len(frame) < LONG_FRAME_BYTES:
-                frames.setdefault(sid, []).append(frame)
-                continue
-            if sid in frames:
-                link.write(b"".join(frames.pop(sid)))
-            link.write(frame)
+            pieces = made.get(id(message))
+            if pieces is None:
+                pieces = made[id(message)] = link.wire.send_pieces(message)
+            for piece in pieces:
+                if len(piece) < LONG_BYTES:
+                    frames.setdefault(sid, []).append(piece)
+                    continue
+                if sid in frames:
+                    link.write(b"".join(frames.pop(sid)))
+                link.write(piece)
         for sid, parts in frames.items():
             self.up[sid].write(parts[0] if len(parts) == 1 else b"".join(parts))
 
