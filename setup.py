@@ -52,6 +52,8 @@ COMPILED = (
     "zkpy/state/*.py",
     "zkpy/state/*/*.py",
     "zkpy/storage/record.py",
+    "zkpy/storage/txnlog.py",
+    "zkpy/storage/uring.py",
     "zkpy/wire/buffers.py",
     "zkpy/wire/client.py",
     "zkpy/wire/entries.py",

@@ -16,11 +16,9 @@ changes gained nothing, or cost more than they gained:
 - polling for the end of a sync: writes 5 to 8 % faster, but a processor never rests
 - `TCP_CORK`, `TCP_DEFER_ACCEPT`, other congestion control, an epoll set of its own: no gain
 - `O_DIRECT` with a separate sync, `O_DSYNC` through the cache: 2 % each (together they are in use)
-- a batch that leaves amid a round of reads, so that the disk works meanwhile: 3 % at most, for
-  8 % more processor time
+- replies written to the socket without the transport, a denser heap: no gain
 - huge pages for heap or code, `sched_setattr`: no gain
-- `-flto`, `-march=native`, profile-guided compilation, compiled storage: 1 to 4 %; building takes
-  three times as long
+- `-flto`, `-march=native`, profile-guided compilation: 1 to 4 %; building takes three times as long
 - zeros in the first log file from its creation: setData 8 % slower while the second is filled
 - sessions that do not wait for a batch: - 8 % on a fast disk, + 6 to + 12 % on a slow one
 """

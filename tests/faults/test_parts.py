@@ -154,7 +154,8 @@ def refuse(error):
 
 def test_a_damaged_log_is_refused(tmp_path):
     fs = OsFileSystem()
-    log = TxnLog(fs, str(tmp_path), 1, 1 << 16, refuse, nullcontext()).create(0, CHAIN_START)
+    log = TxnLog(fs, str(tmp_path), 1, 1 << 16, 1 << 14, refuse, nullcontext())
+    log.create(0, CHAIN_START)
     log.close()
     assert record.read_log(tmp_path) == MemberLog()
     segment = next(tmp_path.iterdir())

@@ -491,6 +491,7 @@ def test_a_short_write_of_the_kernel_is_not_durable(tmp_path):
     kernel.close()
 
 
+@pytest.mark.patches
 def test_io_uring_may_be_missing_or_too_old(monkeypatch):
     with monkeypatch.context() as older:
         older.setattr(uring, "_NEEDED", 1 << 31)
@@ -501,6 +502,7 @@ def test_io_uring_may_be_missing_or_too_old(monkeypatch):
     assert KernelSync.open() is None
 
 
+@pytest.mark.patches
 def test_a_refused_ring_leaves_no_descriptor_open(monkeypatch):
     def held():
         """Rings: what other tests left may close its sockets meanwhile."""

@@ -18,7 +18,7 @@ from zkpy.effects import (
 )
 from zkpy.errors import StorageError
 from zkpy.simulator.memfs import MemFile, MemFileSystem
-from zkpy.storage import OsFileSystem, Storage, StorageOptions, txnlog
+from zkpy.storage import OsFileSystem, Storage, StorageOptions
 from zkpy.storage.fs import TEMP_SUFFIX
 from zkpy.storage.segments import segment_bases, segment_name
 from zkpy.storage.txnlog import SPARE_NAME
@@ -26,11 +26,6 @@ from zkpy.storage.txnlog import SPARE_NAME
 GENERATION = f"{DATA_DIR}/gen-0001"
 SPARE = f"{GENERATION}/{SPARE_NAME}"
 SLICES = 4
-
-
-@pytest.fixture(autouse=True)
-def small_slices(monkeypatch):
-    monkeypatch.setattr(txnlog, "SLICE_BYTES", SMALL.segment_bytes // SLICES)
 
 
 @attrs.define
@@ -46,7 +41,8 @@ class Log:
 
     def __attrs_post_init__(self):
         # A real lock: taking it twice hangs the test.
-        self.options = attrs.evolve(self.options, lock=threading.Lock())
+        slice_bytes = SMALL.segment_bytes // SLICES
+        self.options = attrs.evolve(self.options, lock=threading.Lock(), slice_bytes=slice_bytes)
         self.storage, _ = open_storage(self.fs, options=self.options)
         self.storage.execute(DiskBatch(1, [WriteIdentity(IDENTITY)]))
         self.fs.observe = lambda call: self.written.append((call.operation, call.path))
@@ -416,11 +412,8 @@ def test_two_threads_do_not_write_the_same_slice(log):
     assert log.slices == 1
 
 
-def test_a_spare_segment_works_on_a_real_file_system(tmp_path, monkeypatch):
-    monkeypatch.setattr(
-        txnlog, "SLICE_BYTES", 100_000
-    )  # not a multiple of the pieces that are written
-    options = StorageOptions(segment_bytes=1 << 20)
+def test_a_spare_segment_works_on_a_real_file_system(tmp_path):
+    options = StorageOptions(segment_bytes=1 << 20, slice_bytes=100_000)  # no whole blocks
     storage, _ = Storage.open(OsFileSystem(), str(tmp_path), None, options)
     storage.execute(DiskBatch(1, [WriteIdentity(IDENTITY)]))
     history = []

@@ -23,8 +23,6 @@ from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, closing
 from typing import Final, Self
 
-import attrs
-
 from zkpy.effects import Append
 from zkpy.errors import StorageError
 from zkpy.storage import record
@@ -36,68 +34,76 @@ from zkpy.storage.segments import segment_name
 
 SPARE_NAME: Final = "log-spare" + TEMP_SUFFIX
 """The next segment, full of zeros; a start removes it like every temp file."""
-SLICE_BYTES: Final = 256 * 1024
-"""Zeros written at a time.  A sync of the log may wait for them, 0.6 ms.  With 1 MiB it waits 2 ms,
-which raises the p99 of 64 writers by a third; smaller slices gain nothing more."""
 _ZEROS_MAX: Final = 64 * 1024
 """The most zeros that a batch writes after itself."""
 
 
-@attrs.define
 class Write:
     """Whole blocks that make a batch durable once they are durable there.
 
     The first one begins with the end of the batch before, which the system's cache would write
     again as well."""
 
-    file: File
-    descriptor: int | None
-    """See `File.open_durable`."""
-    offset: int
-    data: bytes
+    def __init__(self, file: File, descriptor: int | None, offset: int, data: bytes) -> None:
+        self.file = file
+        self.descriptor = descriptor
+        """See `File.open_durable`."""
+        self.offset = offset
+        self.data = data
 
 
-@attrs.define(eq=False)
 class TxnLog:
     """The log being written: one open segment, appended to batch by batch.
 
     `create` or `resume` has to be called first."""
 
-    fs: FileSystem
-    directory: str
-    generation: int
-    segment_bytes: int
-    _wait_for_room: Callable[[OSError], None]
-    """Called with the error of a write: returns if it is to be repeated, or raises the error."""
-    _spare_lock: AbstractContextManager[object]
-    """Guards the fields of the spare segment; not held while a slice is written."""
-    last: int = attrs.field(init=False)
+    last: int
     """Zxid of the last durable entry."""
-    chain: int = attrs.field(init=False)
-    _file: File = attrs.field(init=False)
-    _descriptor: int | None = attrs.field(init=False)
-    _salt: int = attrs.field(init=False)
-    _end: int = attrs.field(init=False)
-    _block: bytes = attrs.field(init=False)
+    chain: int
+    _file: File
+    _descriptor: int | None
+    _salt: int
+    _end: int
+    _block: bytes
     """The bytes before `_end` in its block."""
-    _committed: int = 0
-    """The highest commit watermark written."""
-    _written: int = 0
-    """The end of the space in this segment that was written before, if only with zeros."""
-    _begun: tuple[Append, bytes, bytes] | None = None
-    """The batch that is being written, its header and its payload."""
-    _spare: File | None = None
-    """The next segment, being prepared."""
-    _filled: int = 0
-    """How many bytes of it are written; all of them, durably, once it is `_ready`."""
-    _ready: bool = False
-    _refused: bool = False
-    """There was no room for it; the next try comes with the next segment."""
-    _stopped: bool = False
-    """It is not filled further, and becomes the next segment as it is."""
-    _busy: bool = False
-    """A slice is being written: only the thread that writes it may close the file."""
-    _closed: bool = False
+
+    def __init__(
+        self,
+        fs: FileSystem,
+        directory: str,
+        generation: int,
+        segment_bytes: int,
+        slice_bytes: int,
+        wait_for_room: Callable[[OSError], None],
+        spare_lock: AbstractContextManager[object],
+    ) -> None:
+        self.fs = fs
+        self.directory = directory
+        self.generation = generation
+        self.segment_bytes = segment_bytes
+        self._slice_bytes = slice_bytes
+        self._wait_for_room = wait_for_room
+        """Called with the error of a write: returns if it is to be repeated, or raises it."""
+        self._spare_lock = spare_lock
+        """Guards the fields of the spare segment; not held while a slice is written."""
+        self._committed = 0
+        """The highest commit watermark written."""
+        self._written = 0
+        """The end of the space in this segment that was written before, if only with zeros."""
+        self._begun: tuple[Append, bytes, bytes] | None = None
+        """The batch that is being written, its header and its payload."""
+        self._spare: File | None = None
+        """The next segment, being prepared."""
+        self._filled = 0
+        """How many bytes of it are written; all of them, durably, once it is `_ready`."""
+        self._ready = False
+        self._refused = False
+        """There was no room for it; the next try comes with the next segment."""
+        self._stopped = False
+        """It is not filled further, and becomes the next segment as it is."""
+        self._busy = False
+        """A slice is being written: only the thread that writes it may close the file."""
+        self._closed = False
 
     def create(self, base: int, chain: int) -> Self:
         """Make an empty log that begins after (`base`, `chain`); durable on return."""
@@ -248,7 +254,7 @@ class TxnLog:
             return self._spare
 
     def _fill(self, spare: File) -> None:
-        pos, size = self._filled, min(SLICE_BYTES, self.segment_bytes - self._filled)
+        pos, size = self._filled, min(self._slice_bytes, self.segment_bytes - self._filled)
         if not pos:
             spare.preallocate(self.segment_bytes)
         spare.write_zeros(pos, size)

@@ -26,9 +26,7 @@ import struct
 import sys
 from collections.abc import Callable
 from functools import partial
-from typing import Final, Self
-
-import attrs
+from typing import Final
 
 WRITE_BYTES_MAX: Final = 1024 * 1024
 """The size of the buffer from which the kernel writes."""
@@ -71,38 +69,36 @@ UNTRIED: Final = frozenset(
 errors of the file, as pwrite returns them."""
 
 
-@attrs.define(frozen=True)
-class _Layout:
-    """Where things lie in the mapped rings, in bytes."""
-
-    sq_tail: int
-    cq_head: int
-    cq_tail: int
-    cq_entries: int
-    cq_results: int
-
-
-@attrs.define(eq=False)
 class KernelSync:
     """One durable write at a time."""
 
-    event: int
-    """The ring's descriptor: readable while there is a result."""
-    _submit: Callable[[], int]
-    """Gives the kernel the entry; returns 1 if it took it."""
-    _shared: mmap.mmap
-    _entry: mmap.mmap
-    _layout: _Layout
-    _buffer: mmap.mmap
-    """The bytes that the kernel is writing.  It begins with a page, as direct I/O demands."""
-    _address: int
-    _submitted: int = 0
-    """Entries so far, which is the end of the submission ring."""
-    _taken: int = 0
-    """Results so far, which is the beginning of the completion ring."""
+    def __init__(self, ring: int, params: tuple[int, ...]) -> None:
+        """Use `open`."""
+        cq_entries, features = params[1], params[5]
+        sq, cq = params[10:20], params[20:30]
+        if features & _NEEDED != _NEEDED:
+            raise OSError(errno.ENOSYS, "io_uring is too old")
+        self.event = ring
+        """The ring's descriptor: readable while there is a result."""
+        self._submit = _system_call(_ENTER, ring, 1, 0, 0, None, 0)
+        """Gives the kernel the entry; returns 1 if it took it."""
+        self._sq_tail, self._cq_head, self._cq_tail, self._cq_results = sq[1], cq[0], cq[1], cq[5]
+        """Where these lie in the mapped rings, in bytes."""
+        self._cq_entries = cq_entries
+        size = max(sq[6] + _U32.size, cq[5] + _RESULT.size * cq_entries)
+        self._shared = mmap.mmap(ring, size, mmap.MAP_SHARED)
+        self._entry = mmap.mmap(ring, _ENTRY.size, mmap.MAP_SHARED, offset=_SQES_AT)
+        _U32.pack_into(self._shared, sq[6], 0)  # the one place of the ring has the one entry
+        self._buffer = mmap.mmap(-1, WRITE_BYTES_MAX)
+        """The bytes that the kernel is writing.  It begins with a page, as direct I/O demands."""
+        self._address = ctypes.addressof(ctypes.c_char.from_buffer(self._buffer))
+        self._submitted = 0
+        """Entries so far, which is the end of the submission ring."""
+        self._taken = 0
+        """Results so far, which is the beginning of the completion ring."""
 
-    @classmethod
-    def open(cls) -> Self | None:
+    @staticmethod
+    def open() -> "KernelSync | None":
         """None if the kernel has no io_uring for this process."""
         if not sys.platform.startswith(_SYSTEM):
             return None
@@ -111,26 +107,10 @@ class KernelSync:
         if ring < 0:
             return None
         try:
-            return cls._map(ring, _PARAMS.unpack(params.raw))
+            return KernelSync(ring, _PARAMS.unpack(params.raw))
         except OSError:
             os.close(ring)
             return None
-
-    @classmethod
-    def _map(cls, ring: int, params: tuple[int, ...]) -> Self:
-        cq_entries, features = params[1], params[5]
-        sq, cq = params[10:20], params[20:30]
-        if features & _NEEDED != _NEEDED:
-            raise OSError(errno.ENOSYS, "io_uring is too old")
-        layout = _Layout(sq[1], cq[0], cq[1], cq_entries, cq[5])
-        size = max(sq[6] + _U32.size, cq[5] + _RESULT.size * cq_entries)
-        shared = mmap.mmap(ring, size, mmap.MAP_SHARED)
-        entry = mmap.mmap(ring, _ENTRY.size, mmap.MAP_SHARED, offset=_SQES_AT)
-        _U32.pack_into(shared, sq[6], 0)  # the one place of the ring has the one entry
-        buffer = mmap.mmap(-1, WRITE_BYTES_MAX)
-        address = ctypes.addressof(ctypes.c_char.from_buffer(buffer))
-        submit = _system_call(_ENTER, ring, 1, 0, 0, None, 0)
-        return cls(ring, submit, shared, entry, layout, buffer, address)
 
     @property
     def busy(self) -> bool:
@@ -147,23 +127,23 @@ class KernelSync:
             self._entry, 0, _WRITE, _BY_WORKER, 0, descriptor, offset, self._address, size, 0, size
         )
         submitted = (self._submitted + 1) & _U32_MAX
-        _U32.pack_into(self._shared, self._layout.sq_tail, submitted)
+        _U32.pack_into(self._shared, self._sq_tail, submitted)
         if self._submit() != 1:
-            _U32.pack_into(self._shared, self._layout.sq_tail, self._submitted)
+            _U32.pack_into(self._shared, self._sq_tail, self._submitted)
             return False
         self._submitted = submitted
         return True
 
     def take(self) -> tuple[bool, OSError | None]:
         """(whether the write has ended, its error)."""
-        layout, shared = self._layout, self._shared
-        (end,) = _U32.unpack_from(shared, layout.cq_tail)
+        shared = self._shared
+        (end,) = _U32.unpack_from(shared, self._cq_tail)
         if end == self._taken:
             return False, None
-        at = self._taken & (layout.cq_entries - 1)
-        size, result = _RESULT.unpack_from(shared, layout.cq_results + at * _RESULT.size)
+        at = self._taken & (self._cq_entries - 1)
+        size, result = _RESULT.unpack_from(shared, self._cq_results + at * _RESULT.size)
         self._taken = end
-        _U32.pack_into(shared, layout.cq_head, end)
+        _U32.pack_into(shared, self._cq_head, end)
         if result == size:
             return True, None
         code = -result if result < 0 else errno.ECANCELED
