@@ -6,8 +6,11 @@ import pytest
 
 from tests.etcd.test_long_messages import finish, nested, put, start
 from zkpy.etcd import auth, users
+from zkpy.etcd.leases import LISTED_AT_ONCE
 from zkpy.etcd.users import Ranges
 from zkpy.state.keys.keyspaces import ETCD, ETCD_AUTH
+from zkpy.state.keys.row import pack
+from zkpy.state.keys.table import Table
 from zkpy.wire.etcd import (
     CompactionRequest,
     Compare,
@@ -133,6 +136,22 @@ def test_a_lease_with_foreign_keys_is_out_of_reach(scene, anna):
     assert stream.status == DENIED
 
 
+def test_each_part_of_a_long_list_of_leases_needs_permission(scene, anna):
+    count = 2 * LISTED_AT_ONCE + 1
+    for lease in range(1, count + 1):
+        scene.api.write(LeaseGrantRequest(ID=lease, TTL=100))
+    scene.ask("Put", PutRequest(key=b"r", lease=1))
+    assert len(scene.ask("LeaseLeases", token=anna).leases) == count
+    scene.ask("Put", PutRequest(key=b"secret", lease=count))
+    assert scene.ask("LeaseLeases", token=anna) == DENIED
+
+
+def test_only_users_that_ask_are_decoded(scene, anna):
+    scene.ask("RoleAdd", AuthRoleAddRequest(name="new"))
+    assert scene.ask("Range", RangeRequest(key=b"r"), token=anna).header
+    assert list(scene.api.users._users) == ["anna"]
+
+
 def test_leases_need_a_user(scene, anna):
     assert scene.ask("LeaseGrant", LeaseGrantRequest(ID=5, TTL=100), token="") == EMPTY
     assert scene.ask("LeaseGrant", LeaseGrantRequest(ID=5, TTL=100), token=anna).ID == 5
@@ -219,11 +238,15 @@ def test_users_are_known_after_many_changes_and_a_compaction(scene):
     scene.run()
     for name in ("one", "other"):
         scene.ask("RoleAdd", AuthRoleAddRequest(name=name))
-        assert name in scene.api.users.roles
+        scene.ask("UserAdd", AuthUserAddRequest(name=name))
+        scene.ask("UserGrantRole", AuthUserGrantRoleRequest(user=name, role=name))
+        assert scene.api.users.has_role(name, name)
 
 
 def test_new_rules_do_not_wait_for_thousands_of_watchers(scene):
-    scene.ask("RoleAdd", AuthRoleAddRequest(name="reader"))
+    scene.ask("UserAdd", AuthUserAddRequest(name="anna"))
+    scene.ask("UserGrantRole", AuthUserGrantRoleRequest(user="anna", role="root"))
+    assert scene.api.users.has_role("anna", "root")
     stream, keys = scene.start("Watch"), scene.api.keys
     for _ in range(3200):
         stream.running.receive(WatchRequest(create_request=WatchCreateRequest(key=b"a")))
@@ -232,7 +255,7 @@ def test_new_rules_do_not_wait_for_thousands_of_watchers(scene):
         keys.write(request, scene.solo.now, space)
         scene.solo.run()
         scene.api.deliver(scene.solo.now)
-    assert keys.has_news and scene.api.users.roles == {}
+    assert keys.has_news and not scene.api.users.has_role("anna", "root")
 
 
 def test_ranges_that_touch_are_one():
@@ -250,5 +273,6 @@ def test_many_keys_are_covered_as_each_one_is(seed):
     for _ in range(500):
         spans = [(rng.choice(names), rng.choice([b"", b"\0", *names])) for _ in range(3)]
         ranges = Ranges([Permission(key=key, range_end=end) for key, end in spans])
-        keys = rng.sample(names, rng.randrange(3))
-        assert ranges.cover_keys(keys) == all(ranges.cover(key, b"") for key in keys)
+        keys, rows = rng.sample(names, rng.randrange(5)), Table()
+        rows.extend([pack(key, 1, 1, 1, b"", 1) for key in sorted(keys)])
+        assert ranges.cover_keys(rows) == all(ranges.cover(key, b"") for key in keys)

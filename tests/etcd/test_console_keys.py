@@ -23,7 +23,7 @@ def test_keys_and_holders(scene):
     scene.start("Lock", LockRequest(name=b"door", lease=0xA))
     scene.ask("Campaign", CampaignRequest(name=b"boss", lease=0xA, value=b"anna"))
     locks, keys = finish(show_keys(tables, 0))
-    assert len([*show_keys(tables, 0)]) == 4, "a step for each key with a lease"
+    assert len([*show_keys(tables, 0)]) == 6, "a step for each lease, and each of its keys"
     assert locks["says"] == "2 held"
     assert locks["rows"] == [["boss", "anna", "a", "0"], ["door", "", "b", "1"]]
     assert keys["says"] == "4 keys"

@@ -160,7 +160,7 @@ def test_many_leases_are_listed_in_several_passes(scene):
     assert passes >= 4 and [each.ID for each in response.leases] == leases
 
 
-def test_many_keys_of_a_lease_are_sorted_in_several_passes(scene):
+def test_many_keys_of_a_lease_are_listed_in_several_passes(scene):
     scene.ask("LeaseGrant", LeaseGrantRequest(ID=1, TTL=100))
     keys = [b"%d" % number for number in range(4 * ROWS_A_PASS + 1)]
     for key in keys:
@@ -168,7 +168,7 @@ def test_many_keys_of_a_lease_are_sorted_in_several_passes(scene):
     scene.run()
     request = LeaseTimeToLiveRequest(ID=1, keys=True)
     response, passes = ask_in_passes(scene, "LeaseTimeToLive", request)
-    assert passes >= 10 and response.keys == sorted(keys)
+    assert passes >= 3 and response.keys == sorted(keys)
     scene.ask("LeaseRevoke", LeaseRevokeRequest(ID=1))
     deleted = scene.api.keys.keyspace(ETCD).history[len(keys) :]
     assert [change.key for change in deleted] == sorted(keys)

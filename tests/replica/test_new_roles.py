@@ -19,6 +19,7 @@ from zkpy.replica.leader.expiry import INHERITED_AT_ONCE
 from zkpy.replica.spent import FREED_AT_ONCE
 from zkpy.replica.status import status_of
 from zkpy.simulator.single_server import Solo
+from zkpy.state.keys.keyspaces import ETCD
 from zkpy.state.keys.work import ROWS_A_PASS
 from zkpy.state.snapshot import SnapshotWriter
 from zkpy.wire import etcd as pb
@@ -171,12 +172,12 @@ def test_the_keys_of_a_lease_show_no_half_of_a_long_delete(world):
     keys.keys._sync = syncs.append
     asked, renewed = keys.keys.time_to_live(1, world.now), keys.keys.renew(1, world.now)
     keys.keys.write(pb.DeleteRangeRequest(key=b"0", range_end=b"9"), world.now)
-    while len(keys.keys.keys_of(1)) == count:
+    while keys.keys.keyspace(ETCD).leases[1].rows.count == count:
         world.step()
     keys.keys.answer(syncs[0], forwarding.Synced(syncs[0], 0))
     assert keys.wait(renewed).ttl == 60
     world.advance(100)
-    assert not keys.wait(asked).keys
+    assert not keys.wait(asked).blocks
 
 
 @pytest.mark.parametrize("local", [None, LocalSessionRules()])

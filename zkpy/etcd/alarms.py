@@ -4,18 +4,19 @@ They lie beside the users (`zkpy.etcd.users`), as `alarms/MEMBER`.  zkpy sets no
 without space on its disk refuses each write.
 """
 
-from collections.abc import Iterable
 from typing import Final
 
-from zkpy.state.keys.row import Fields, key_of
+from zkpy.state.keys.row import value_of
+from zkpy.state.keys.table import Table
 from zkpy.wire.etcd import LeaseGrantRequest, PutRequest, TxnRequest
 from zkpy.wire.etcd_admin import AlarmMember
 
 ALARMS: Final = b"alarms/"
 
 
-def load(rows: Iterable[bytes]) -> list[AlarmMember]:
-    return [AlarmMember.decode(Fields(row).value) for row in rows if key_of(row).startswith(ALARMS)]
+def load(rows: Table) -> list[AlarmMember]:
+    found = rows.between(ALARMS, ALARMS[:-1] + b"0", rows.count)
+    return [AlarmMember.decode(value_of(row)) for row in found]
 
 
 def needs_room(request: object) -> bool:

@@ -346,7 +346,7 @@ class Api:
     def _load_users(self) -> None:
         """Take over users, roles and alarms."""
         self._users_revision = self.keys.revision(ETCD_AUTH)
-        rows = self.keys.rows(ETCD_AUTH)
+        rows = self.keys.keyspace(ETCD_AUTH).table.freeze()
         self.users.load(rows)
         self.alarms = alarms.load(rows)
 

@@ -5,11 +5,13 @@ was read, and starts over if something has changed meanwhile.
 """
 
 import secrets
+from collections.abc import Callable
 from functools import partial
+from itertools import islice
 from typing import Any, Final
 
 from zkpy.etcd.api import Api
-from zkpy.etcd.calls import Call, Job, Part, Steps
+from zkpy.etcd.calls import Call, Job, Part, Pass, Steps
 from zkpy.etcd.users import (
     ENABLED,
     ROLES,
@@ -24,7 +26,8 @@ from zkpy.etcd.users import (
 )
 from zkpy.state.keys.keyspaces import ETCD_AUTH
 from zkpy.state.keys.refusals import Refusal
-from zkpy.state.keys.row import Fields, key_of
+from zkpy.state.keys.row import Fields, key_of, value_of
+from zkpy.state.keys.work import FEW
 from zkpy.wire.etcd import (
     Compare,
     CompareTarget,
@@ -108,14 +111,17 @@ def _read(api: Api, key: bytes) -> Part:
     return fields.value, fields.modified
 
 
-def _list(api: Api, prefix: bytes) -> Part:
-    """All values below a prefix by name, with their revisions."""
+def _list(api: Api, prefix: bytes, wanted: Callable[[bytes], bool] = bool) -> Part:
+    """Name -> row, for the wanted rows below a prefix."""
     end = prefix[:-1] + bytes([prefix[-1] + 1])
     found = yield api.read(RangeRequest(key=prefix, range_end=end), ETCD_AUTH)
-    return {
-        key_of(row)[len(prefix) :].decode(): (Fields(row).value, Fields(row).modified)
-        for row in found.kvs
-    }
+    rows: dict[str, bytes] = {}
+    for count, row in enumerate(found.kvs, 1):
+        if wanted(row):
+            rows[key_of(row)[len(prefix) :].decode()] = row
+        if count % FEW == 0:
+            yield Pass()
+    return rows
 
 
 def _put(key: bytes, value: bytes) -> RequestOp:
@@ -302,17 +308,21 @@ def delete_role(api: Api, call: Call, request: AuthRoleDeleteRequest) -> Steps:
     while True:
         compares: list[Compare] = []
         changes: list[RequestOp] = []
-        for name, (value, revision) in (yield from _list(api, USERS)).items():
-            user = StoredUser.decode(value)
-            if request.role in user.roles and len(changes) < BRANCH_MAX:
-                user.roles = [each for each in user.roles if each != request.role]
-                compares.append(_unchanged(_user_key(name), revision))
-                changes.append(_put(_user_key(name), user.encode()))
+        holders = yield from _list(api, USERS, partial(_has_role, request.role))
+        for name, row in islice(holders.items(), BRANCH_MAX):
+            user = StoredUser.decode(value_of(row))
+            user.roles = [each for each in user.roles if each != request.role]
+            compares.append(_unchanged(_user_key(name), Fields(row).modified))
+            changes.append(_put(_user_key(name), user.encode()))
         is_last = len(changes) < BRANCH_MAX
         if is_last:
             changes.append(_delete(_role_key(request.role)))
         if (yield from _change(api, compares, changes)) and is_last:
             return HeaderResponse()
+
+
+def _has_role(role: str, row: bytes) -> bool:
+    return role in StoredUser.decode(value_of(row)).roles
 
 
 def grant_permission(api: Api, call: Call, request: AuthRoleGrantPermissionRequest) -> Steps:

@@ -24,7 +24,10 @@ from typing import Final, NamedTuple, TypeAlias
 
 from zkpy.etcd.api import Api
 from zkpy.etcd.calls import Call, Job, Steps
+from zkpy.state.keys.keyspaces import ETCD
+from zkpy.state.keys.lease import Lease
 from zkpy.state.keys.row import MODIFIED, number_of
+from zkpy.state.keys.work import FEW
 from zkpy.wire.etcd import RangeRequest
 from zkpy.wire.etcd_admin import SnapshotRequest, SnapshotResponse
 from zkpy.wire.protobuf_message import Field, Message
@@ -56,7 +59,9 @@ _Entries: TypeAlias = Callable[[], Iterable[tuple[bytes, bytes]]]
 def save(api: Api, call: Call, request: SnapshotRequest) -> Steps:
     """Send the file, then its SHA-256, which `etcdctl` writes behind it."""
     yield api.read(RangeRequest(key=b"\0"))  # then all acknowledged writes are there
-    file: DatabaseFile = yield Job(partial(DatabaseFile, *api.keys.copy()))
+    keys = api.keys.keyspace(ETCD)
+    make = partial(DatabaseFile, keys.revision, keys.table.copy(), keys.leases.items())
+    file: DatabaseFile = yield Job(make)
     remaining, checksum = file.size, hashlib.sha256()
     while remaining:
         part: bytes = yield Job(file.read)
@@ -77,16 +82,19 @@ class StoredLease(Message):
 class DatabaseFile:
     """Reads the file, from its beginning on."""
 
-    def __init__(self, revision: int, blocks: list[list[bytes]], leases: dict[int, int]) -> None:
-        """`blocks` of rows, in any order; `leases` with their seconds."""
+    def __init__(
+        self, revision: int, blocks: list[list[bytes]], leases: Iterator[tuple[int, Lease]]
+    ) -> None:
+        """`blocks` of rows and `leases` are in any order."""
         # Parts are sorted, and then joined, so that other threads need not wait.
         parts = [sorted(block, key=_revision_of) for block in blocks]
         rows = [*heapq.merge(*parts, key=_revision_of)]
         compacted = _REVISION.pack(revision, b"_", 0)
         about = {b"finishedCompactRev": compacted, b"scheduledCompactRev": compacted}
+        runs = [sorted(run) for run in iter(lambda: list(islice(leases, FEW)), [])]
         terms = {
-            _NUMBER.pack(lease): StoredLease(ID=lease, TTL=leases[lease]).encode()
-            for lease in sorted(leases)
+            _NUMBER.pack(lease): StoredLease(ID=lease, TTL=held.ttl).encode()
+            for lease, held in heapq.merge(*runs)
         }
         trees: dict[bytes, _Tree] = {}
         end = _BUCKETS + 1

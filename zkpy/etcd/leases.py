@@ -1,13 +1,14 @@
 """Lease: keys that end when their client is silent."""
 
 import random
-from heapq import merge
 from itertools import islice
 from typing import Any, Final
 
 from zkpy.etcd.api import Api
 from zkpy.etcd.calls import Call, Pass, Steps, Stream, Waiter
 from zkpy.replica.keys.requests import LeaseTime
+from zkpy.state.keys.keyspace import add_keys
+from zkpy.state.keys.keyspaces import ETCD
 from zkpy.state.keys.refusals import Refusal
 from zkpy.state.keys.work import ROWS_A_PASS
 from zkpy.wire.etcd import (
@@ -24,6 +25,8 @@ from zkpy.wire.etcd import (
 )
 
 ID_BITS: Final = 62
+LISTED_AT_ONCE: Final = 500
+"""Leases that one pass lists; in 2 ms, with a look at the rights to their keys."""
 
 
 def grant(api: Api, call: Call, request: LeaseGrantRequest) -> int:
@@ -41,29 +44,26 @@ def revoke(api: Api, call: Call, request: LeaseRevokeRequest) -> int:
 def time_to_live(api: Api, call: Call, request: LeaseTimeToLiveRequest) -> Steps:
     time: LeaseTime = yield api.keys.time_to_live(request.ID, api.now)
     response = LeaseTimeToLiveResponse(ID=request.ID, TTL=time.ttl, grantedTTL=time.granted)
-    if request.keys and len(time.keys) > ROWS_A_PASS:
-        api.sign(response)  # with the revision of these keys
-        runs: list[list[bytes]] = []
-        for at in range(0, len(time.keys), ROWS_A_PASS):
-            runs.append(sorted(time.keys[at : at + ROWS_A_PASS]))
+    api.sign(response)  # with the revision of these keys
+    keys: list[bytes] = []
+    done = 0
+    for block in time.blocks if request.keys else []:
+        if len(keys) - done >= ROWS_A_PASS:
+            done = len(keys)
             yield Pass()
-        merged = merge(*runs)
-        keys: list[bytes] = []
-        for _ in runs:
-            keys.extend(islice(merged, ROWS_A_PASS))
-            yield Pass()
-        response.keys = keys
-    elif request.keys:
-        response.keys = sorted(time.keys)
+        add_keys(block, keys)
+    response.keys = keys
     return response
 
 
 def list_leases(api: Api, call: Call, request: LeaseLeasesRequest) -> Steps:
     header = ResponseHeader(revision=api.status.revision)
+    leases = iter(api.keys.keyspace(ETCD).leases)
     found: list[LeaseStatus] = []
-    for lease in api.keys.leases():
-        found.append(LeaseStatus(ID=lease))
-        if len(found) % ROWS_A_PASS == 0:
+    while part := [LeaseStatus(ID=lease) for lease in islice(leases, LISTED_AT_ONCE)]:
+        api.permit(call, LeaseLeasesResponse(leases=part))
+        found += part
+        if len(part) == LISTED_AT_ONCE:
             yield Pass()
     return LeaseLeasesResponse(header=header, leases=found)
 

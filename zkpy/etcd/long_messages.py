@@ -17,7 +17,7 @@ from zkpy.etcd.kv import OPERATION_BYTES, PART_BYTES, answer_in, in_parts, size_
 from zkpy.replica.keys.checks import COMPARED_MAX, OPERATIONS_MAX, check_in_parts, count_compared
 from zkpy.state.keys.keyspaces import ETCD, write_encoded
 from zkpy.state.keys.refusals import NO_LEADER, NO_SPACE, TOO_MANY_COMPARED, Refusal
-from zkpy.state.keys.work import ROWS_A_PASS
+from zkpy.state.keys.work import FEW, ROWS_A_PASS
 from zkpy.wire.errors import RemoteProtocolError
 from zkpy.wire.etcd import LeaseLeasesResponse, RequestOp, TxnRequest, TxnResponse
 from zkpy.wire.protobuf import MESSAGE, encode_varint
@@ -150,8 +150,8 @@ def _encode(message: Message, parts: list[bytes]) -> Iterator[int]:
     for field in layout_of(kind).fields:
         value = getattr(message, field.name)
         if kind is LeaseLeasesResponse and field.is_repeated:
-            for at in range(0, len(value), ROWS_A_PASS):
-                _add(parts, LeaseLeasesResponse(leases=value[at : at + ROWS_A_PASS]).encode())
+            for at in range(0, len(value), FEW):
+                _add(parts, LeaseLeasesResponse(leases=value[at : at + FEW]).encode())
                 yield ROWS_A_PASS
         elif field.kind == MESSAGE and value is not None:
             for item in value if field.is_repeated else [value]:

@@ -5,17 +5,18 @@ list of members, but Patroni asks for that before it logs in.
 """
 
 from collections.abc import Callable
-from itertools import chain
 from typing import Any, Final
 
 from zkpy.etcd.users import Users
 from zkpy.replica.keys.checks import check
 from zkpy.replica.keys.requests import KeyRequests
+from zkpy.state.keys.keyspaces import ETCD
 from zkpy.wire import etcd, etcd_admin
 from zkpy.wire.etcd import (
     DeleteRangeRequest,
     LeaseKeepAliveRequest,
     LeaseLeasesRequest,
+    LeaseLeasesResponse,
     LeaseRevokeRequest,
     LeaseTimeToLiveRequest,
     PutRequest,
@@ -69,15 +70,19 @@ class Caller:
     def end_lease(self, lease: int) -> None:
         """Or renew it, or give it one more key: who may not change all its keys must not decide on
         their end."""
-        if lease and lease not in self._endable and not self.users.is_root(self.name):
-            self.users.check_keys(self.name, self.keys.keys_of(lease), writes=True)
+        if lease and lease not in self._endable:
+            self._check_lease(lease, writes=True)
             self._endable.add(lease)
 
-    def see_leases(self, request: LeaseLeasesRequest) -> None:
-        self.users.require_user(self.name)
-        if not self.users.is_root(self.name):
-            keys = chain.from_iterable(map(self.keys.keys_of, self.keys.leases()))
-            self.users.check_keys(self.name, keys, writes=False)
+    def _check_lease(self, lease: int, *, writes: bool) -> None:
+        held = self.keys.keyspace(ETCD).leases.get(lease)
+        if held is not None:
+            self.users.check_keys(self.name, held.rows, writes=writes)
+
+    def see_leases(self, part: LeaseLeasesResponse) -> None:
+        """A list may be long, so each part of it is checked when it is made."""
+        for each in part.leases:
+            self._check_lease(each.ID, writes=False)
 
     def keep_lease(self, request: LeaseKeepAliveRequest | LeaseRevokeRequest) -> None:
         self.users.require_user(self.name)
@@ -85,8 +90,8 @@ class Caller:
 
     def see_lease(self, request: LeaseTimeToLiveRequest) -> None:
         self.users.require_user(self.name)
-        if request.keys and not self.users.is_root(self.name):
-            self.users.check_keys(self.name, self.keys.keys_of(request.ID), writes=False)
+        if request.keys:
+            self._check_lease(request.ID, writes=False)
 
     def be_known(self, request: object) -> None:
         self.users.require_user(self.name)
@@ -121,7 +126,8 @@ CHECKS: Final[dict[type, Check]] = {
     LeaseKeepAliveRequest: Caller.keep_lease,
     LeaseRevokeRequest: Caller.keep_lease,
     LeaseTimeToLiveRequest: Caller.see_lease,
-    LeaseLeasesRequest: Caller.see_leases,
+    LeaseLeasesRequest: Caller.be_known,
+    LeaseLeasesResponse: Caller.see_leases,
     etcd_admin.StatusRequest: Caller.be_known,
     AlarmRequest: Caller.see_alarms,
     AuthUserGetRequest: Caller.see_user,

@@ -20,11 +20,11 @@ import hashlib
 import hmac
 from bisect import bisect_right
 from collections.abc import Callable, Iterable, Sequence
-from itertools import repeat
 from typing import Final
 
 from zkpy.state.keys.refusals import Refusal
-from zkpy.state.keys.row import Fields, key_of
+from zkpy.state.keys.row import key_of, value_of
+from zkpy.state.keys.table import Table
 from zkpy.wire.etcd_admin import Permission, PermissionType
 from zkpy.wire.protobuf_message import Field, Message
 
@@ -86,9 +86,15 @@ class Ranges:
         filled = [(low, high) for low, high in self._ranges if high is None or low < high]
         self._bounds = [bound for each in filled for bound in each if bound is not None]
 
-    def cover_keys(self, keys: Iterable[bytes]) -> bool:
-        """A lease may have hundreds of thousands, so no Python runs for each."""
-        return all(place % 2 for place in set(map(bisect_right, repeat(self._bounds), keys)))
+    def cover_keys(self, rows: Table) -> bool:
+        """A lease may have hundreds of thousands, so this looks at one key in each range."""
+        start = b""
+        while first := rows.between(start, None, 1):
+            place = bisect_right(self._bounds, key_of(first[0]))
+            if place % 2 == 0 or place == len(self._bounds):
+                return place % 2 == 1
+            start = self._bounds[place]
+        return True
 
     def cover(self, key: bytes, range_end: bytes) -> bool:
         start, end = _range_of(key, range_end)
@@ -108,12 +114,10 @@ def _range_of(key: bytes, range_end: bytes) -> tuple[bytes, bytes | None]:
 class _Known:
     """A user with the permissions of all roles."""
 
-    def __init__(self, stored: StoredUser, roles: dict[str, StoredRole]) -> None:
+    def __init__(self, stored: StoredUser, roles: list[StoredRole]) -> None:
         self.stored = stored
         self.is_root = ROOT in stored.roles
-        granted = [
-            each for role in stored.roles if role in roles for each in roles[role].permissions
-        ]
+        granted = [each for role in roles for each in role.permissions]
         self.reads = Ranges([each for each in granted if each.permType != PermissionType.WRITE])
         self.writes = Ranges([each for each in granted if each.permType != PermissionType.READ])
 
@@ -123,31 +127,34 @@ class Users:
 
     def __init__(self, wall_clock: Callable[[], int]) -> None:
         self.enabled = False
-        self.roles: dict[str, StoredRole] = {}
+        self._rows = Table()
         self._users: dict[str, _Known] = {}
+        """Those that have asked since the last change.  To decode all may take long."""
         self._secret = b""
         self._wall_clock = wall_clock
         self._used: dict[str, int] = {}
         """Token -> when it was last used here."""
 
-    def load(self, rows: Iterable[bytes]) -> None:
-        """Take over all keys of the space."""
-        values = {key_of(row): Fields(row).value for row in rows}
-        secret = values.get(SECRET, b"")
+    def load(self, rows: Table) -> None:
+        """Take over all keys of the space, in a table that changes no more."""
+        self._rows, self._users = rows, {}
+        secret = self._value_of(SECRET)
         if secret != self._secret:
             self._used.clear()
-        self.enabled = values.get(ENABLED) == b"1"
+        self.enabled = self._value_of(ENABLED) == b"1"
         self._secret = secret
-        self.roles = {
-            key[len(ROLES) :].decode(): StoredRole.decode(value)
-            for key, value in values.items()
-            if key.startswith(ROLES)
-        }
-        self._users = {
-            key[len(USERS) :].decode(): _Known(StoredUser.decode(value), self.roles)
-            for key, value in values.items()
-            if key.startswith(USERS)
-        }
+
+    def _value_of(self, key: bytes) -> bytes:
+        row = self._rows.get(key)
+        return b"" if row is None else value_of(row)
+
+    def _user(self, name: str) -> _Known | None:
+        user = self._users.get(name)
+        if user is None and (row := self._rows.get(USERS + name.encode())) is not None:
+            stored = StoredUser.decode(value_of(row))
+            roles = [self._value_of(ROLES + role.encode()) for role in stored.roles]
+            self._users[name] = user = _Known(stored, [*map(StoredRole.decode, roles)])
+        return user
 
     # --- tokens
 
@@ -168,7 +175,7 @@ class Users:
             raise Refusal(*INVALID_TOKEN)
         coded, born, expiry = text.split(".")
         name, now = base64.urlsafe_b64decode(coded).decode(), self._wall_clock()
-        user = self._users.get(name)
+        user = self._user(name)
         ends = max(int(expiry), self._used.get(token, 0) + TOKEN_MS)
         if user is None or user.stored.born != int(born) or ends < now:
             self._used.pop(token, None)
@@ -193,15 +200,11 @@ class Users:
 
     def require_root(self, name: str) -> None:
         self.require_user(name)
-        user = self._users.get(name)
+        user = self._user(name)
         if user is None:
             raise Refusal(*USER_NOT_FOUND)
         if not user.is_root:
             raise Refusal(*DENIED)
-
-    def is_root(self, name: str) -> bool:
-        user = self._users.get(name)
-        return user is not None and user.is_root
 
     def check_read(self, name: str, key: bytes, range_end: bytes) -> None:
         self._check(name, key, range_end, writes=False)
@@ -211,20 +214,20 @@ class Users:
 
     def _check(self, name: str, key: bytes, range_end: bytes, *, writes: bool) -> None:
         self.require_user(name)
-        user = self._users.get(name)
+        user = self._user(name)
         if user is None:
             raise Refusal(*DENIED)
         if not user.is_root and not (user.writes if writes else user.reads).cover(key, range_end):
             raise Refusal(*DENIED)
 
-    def check_keys(self, name: str, keys: Iterable[bytes], *, writes: bool) -> None:
-        """Refuse unless the user, which is not root, has rights to all keys.  With no keys, even an
-        unknown user passes."""
-        user = self._users.get(name)
+    def check_keys(self, name: str, rows: Table, *, writes: bool) -> None:
+        """Refuse unless the user has rights to all keys.  With no keys, even an unknown user
+        passes."""
+        user = self._user(name)
         ranges = Ranges([]) if user is None else user.writes if writes else user.reads
-        if not ranges.cover_keys(keys):
+        if not (user is not None and user.is_root) and not ranges.cover_keys(rows):
             raise Refusal(*DENIED)
 
     def has_role(self, name: str, role: str) -> bool:
-        user = self._users.get(name)
+        user = self._user(name)
         return user is not None and role in user.stored.roles

@@ -781,14 +781,16 @@ class Replica(ClientServer):
             self._refuse_snap(error)
 
     def _on_snap_finished(self, event: SnapFinished) -> None:
-        try:
-            self._received.finish(event.digest)
-        except CorruptionError as error:
-            self._refuse_snap(error)
+        self._received.finish(event.digest)
         self._count_received()
 
     def _count_received(self) -> None:
-        if self._received.count_more():
+        try:
+            is_loaded = self._received.count_more()
+        except CorruptionError as error:
+            self._refuse_snap(error)
+            return
+        if is_loaded:
             self.zab.snap_loaded(self._now)
 
     def _refuse_snap(self, error: CorruptionError) -> None:
@@ -800,6 +802,7 @@ class Replica(ClientServer):
         self._finish_long()
         self.clients.spent.extend([self._state, event.spent, self.snapshots.abandon()])
         self._state = self._received.take(event.zxid)
+        self.clients.spent.append(self._received.abort())
         self._diverged = False
         self._recorded.clear()
         self.digests.clear()

@@ -83,7 +83,7 @@ class OwnSnapshots:
             # A start refuses a snapshot beyond the end of the log, which the disk may still lack.
             behind = window.saved < self._writer.zxid
             self.next_slice = now + (SLICE_MS * 10 if behind else SLICE_MS)
-            if self.paused or behind:
+            if self.paused or behind or not self._writer.copied:
                 self._writer.copy(self._slice_nodes)
             else:
                 self._make_slice(self._writer)
@@ -148,7 +148,7 @@ class SentSnapshots:
             room = self._zab.active.snapshot_room(sid)
             if room is None:
                 self._forget(sid)
-            elif room > 0:
+            elif room > 0 and writer.copied:
                 self._send_slice(sid, writer)
             else:
                 writer.copy(self._slice_nodes)
@@ -175,7 +175,7 @@ class ReceivedSnapshot:
         """None after damage too: the rest of that snapshot is ignored."""
         self._state: ReplicatedState | None = None
         self.counting: Iterator[None] | None = None
-        """Counts the znodes below quotas, in parts, after `finish`."""
+        """Completes the state in parts after `finish`, and counts the znodes below quotas."""
 
     def begin(self) -> None:
         self._reader, self._state, self.counting = SnapshotReader(), None, None
@@ -190,22 +190,25 @@ class ReceivedSnapshot:
                 raise
 
     def finish(self, digest: int) -> None:
-        """End the snapshot, unless it was damaged before; CorruptionError if it is incomplete or
-        has another digest."""
-        reader, self._reader = self._reader, None
-        if reader is None:
-            return
+        """End the snapshot, unless it was damaged before."""
+        if self._reader is not None:
+            self.counting = self._complete(self._reader, digest)
+
+    def _complete(self, reader: SnapshotReader, digest: int) -> Iterator[None]:
+        yield from reader.load_rest()
         state = reader.finish()
         if state.digest != digest:
             raise CorruptionError("the snapshot's digest is not the leader's")
-        self._state, self.counting = state, state.quota.rebuild(state.tree)
+        yield from state.quota.rebuild(state.tree)
+        self._state = state
 
     def count_more(self) -> bool:
-        """Count a part, if one is left; returns whether the state has become complete."""
-        if self.counting is None or next(self.counting, True) is None:
-            return False
-        self.counting = None
-        return True
+        """Do a part, if one is left; returns whether the state has become complete.
+        CorruptionError if the snapshot is incomplete or has another digest."""
+        counting, self.counting = self.counting, None
+        if counting is not None and next(counting, True) is None:
+            self.counting = counting
+        return counting is not None and self.counting is None
 
     def take(self, zxid: int) -> ReplicatedState:
         """The received state, which is in force from now on."""
@@ -217,7 +220,7 @@ class ReceivedSnapshot:
 
     def abort(self) -> object:
         """Returns what has come so far, which may take long to free."""
-        spent = self._reader or self._state
+        spent = [self._reader, self._state, self.counting]
         self._reader = self._state = self.counting = None
         return spent
 

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from zkpy.state.digest import term_of_session
+from zkpy.state.shelves import Shelves
 
 PASSWORD_BYTES: Final = 16
 SHELF_BITS: Final = 12
@@ -42,29 +43,19 @@ class Session:
         self.password = password
 
 
-class SessionTable:
-    """Session id (signed int64, as on the wire) -> Session.
+class SessionTable(Shelves[Session]):
+    """Session id (signed int64, as on the wire) -> Session.  Ids in a row share a shelf."""
 
-    Ids in a row share a small dictionary, a shelf.  A single one with 500,000 rows would take 12 ms
-    to grow, and 19 ms to be copied for a snapshot."""
-
-    __slots__ = ("_count", "_shared", "_shelves", "ending")
+    __slots__ = ("ending",)
 
     def __init__(self) -> None:
-        self._shelves: dict[int, dict[int, Session]] = {}
-        """The first bits of an id -> its shelf, which is never empty."""
-        self._shared: dict[int, None] = {}
-        """Shelves that another table has, too: they are copied before their next change."""
-        self._count = 0
+        Shelves.__init__(self)
         self.ending: dict[int, None] = {}
         """Sessions that have lost some of their ephemerals, and are to be closed.  They are not in
         a snapshot: none begins meanwhile."""
 
-    def __len__(self) -> int:
-        return self._count
-
-    def __contains__(self, session: int) -> bool:
-        return self.get(session) is not None
+    def _shelf_of(self, id: int) -> int:
+        return id >> SHELF_BITS
 
     def __iter__(self) -> Iterator[int]:
         for session, _ in self.items():
@@ -80,13 +71,9 @@ class SessionTable:
 
     def copy(self) -> "SessionTable":
         other = SessionTable()
-        other._shelves, other._count = self._shelves.copy(), self._count
-        self._shared, other._shared = dict.fromkeys(self._shelves), dict.fromkeys(self._shelves)
+        other._shelves, other._count = self._share(), self._count
+        other._shared = self._shared.copy()
         return other
-
-    def get(self, session: int) -> Session | None:
-        shelf = self._shelves.get(session >> SHELF_BITS)
-        return None if shelf is None else shelf.get(session)
 
     def timeout_of(self, session: int) -> int | None:
         held = self.get(session)
@@ -94,25 +81,12 @@ class SessionTable:
 
     def add(self, session: int, timeout_ms: int, password: bytes) -> int:
         """Open a session; returns its digest term."""
-        shelf = self._own_shelf(session >> SHELF_BITS)
-        assert session not in shelf, f"session {session:#x} exists"
-        shelf[session] = Session(timeout_ms, password)
-        self._count += 1
+        self.put(session, Session(timeout_ms, password))
         return term_of_session(session, timeout_ms, password)
 
     def remove(self, session: int) -> int:
         """Close a session; returns the digest term that goes with it."""
-        shelf = self._own_shelf(session >> SHELF_BITS)
-        gone = shelf.pop(session, None)
+        gone = self.pop(session)
         assert gone is not None, f"session {session:#x} does not exist"
-        if not shelf:
-            del self._shelves[session >> SHELF_BITS]
-        self._count -= 1
         self.ending.pop(session, None)
         return term_of_session(session, gone.timeout_ms, gone.password)
-
-    def _own_shelf(self, at: int) -> dict[int, Session]:
-        if at in self._shared:
-            del self._shared[at]
-            self._shelves[at] = self._shelves[at].copy()
-        return self._shelves.setdefault(at, {})

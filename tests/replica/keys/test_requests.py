@@ -6,8 +6,9 @@ from zkpy.replica.keys import checks, leader
 from zkpy.replica.keys import requests as module
 from zkpy.simulator.single_server import Solo
 from zkpy.state.keys import consul
-from zkpy.state.keys.keyspaces import CONSUL
+from zkpy.state.keys.keyspaces import CONSUL, ETCD
 from zkpy.state.keys.refusals import Refusal
+from zkpy.state.keys.row import key_of
 from zkpy.wire import etcd as pb
 from zkpy.wire.consul import ConsulRequest, Operation, Verb
 
@@ -126,7 +127,7 @@ def test_leases_may_have_negative_numbers(keys):
     keys.put(b"a", lease=-5)
     keys.put(b"b", lease=-5)
     keys.put(b"a")
-    assert keys.keys.keys_of(-5) == [b"b"]
+    assert keys.keys.keyspace(ETCD).keys_of(-5) == [b"b"]
 
 
 def test_unknown_numbers_are_refused(keys):
@@ -178,7 +179,7 @@ def test_a_lease_ends_with_its_keys_unless_it_is_renewed(world, keys):
         assert keys.renew(5).ttl == 10
     world.advance(4000)
     found = keys.time_to_live(5)
-    assert (found.ttl, found.granted, sorted(found.keys)) == (6, 10, [b"a", b"b"])
+    assert (found.ttl, found.granted, [*map(key_of, *found.blocks)]) == (6, 10, [b"a", b"b"])
     revision = keys.keys.status().revision
     world.advance(5000)
     assert len(keys.get(b"a", range_end=b"c")) == 2

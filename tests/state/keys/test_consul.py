@@ -148,7 +148,7 @@ def test_a_session_that_ends_and_begins_is_rolled_back(store):
     assert store.do(*again, lock, {"verb": Verb.GET, "key": b"none"}).errors
     assert store.keys.digest == before
     (held,) = store.keys.leases.values()
-    assert len(held.keys) == 2, "the session and its lock"
+    assert held.rows.count == 2, "the session and its lock"
 
 
 def test_random_transactions_leave_a_sound_keyspace(store, seed):

@@ -9,7 +9,7 @@ import pytest
 
 from tests.state.keys.model import Item, Model, inside, random_range, refusal_of
 from zkpy.state.keys import etcd, keyspace, plans, scanner, work
-from zkpy.state.keys.keyspace import Keyspace
+from zkpy.state.keys.keyspace import REMOVAL_WEIGHT, Keyspace
 from zkpy.state.keys.keyspaces import ETCD, Keyspaces, write
 from zkpy.state.keys.row import Fields, key_of, pack, without_value
 from zkpy.state.keys.snapshot import KeysReader, KeysWriter
@@ -396,8 +396,41 @@ def test_the_transactions_of_a_pass_share_its_room():
     spaces.apply(header, compare)
     with pytest.raises(Later):
         spaces.apply(header, compare)
-    spaces.room = count
+    spaces.room = count + 2 * etcd.CHECK_WEIGHT  # the steps of the first one have counted, too
     spaces.apply(header, compare)
+
+
+def test_short_transactions_use_up_the_room_of_a_pass():
+    spaces, header = Keyspaces(), TxnHeader(0, 0, LEADER, 0, 0, 0)
+    for lease in range(1, 4):
+        spaces.apply(header, write(ETCD, pb.LeaseGrantRequest(ID=lease, TTL=10)))
+        for number in range(FEW // 2):
+            key = b"%d/%d" % (number, lease)
+            spaces.apply(header, write(ETCD, pb.PutRequest(key=key, lease=lease)))
+    spaces.room = FEW * REMOVAL_WEIGHT
+    for lease in (1, 2):
+        spaces.apply(header, write(ETCD, pb.LeaseRevokeRequest(ID=lease)))
+    with pytest.raises(Later):
+        spaces.apply(header, write(ETCD, pb.LeaseRevokeRequest(ID=3)))
+    assert spaces.count == FEW // 2
+
+
+@pytest.mark.parametrize("step", [1, 2, BLOCK // 5, BLOCK // 4, BLOCK // 3, BLOCK + 1])
+def test_rows_are_removed_however_far_apart_they_are(step):
+    table, rows = Table(), [pack(b"%04d" % each, 1, 1, 1, b"", 0) for each in range(5 * BLOCK + 1)]
+    table.extend(rows)
+    frozen, kept = table.freeze(), [row for at, row in enumerate(rows) if at % step]
+    table.remove_rows(rows[::step])
+    assert table.between(b"", None, FEW) == kept == [table.get(key_of(row)) for row in kept]
+    assert table.count == len(kept) and frozen.between(b"", None, FEW) == rows
+
+
+def test_long_values_of_a_compaction_are_freed_in_parts():
+    keys = Keyspace()
+    for _ in range(40):
+        etcd.apply(keys, pb.PutRequest(key=b"a", value=bytes(1_000_000)))
+    etcd.apply(keys, pb.CompactionRequest(revision=keys.revision))
+    assert keys.free()
 
 
 @pytest.mark.parametrize("revision", [2 * FEW, 4 * FEW])
@@ -429,8 +462,9 @@ def test_a_lease_that_keeps_a_key_loses_the_others_of_a_long_delete_in_parts():
         spaces.room = FEW
         with suppress(Later):
             spaces.apply(header, write(ETCD, pb.DeleteRangeRequest(key=b"0", range_end=b"9")))
-        counts[len(held.keys) - 1] = None
-    assert list(counts) == [3 * FEW, 2 * FEW, FEW, 0] and list(held.keys) == [b"kept"]
+        counts[held.rows.count - 1] = None
+    assert list(counts) == [*range(3 * FEW, -1, -FEW // REMOVAL_WEIGHT)]
+    assert list(held.keys) == [b"kept"]
 
 
 def test_the_lists_of_a_long_write_are_freed_one_in_each_later_pass():

@@ -326,9 +326,10 @@ def test_the_index_of_lock_delays_is_built_in_passes(first, key):
 
 
 def test_a_few_long_values_are_deleted_in_passes():
+    """Also behind a short one."""
     keys, at_once = Keyspace(), Keyspace()
     for each, number in product((keys, at_once), range(30)):
-        etcd.apply(each, PutRequest(key=name(number), value=bytes(1_000_000)))
+        etcd.apply(each, PutRequest(key=name(number), value=bytes(1_000_000 if number else 0)))
     request = DeleteRangeRequest(key=name(0), range_end=name(30))
     answer, passes = in_passes(keys, lambda: etcd.apply(keys, request))
     assert passes > 3 and answer == etcd.apply(at_once, request)
@@ -345,3 +346,20 @@ def test_long_values_that_a_transaction_replaces_add_up_to_passes(operations):
     for number in range(20):
         etcd.apply(keys, PutRequest(key=name(number), value=bytes(1_000_000)))
     assert in_passes(keys, partial(etcd.apply, keys, TxnRequest(success=operations)))[1] >= 5
+
+
+def test_long_values_behind_a_short_one_make_a_transaction_long():
+    keys = Keyspace()
+    for number in range(30):
+        etcd.apply(keys, PutRequest(key=name(number), value=bytes(1_000_000 if number else 0)))
+    request = TxnRequest(success=[put(99), delete(0, 30)])
+    assert in_passes(keys, partial(etcd.apply, keys, request))[1] >= 5
+
+
+@pytest.mark.parametrize("last", [Verb.DELETE_TREE, Verb.DESTROY_SESSION])
+def test_long_values_make_a_transaction_of_consul_long(last):
+    store = many_locks(0, False)
+    for number in range(30):
+        assert store.works(Verb.LOCK, key=name(number), value=bytes(500_000), session=ONE)
+    operations = {"verb": Verb.SET, "key": b"a"}, {"verb": last, "key": b"k", "session": ONE}
+    assert in_passes(store.keys, lambda: store.do(*operations))[1] >= 3

@@ -49,7 +49,7 @@ class LeaderKeys(KeysRole):
         for space, keyspace in keys.spaces.items():
             if keyspace.leases:
                 self._expiry[space] = expiry = SessionExpiry(TICK_MS)
-                expiry.inherit(list(keyspace.leases), keyspace.timeout_of, clock())
+                expiry.inherit(keyspace.leases, keyspace.timeout_of, clock())
         self._all_read = not self._missing()
 
     def end(self) -> list[dict[int, Any]]:

@@ -33,7 +33,7 @@ from zkpy.state.keys.refusals import (
     UNAVAILABLE,
     Refusal,
 )
-from zkpy.state.keys.work import ALL, ROWS_A_PASS, Later, Work
+from zkpy.state.keys.work import ALL, ROWS_A_PASS, Later, Work, weight_of
 from zkpy.wire import forwarding
 from zkpy.wire.codes import ErrorCode
 from zkpy.wire.consul import ConsulResponse
@@ -49,7 +49,7 @@ REQUEST_BYTES_MAX: Final = 1536 * 1024
 REQUEST_BYTES_MIN: Final = 200
 """What a request counts for at least."""
 ROW_BYTES: Final = 256
-"""To send so many bytes takes the time of one more row.  A range's first row stands for all."""
+"""To send so many bytes takes the time of one more row."""
 OVERLOAD: Final = 8
 """So many times `outstanding_bytes_max` are refused."""
 _REFUSALS: Final = {
@@ -63,17 +63,17 @@ _Sent: TypeAlias = tuple[int, int, KeysTxn]
 
 class LeaseTime:
     """Seconds: `ttl` are left of `granted`.  Without such a lease, `ttl` is -1, or 0 if it was to
-    be renewed.  `keys` are in any order."""
+    be renewed.  `blocks` have the rows of its keys, in order."""
 
-    __slots__ = ("granted", "keys", "lease", "revision", "ttl")
+    __slots__ = ("blocks", "granted", "lease", "revision", "ttl")
 
     def __init__(
-        self, lease: int, ttl: int, granted: int, keys: list[bytes], revision: int
+        self, lease: int, ttl: int, granted: int, blocks: list[list[bytes]], revision: int
     ) -> None:
         self.lease = lease
         self.ttl = ttl
         self.granted = granted
-        self.keys = keys
+        self.blocks = blocks
         self.revision = revision
 
 
@@ -300,13 +300,8 @@ class KeyRequests(KeysListener):
         return number
 
     def leases(self, space: int = ETCD) -> list[int]:
-        """The leases that this member knows, oldest first."""
+        """The leases that this member knows, all at once."""
         return list(self._state.keys.get(space).leases)
-
-    def keys_of(self, lease: int, space: int = ETCD) -> list[bytes]:
-        """The keys that end with the lease, as this member knows them."""
-        found = self._state.keys.get(space).leases.get(lease)
-        return [] if found is None else list(found.keys)
 
     def keyspace(self, space: int) -> Keyspace:
         """As this member knows it; to be read at once, and not to be changed."""
@@ -315,13 +310,6 @@ class KeyRequests(KeysListener):
     def rows(self, space: int) -> list[bytes]:
         """All rows of a small keyspace, as this member knows them."""
         return self._state.keys.get(space).read(b"", None, ALL)
-
-    def copy(self, space: int = ETCD) -> tuple[int, list[list[bytes]], dict[int, int]]:
-        """The revision, all rows in lists that nothing changes any more, and the leases with their
-        seconds."""
-        keys = self._state.keys.get(space)
-        leases = {lease: held.ttl for lease, held in keys.leases.items()}
-        return keys.revision, keys.table.copy(), leases
 
     def count(self, space: int = ETCD) -> int:
         """How many keys this member knows."""
@@ -478,8 +466,8 @@ class KeyRequests(KeysListener):
             self._room = work.room
             self._answered_rows += work.looked
         self._answer(number, answer)
-        if isinstance(answer, RangeResponse) and answer.kvs:
-            self._answered_rows += len(answer.kvs) * (1 + len(answer.kvs[0]) // ROW_BYTES)
+        if isinstance(answer, RangeResponse):
+            self._answered_rows += weight_of(answer.kvs, ROW_BYTES)
         elif isinstance(answer, ConsulResponse):
             self._answered_rows += ENTRY_WEIGHT * len(answer.entries)
         return True
@@ -510,7 +498,7 @@ class KeyRequests(KeysListener):
         if question.renew:
             return LeaseTime(question.lease, lease.ttl, lease.ttl, [], keys.revision)
         ttl = lease.ttl if left is None else left // 1000
-        return LeaseTime(question.lease, ttl, lease.ttl, list(lease.keys), keys.revision)
+        return LeaseTime(question.lease, ttl, lease.ttl, lease.rows.copy(), keys.revision)
 
     # --- from the role
 

@@ -18,6 +18,7 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Any, Final
 
+from zkpy.state.keys.lease import Leases
 from zkpy.state.sessions import SessionTable
 from zkpy.wire.txn import LEADER
 
@@ -92,9 +93,12 @@ class SessionExpiry:
     def _find(self, session: int) -> _Tracked | None:
         return self._shelves[_shelf_of(session)].get(session)
 
-    def inherit(self, sessions: list[int] | SessionTable, timeout_of: _Timeouts, now: int) -> None:
+    def inherit(
+        self, sessions: list[int] | SessionTable | Leases, timeout_of: _Timeouts, now: int
+    ) -> None:
         """Track these sessions, which have no owner; if they are many, `due` goes on with that.
-        `sessions` must not change.  `timeout_of` gives None for one that is closed meanwhile."""
+        `sessions` must not change, unless they are leases.  `timeout_of` gives None for one that is
+        closed meanwhile."""
         self._inherited, self._left, self._timeout_of = iter(sessions), len(sessions), timeout_of
         self._inherit_more(now)
 

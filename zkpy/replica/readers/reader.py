@@ -137,6 +137,7 @@ class Copy:
                 received.finish(DIGEST.unpack(data)[0])
             elif step == SnapStep.ADOPT:
                 self.state = received.take(NUMBER.unpack(data)[0])
+                received.abort()
             else:
                 received.abort()
         except CorruptionError:

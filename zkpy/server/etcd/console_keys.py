@@ -36,9 +36,14 @@ def show_keys(tables: Tables, session: int) -> Steps[list[dict[str, Any]]]:
 def _find_locks(keys: Keyspace) -> Steps[Purpose]:
     """Each candidate has a key `name/lease`, and the oldest one holds the lock: see
     `zkpy.etcd.locks`."""
-    leased = ((key, lease) for lease, held in keys.leases.items() for key in held.keys)
+    leased: list[tuple[bytes, int]] = []
+    for lease, held in keys.leases.items():
+        if len(leased) == LEASED_MAX:
+            break
+        leased += [(key, lease) for key in islice(held.keys, LEASED_MAX - len(leased))]
+        yield
     candidates: dict[bytes, list[Fields]] = {}
-    for key, lease in [*islice(leased, LEASED_MAX)]:
+    for key, lease in leased:
         name, _, last = key.rpartition(b"/")
         row = keys.table.get(key) if last == b"%x" % lease else None
         if row is not None:

@@ -5,6 +5,7 @@
     work        long requests, a part in each pass of the core
     scanner     reads and sorts in such parts
     history     changes, and reads of old revisions
+    lease       leases, and the rows that belong to them
     keyspace    a table with revisions, history and leases
     plans       transactions step by step, and in drafts
     leftovers   frees long transactions in parts

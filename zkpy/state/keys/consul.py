@@ -14,9 +14,10 @@ import struct
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
-from zkpy.state.keys.keyspace import Keyspace, RowIndex
-from zkpy.state.keys.plans import Plan
+from zkpy.state.keys.keyspace import Keyspace, RowIndex, add_keys
+from zkpy.state.keys.plans import COPIED_BYTES, Plan, weigh_replaced
 from zkpy.state.keys.row import Fields, key_of, pack
+from zkpy.state.keys.table import Table
 from zkpy.state.keys.work import ALL
 from zkpy.wire.consul import ConsulError, ConsulRequest, ConsulResponse, Entry, Operation, Verb
 
@@ -200,10 +201,14 @@ class _Work(Plan):
         if lease := _ended_by(step):
             held = keys.leases.get(lease)
             past = keys.table.number(_DELAYS, _DELAYS + _TIME.pack(self.time_ms + 1))
-            return RELEASE_WEIGHT * (len(self.todo) + past + (len(held.keys) if held else 0))
+            rows = Table() if held is None else held.rows
+            weight = RELEASE_WEIGHT * (len(self.todo) + past + rows.count)
+            return weight + weigh_replaced(rows, b"", None)
         if isinstance(step, Operation) and step.verb in (Verb.GET_TREE, Verb.DELETE_TREE):
             start = stored_key(step.key)
-            return ENTRY_WEIGHT * (len(self.todo) + keys.table.number(start, after_prefix(start)))
+            end = after_prefix(start)
+            weight = ENTRY_WEIGHT * (len(self.todo) + keys.table.number(start, end))
+            return weight + weigh_replaced(keys.table, start, end)
         if keys.index is None and isinstance(step, Operation) and step.verb == Verb.LOCK:
             return ENTRY_WEIGHT + DELAY_WEIGHT * keys.table.number(_DELAYS, _DELAYS_END)
         return ENTRY_WEIGHT
@@ -211,8 +216,9 @@ class _Work(Plan):
     def do(self, keys: Keyspace, step: Any) -> int:
         self.keys = keys
         if isinstance(step, bytes):
+            before = keys.history_bytes
             self._let_go(step)
-            return RELEASE_WEIGHT
+            return RELEASE_WEIGHT + (keys.history_bytes - before) // COPIED_BYTES
         if isinstance(step, int):
             self._end(step)
         elif step is not None:
@@ -426,7 +432,7 @@ def _add_delays(rows: list[bytes], delays: _Delays) -> None:
 def _past_delays(keys: Keyspace, time_ms: int) -> list[bytes]:
     """The keys of those that are over."""
     rows = keys.read(_DELAYS, _DELAYS + _TIME.pack(time_ms + 1), ALL)
-    past: list[bytes] = keys.gather(rows, lambda part, found: found.extend(map(key_of, part)), [])
+    past: list[bytes] = keys.gather(rows, add_keys, [])
     return past
 
 

@@ -18,7 +18,7 @@ from mypy_extensions import i64
 
 from zkpy.state.keys.history import read_at
 from zkpy.state.keys.keyspace import Keyspace
-from zkpy.state.keys.plans import Plan
+from zkpy.state.keys.plans import COPIED_BYTES, Plan, weigh_replaced
 from zkpy.state.keys.refusals import (
     COMPACTED,
     FUTURE_REVISION,
@@ -100,8 +100,6 @@ OPERATION_WEIGHT: Final = 10
 """An operation of a transaction takes 3 to 7 us."""
 CHECK_WEIGHT: Final = 2
 """To check one, or to compare a key, takes 1 us."""
-COPIED_BYTES: Final = 1024
-"""To copy so many bytes of a value, and to sum them up, takes as long as to look at a row."""
 _NO_END: Final = b"\0"
 _EMPTY: Final = pack(b"", 0, 0, 0, b"", 0)
 """What a missing key is compared as."""
@@ -348,7 +346,9 @@ class _Txn(Plan):
 
     def weigh(self, keys: Keyspace, step: Any) -> int:
         read: RangeRequest | None = step[0].request_range
-        asked = read or step[0].request_delete_range
+        put: PutRequest | None = step[0].request_put
+        gone: DeleteRangeRequest | None = step[0].request_delete_range
+        asked = read or gone
         count = 0
         if asked is not None and asked.range_end:  # each other operation may add a key to it
             count = keys.table.number(asked.key, end_of(asked.key, asked.range_end))
@@ -358,15 +358,11 @@ class _Txn(Plan):
             rows = min(count, read.limit)
         if read is not None and read.revision > 0:
             rows += len(keys.history) - keys.since(read.revision + 1)
-        if read is None:  # a short write may replace long values
-            rows += max(count, 1) * len(_first_replaced(keys, step[0])) // COPIED_BYTES
+        if gone is not None:
+            rows += weigh_replaced(keys.table, gone.key, end_of(gone.key, gone.range_end))
+        elif put is not None:
+            rows += len(keys.table.get(put.key) or b"") // COPIED_BYTES
         return OPERATION_WEIGHT + rows + count // BLOCK
-
-
-def _first_replaced(keys: Keyspace, operation: RequestOp) -> bytes:
-    if (gone := operation.request_delete_range) is not None:
-        return b"".join(keys.table.between(gone.key, end_of(gone.key, gone.range_end), 1))
-    return (operation.request_put and keys.table.get(operation.request_put.key)) or b""
 
 
 def _check(keys: Keyspace, operation: RequestOp) -> None:

@@ -14,23 +14,25 @@ see `zkpy.state.keys.work`.  `zkpy.state.keys.plans` says what drafts are for.
 """
 
 from abc import abstractmethod
-from collections.abc import Iterator
-from heapq import merge
-from itertools import islice
 from typing import Final
 
 from mypy_extensions import i64, trait
 
 from zkpy.state.digest import MASK, term_of_lease, term_of_row
 from zkpy.state.keys.history import CHANGE_BYTES, Change, place_since, size_of
+from zkpy.state.keys.lease import Lease, Leases
 from zkpy.state.keys.row import LEASE, key_of, number_of
 from zkpy.state.keys.scanner import Scanner
-from zkpy.state.keys.work import ALL, FEW, ROWS_A_PASS, Work
+from zkpy.state.keys.work import ALL, FEW, ROWS_A_PASS, Work, weight_of
 
 UNDO_WEIGHT: Final = 6
 """To undo a change takes 2 to 4 us."""
+REMOVAL_WEIGHT: Final = 4
+"""To remove a row takes up to 4 us, if its neighbours stay."""
 SUMMED_BYTES: Final = 2048
-"""So many bytes of a removed row count for one more.  The first row stands for all."""
+"""So many bytes of a removed row count for one more."""
+FREED_BYTES: Final = 8192
+"""The same for a row that is freed."""
 RANGES_MAX: Final = 10_000
 """Ranges whose last change is remembered."""
 _REVISION: Final = 0x1000193B5C29A53
@@ -47,27 +49,20 @@ def _add_sizes(changes: list[Change], size: _Size) -> None:
     size.bytes += sum([size_of(change) for change in changes])
 
 
+def add_keys(rows: list[bytes], keys: list[bytes]) -> None:
+    keys += [key_of(row) for row in rows]
+
+
 class _Gone:
     """Rows that are about to be removed."""
 
-    __slots__ = ("changes", "detaches", "size", "terms")
+    __slots__ = ("changes", "size", "terms")
 
-    def __init__(self, detaches: bool) -> None:
-        self.detaches = detaches
-        """Whether their leases go on without them."""
+    def __init__(self) -> None:
         self.changes: list[Change] = []
         self.size: i64 = 0
         self.terms: i64 = 0
         """Those of the digest."""
-
-
-class Lease:
-    __slots__ = ("keys", "ttl")
-
-    def __init__(self, ttl: int) -> None:
-        self.ttl = ttl
-        """Seconds."""
-        self.keys: dict[bytes, None] = {}
 
 
 @trait
@@ -110,7 +105,7 @@ class Keyspace(Scanner):
         """What only the history keeps in memory, roughly."""
         self.row_bytes = 0
         self.index: RowIndex | None = None
-        self.leases: dict[int, Lease] = {}
+        self.leases = Leases()
         self.leases_differ = False
         """Whether a long write has begun, so that leases may have gained or lost keys that the
         table does not show yet."""
@@ -170,7 +165,7 @@ class Keyspace(Scanner):
         """A lease that the transaction has granted is gone already."""
         key, before, after = change.key, change.before, change.after
         if after is not None and (held := self.leases.get(number_of(after, LEASE))) is not None:
-            held.keys.pop(key, None)
+            held.rows.remove(key)
         if before is None:
             self.table.remove(key)
         else:
@@ -191,7 +186,7 @@ class Keyspace(Scanner):
         if before is not None:
             self._detach(key, before)
         if lease:
-            self.leases[lease].keys[key] = None
+            self.leases[lease].rows.put(key, row)
         self._note(before, row)
         return before
 
@@ -214,8 +209,7 @@ class Keyspace(Scanner):
 
         Their leases lose them in the passes before: see `leases_differ`."""
         self.leases_differ = True
-        weight = 1 + len(rows[0]) // SUMMED_BYTES if rows else 1
-        gone: _Gone = self.gather(rows, self._prepare_removal, _Gone(detaches), weight)
+        gone = self._prepare_removal(rows, detaches)
         self.leases_differ = False
         if not rows:
             return
@@ -232,14 +226,21 @@ class Keyspace(Scanner):
             for row in rows:
                 self.index.replace(row, None)
 
-    def _prepare_removal(self, rows: list[bytes], gone: _Gone) -> None:
-        revision = self.revision + 1
-        for row in rows:
-            gone.changes.append(Change(revision, row, None))
+    def _prepare_removal(self, rows: list[bytes], detaches: bool) -> _Gone:
+        """`detaches`: their leases go on without them."""
+        work = self._work_on(weight_of(rows, SUMMED_BYTES), REMOVAL_WEIGHT) or Work()
+        task = work.task(_Gone())
+        gone: _Gone = task.made
+        while task.at < len(rows):
+            row = rows[task.at]
+            work.take(REMOVAL_WEIGHT + len(row) // SUMMED_BYTES)
+            gone.changes.append(Change(self.revision + 1, row, None))
             gone.size += len(row)
             gone.terms += term_of_row(row)
-            if gone.detaches and self.leases:
+            if detaches and self.leases:
                 self._detach(key_of(row), row)
+            task.at += 1
+        return gone
 
     # --- drafts
 
@@ -274,12 +275,12 @@ class Keyspace(Scanner):
     def _attach(self, key: bytes, row: bytes) -> None:
         lease = number_of(row, LEASE) if self.leases else 0
         if lease:
-            self.leases[lease].keys[key] = None
+            self.leases[lease].rows.put(key, row)
 
     def _detach(self, key: bytes, row: bytes) -> None:
         lease = number_of(row, LEASE) if self.leases else 0
         if lease:
-            del self.leases[lease].keys[key]
+            self.leases[lease].rows.remove(key)
 
     def _note(self, before: bytes | None, after: bytes | None) -> None:
         self.changed = True
@@ -311,11 +312,11 @@ class Keyspace(Scanner):
 
     def _set_lease(self, lease: int, held: Lease | None) -> Lease | None:
         """Returns what it was before."""
-        before = self.leases.pop(lease, None)
+        before = self.leases.pop(lease)
         if before is not None:
             self._sum -= term_of_lease(lease, before.ttl)
         if held is not None:
-            self.leases[lease] = held
+            self.leases.put(lease, held)
             self._sum += term_of_lease(lease, held.ttl)
         return before
 
@@ -326,27 +327,18 @@ class Keyspace(Scanner):
 
     def keys_of(self, lease: int) -> list[bytes]:
         """In byte order."""
-        keys = self.leases[lease].keys
-        return self.sort(self._once(len(keys), lambda: list(keys)))
+        rows = self._read(self.leases[lease].rows, b"", None, ALL)
+        keys: list[bytes] = self.gather(rows, add_keys, [])
+        return keys
 
     def revoke(self, lease: int) -> None:
         """End a lease, with its keys in byte order."""
         gone = self.leases[lease]
-        keys = self._once(len(gone.keys), lambda: list(gone.keys))
-        runs = self.gather(keys, lambda part, found: found.append(sorted(part)), [])
-        self._remove(self.gather(keys, self._add_rows, (merge(*runs), []))[1], False)
-        if len(keys) > FEW and self.work is not None:
-            self.work.task(gone.keys)  # for `retire`
+        self._remove(self._read(gone.rows, b"", None, ALL), False)
+        if gone.rows.count > FEW and self.work is not None:
+            self.work.task(gone)  # for `retire`
         self._other_leases.setdefault(lease, self._set_lease(lease, None))
         self.ended.append((lease, gone.ttl))
-
-    def _add_rows(self, part: list[bytes], made: tuple[Iterator[bytes], list[bytes]]) -> None:
-        """Add the rows of the next keys in order, as many as the part has."""
-        keys, rows = made
-        for key in islice(keys, len(part)):
-            row = self.table.get(key)
-            assert row is not None
-            rows.append(row)
 
     # --- history
 
@@ -380,8 +372,10 @@ class Keyspace(Scanner):
         if self._spent:
             self._spent.pop()
         elif self._forgotten:
-            del self._forgotten[-1][-ROWS_A_PASS:]
-            if not self._forgotten[-1]:
+            changes, room = self._forgotten[-1], ROWS_A_PASS
+            while changes and room > 0:
+                room -= 1 + size_of(changes.pop()) // FREED_BYTES
+            if not changes:
                 self._forgotten.pop()
         return bool(self._spent or self._forgotten)
 
@@ -417,7 +411,18 @@ class Keyspace(Scanner):
         for row in rows:
             self.row_bytes += len(row)
             self._sum += term_of_row(row)
-            self._attach(key_of(row), row)
+            if self.leases and (lease := number_of(row, LEASE)):
+                self._loaded(lease).rows.put(key_of(row), row)
+
+    def load_lease(self, lease: int, ttl: int) -> None:
+        """Its rows may have been loaded before, if another lease has."""
+        self._loaded(lease).ttl = ttl
+        self._sum += term_of_lease(lease, ttl)
+
+    def _loaded(self, lease: int) -> Lease:
+        if lease not in self.leases:
+            self.leases.put(lease, Lease(0))
+        return self.leases[lease]
 
     def load_history(self, changes: list[Change]) -> None:
         """Add changes before all others."""

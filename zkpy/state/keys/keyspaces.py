@@ -156,6 +156,8 @@ class Keyspaces:
 
         With more work than there is room for, it raises `Later`, and has changed nothing but
         the keys of leases.  The next call has to be for the same transaction."""
+        if self.room <= 0:  # short transactions add up
+            raise Later
         keys = self.spaces.get(txn.space)
         is_new, has_paused = keys is None, self._request is not None
         if keys is None:
@@ -180,7 +182,7 @@ class Keyspaces:
             keys.work = None
         if has_paused:
             self.discard(self._request, self._work)
-        self.room, self._request, self._decoding = self._work.room, None, None
+        self.room, self._request, self._decoding = self._work.left, None, None
         if self._work.has_begun:
             keys.retire(self._work)
             self._work = Work()

@@ -8,10 +8,19 @@ makes them in a draft: a copy of the keyspace, which takes its place behind the 
 """
 
 from abc import abstractmethod
-from typing import Any
+from typing import Any, Final
 
 from zkpy.state.keys.keyspace import Keyspace
-from zkpy.state.keys.work import ROWS_A_PASS, Later, Work
+from zkpy.state.keys.table import Table
+from zkpy.state.keys.work import ROWS_A_PASS, Later, Work, weight_of
+
+COPIED_BYTES: Final = 1024
+"""To copy so many bytes of a value, and to sum them up, takes as long as to look at a row."""
+
+
+def weigh_replaced(table: Table, start: bytes, end: bytes | None) -> int:
+    """What the old rows of a write count for: a short one may replace long values."""
+    return weight_of(table.between(start, end, ROWS_A_PASS + 1), COPIED_BYTES)
 
 
 class Plan:

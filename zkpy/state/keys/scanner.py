@@ -38,15 +38,18 @@ class Scanner:
         self._is_draft = False
 
     def read(self, start: bytes, end: bytes | None, limit: int) -> list[bytes]:
+        return self._read(self.table, start, end, limit)
+
+    def _read(self, table: Table, start: bytes, end: bytes | None, limit: int) -> list[bytes]:
         if limit > FEW:
-            limit = min(limit, self.table.number(start, end))
+            limit = min(limit, table.number(start, end))
         work = self._work_on(limit, 0)  # slices take next to no time
         if work is None:
-            return self.table.between(start, end, limit)
+            return table.between(start, end, limit)
         found: list[bytes] = work.task([]).made
         while len(found) < limit:
             begin = key_of(found[len(found) - 1]) + b"\0" if found else start
-            found += self.table.between(begin, end, work.take(limit - len(found)))
+            found += table.between(begin, end, work.take(limit - len(found)))
         return found
 
     @property
@@ -109,7 +112,7 @@ class Scanner:
     def sort(
         self,
         rows: list[bytes],
-        key: Callable[[bytes], Any] | None = None,
+        key: Callable[[bytes], Any],
         descends: bool = False,
         limit: int = ALL,
     ) -> list[bytes]:
@@ -122,16 +125,4 @@ class Scanner:
             return sorted(rows, key=key, reverse=descends)
         merged = merge(*self.gather(rows, add, []), key=key, reverse=descends)
         found: list[bytes] = self.gather(rows, _add_next, (merged, []), MERGE_WEIGHT, end=limit)[1]
-        return found
-
-    def _once(self, count: int, make: Callable[[], list[bytes]]) -> list[bytes]:
-        """What `make` makes of so many rows in one go.  That is all the work of its pass."""
-        work = self._work_on(count)
-        if work is None:
-            return make()
-        task = work.task(None)
-        if task.made is None:
-            work.take(count)
-            task.made = make()
-        found: list[bytes] = task.made
         return found

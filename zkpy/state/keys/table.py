@@ -17,6 +17,8 @@ from zkpy.state.keys.row import key_of
 
 BLOCK: Final = 128
 """The most rows of a block."""
+SCATTERED: Final = 4
+"""Up to so many rows of a block are removed one by one.  For more, a new block is quicker."""
 
 
 class _Block:
@@ -120,6 +122,7 @@ class Table:
         gone: list[_Block] = []
         done: i64 = 0
         end: i64 = len(rows)
+        left = self.count - len(rows)
         while done < end:
             at = bisect_left(self._lasts, key_of(rows[done]))
             behind = at
@@ -131,6 +134,10 @@ class Table:
                 del self._blocks[at:behind]
                 del self._lasts[at:behind]
                 continue
+            if done + SCATTERED >= end or key_of(rows[done + SCATTERED]) > self._lasts[at]:
+                self.remove(key_of(rows[done]))
+                done += 1
+                continue
             kept: list[bytes] = []
             for row in self._blocks[at].rows:
                 if done < end and row is rows[done]:
@@ -139,7 +146,7 @@ class Table:
                     kept.append(row)
             self._blocks[at] = _Block(kept, self._age)
             self._lasts[at] = key_of(kept[len(kept) - 1])
-        self.count -= len(rows)
+        self.count = left
         return gone
 
     def _all_of(self, at: int, rows: list[bytes], start: i64) -> i64:

@@ -11,6 +11,7 @@ behind all of this work, or it makes its changes in a draft, and other clients n
 it.  Only the index and the keys of leases change earlier: see `Keyspace.leases_differ`.
 """
 
+from collections.abc import Sequence
 from typing import Any, Final
 
 from mypy_extensions import i64
@@ -21,6 +22,16 @@ ROWS_A_PASS: Final = 3000
 """These take 1 to 3 ms."""
 ALL: Final = 1 << 62
 """As a limit: no limit."""
+
+
+def weight_of(rows: Sequence[bytes], row_bytes: i64) -> int:
+    """For how many rows these count, if so many bytes count for one more.  Beyond the work of a
+    pass, their bytes do not matter."""
+    weight: i64 = len(rows)
+    if weight <= ROWS_A_PASS:
+        for row in rows:
+            weight += len(row) // row_bytes
+    return weight
 
 
 class Later(Exception):
@@ -65,6 +76,11 @@ class Work:
         self._next = self.looked = self._counted = 0
         self.room = room
 
+    @property
+    def left(self) -> i64:
+        """`room`, less the short pieces."""
+        return max(self.room - self.looked + self._counted, 0)
+
     def task(self, made: Any) -> Task:
         """The request's next task; `made` is what it has if it is new."""
         if self._next == len(self._tasks):
@@ -84,7 +100,7 @@ class Work:
             self._tasks, self._next = [], 0
         self.looked += rows
         if self.looked > FEW:
-            self.room = max(self.room - self.looked + self._counted, 0)
+            self.room = self.left
             self._counted = self.looked
             if may_pause and self.room == 0:
                 self.has_begun = True
