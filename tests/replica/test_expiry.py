@@ -182,7 +182,17 @@ def test_closed_sessions_leave_no_memory():
         expiry.track(session, 86_400_000 + session * TICK, 2, session)
         expiry.forget(session)
     assert expiry.by_deadline() == {86_401_000: [ANN]}
-    assert expiry._buckets == {86_401_000: {ANN: None}}
+    assert expiry._buckets == {86_401_000: {ANN: None}} and len(expiry._times) <= 2
+
+
+def test_inherited_parts_share_a_bucket_until_it_is_full():
+    timeouts = {each: TICK * (1 + each % 2) for each in range(4 * INHERITED_AT_ONCE)}
+    expiry = SessionExpiry(TICK)
+    expiry.inherit(list(timeouts), timeouts.get, 0)
+    due(expiry, 0)
+    assert list(expiry.by_deadline()) == [2 * TICK, 3 * TICK]
+    due(expiry, 0)
+    assert max(map(len, expiry.by_deadline().values())) == INHERITED_AT_ONCE
 
 
 def test_a_session_tracked_again_has_its_full_timeout():
@@ -223,7 +233,7 @@ def inheriting(count):
 def test_many_sessions_are_inherited_in_parts_and_each_has_its_full_timeout():
     last = 3 * INHERITED_AT_ONCE
     expiry, _ = inheriting(last)
-    assert expiry.by_deadline() == {2002: list(range(1, INHERITED_AT_ONCE + 1))}
+    assert expiry.by_deadline() == {2000: list(range(1, INHERITED_AT_ONCE + 1))}
     assert last in expiry
     for now, tracked in ((1000, 2 * INHERITED_AT_ONCE), (9000, last)):
         assert expiry.deadline() < now

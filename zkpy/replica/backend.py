@@ -125,7 +125,7 @@ class Backend(Upstream):
     def end(self) -> list[dict[int, Any]]:
         """The role is over; only `applied` may follow.  Undo all cycles of references, since a
         server collects no garbage.  Returns the tables that may take long to free."""
-        return []
+        return self.keys.end()
 
 
 class ReaderProcesses(ReaderLinks):

@@ -7,7 +7,7 @@ members do.  Once a keyspace exists, that is known for good.
 
 import struct
 from collections.abc import Callable
-from typing import Final
+from typing import Any, Final
 
 from zkpy.state.keys.keyspaces import Keyspaces
 from zkpy.wire import forwarding
@@ -90,6 +90,10 @@ class KeysRole:
     def ended(self, space: int, lease: int) -> None:
         """A lease has ended."""
 
+    def end(self) -> list[dict[Any, Any]]:
+        """See `Backend.end`."""
+        return []
+
 
 class LearnerKeys(KeysRole):
     """Sends everything to the leader."""
@@ -133,3 +137,7 @@ class LearnerKeys(KeysRole):
 
     def ended(self, space: int, lease: int) -> None:
         self._times.pop((space, lease), None)
+
+    def end(self) -> list[dict[Any, Any]]:
+        times, self._times = self._times, {}
+        return [times]

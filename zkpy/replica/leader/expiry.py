@@ -15,6 +15,7 @@ beyond 350,000 rows.  After a standstill, they are extended shelf by shelf.
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from heapq import heapify, heappop, heappush
 from itertools import islice
 from typing import Any, Final
 
@@ -77,6 +78,8 @@ class SessionExpiry:
         self._pauses: dict[int, int] = {}
         """Shelf -> the ms by which its sessions have still to be extended."""
         self._buckets: dict[int, dict[int, None]] = {}
+        self._times: list[int] = []
+        """A heap of their keys, and of some that are gone.  Long leases may have a bucket each."""
         self._next: int | None = None
         self._inherited: Iterator[int] = iter(())
         """Sessions that have still to be tracked."""
@@ -151,6 +154,9 @@ class SessionExpiry:
             del bucket[session]
             if not bucket:
                 del self._buckets[tracked.bucket]
+                if len(self._times) > 2 * len(self._buckets):
+                    self._times = list(self._buckets)
+                    heapify(self._times)
 
     def postpone(self, until: int) -> None:
         """Let no session expire before `until`, unless its client comes back earlier and is tracked
@@ -199,25 +205,25 @@ class SessionExpiry:
             self._extend_more(heard, now)
             return []
         expired: list[int] = []
-        room = SEEN_AT_ONCE
-        for at in sorted(at for at in self._buckets if at <= now):
-            bucket = self._buckets[at]
+        room, times = SEEN_AT_ONCE, self._times
+        while times and times[0] <= now and room > 0 and len(expired) < DUE_AT_ONCE:
+            bucket = self._buckets.get(times[0], {})
             sessions = list(islice(bucket, room))
-            room -= len(sessions)
+            room -= max(len(sessions), 1)
             for session in sessions:
                 if len(expired) >= DUE_AT_ONCE:
                     break
                 del bucket[session]
                 self._settle(session, now, heard(session), expired)
             if not bucket:
-                del self._buckets[at]
-        self._next = min(self._buckets, default=None)
+                self._buckets.pop(heappop(times), None)
+        self._next = times[0] if times else None
         return expired
 
     def take_tables(self) -> list[dict[int, Any]]:
         """Forget all sessions; returns the tables that have held them."""
         tables: list[dict[int, Any]] = [*self._shelves, self._buckets]
-        self._shelves, self._buckets = [{} for _ in range(_SHELVES)], {}
+        self._shelves, self._buckets, self._times = [{} for _ in range(_SHELVES)], {}, []
         return tables
 
     def by_deadline(self) -> dict[int, list[int]]:
@@ -237,8 +243,13 @@ class SessionExpiry:
     def _schedule(self, session: int, tracked: _Tracked) -> None:
         deadline = tracked.heard_ms + tracked.timeout_ms
         bucket = (deadline // self._tick_ms + 1) * self._tick_ms
-        # Inherited parts get buckets 1 ms apart.  A single one would take long to grow.
-        tracked.bucket = bucket = bucket + self._left // INHERITED_AT_ONCE
-        self._buckets.setdefault(bucket, {})[session] = None
+        if self._left and len(self._buckets.get(bucket, ())) >= INHERITED_AT_ONCE:
+            # Further parts get buckets 1 ms apart.  A single one would take long to grow.
+            bucket += self._left // INHERITED_AT_ONCE
+        tracked.bucket = bucket
+        if bucket not in self._buckets:
+            self._buckets[bucket] = {}
+            heappush(self._times, bucket)
+        self._buckets[bucket][session] = None
         if self._next is None or bucket < self._next:
             self._next = bucket
