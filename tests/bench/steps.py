@@ -27,6 +27,7 @@ from zkpy.etcd.http2 import (
     SETTINGS,
     WINDOW_UPDATE,
 )
+from zkpy.etcd.users import StoredRole, StoredUser
 from zkpy.membership import parse_configuration
 from zkpy.replica.clients.local import LocalSessionRules
 from zkpy.replica.keys.leader import HISTORY_BYTES_MAX
@@ -35,13 +36,20 @@ from zkpy.replica.readers.reader import ALIVE, PAGE_SIZE, READER_BITS, SENT, Rea
 from zkpy.replica.readers.relaying import EVERY, open_relay
 from zkpy.simulator.readers import fork
 from zkpy.simulator.single_server import Client, Solo
-from zkpy.state.keys.keyspaces import CONSUL, ETCD
+from zkpy.state.keys.keyspaces import CONSUL, ETCD, ETCD_AUTH
 from zkpy.state.paths import CONFIG
 from zkpy.state.snapshot import SnapshotWriter
 from zkpy.wire import etcd
 from zkpy.wire.client import Request
 from zkpy.wire.codes import OpCode, WatchMode
 from zkpy.wire.consul import ConsulRequest, Operation, Verb
+from zkpy.wire.etcd_admin import (
+    AuthRoleAddRequest,
+    AuthRoleDeleteRequest,
+    AuthUserListRequest,
+    Permission,
+    PermissionType,
+)
 from zkpy.wire.jute import Record
 from zkpy.wire.operations import MultiRequest
 from zkpy.wire.reader import Frames
@@ -410,12 +418,6 @@ def leaders(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
     yield "a snapshot is made", world, lambda: save(world.connect())
     yield "it stands still", world, lambda: stand_still(world)
     yield "it gives up, and frees them", world, lambda: (lead_anew(world), world.advance(60_000))
-    table = Keys()
-    table.ask(b"Lease/LeaseGrant", etcd.LeaseGrantRequest(ID=1, TTL=1 << 20))
-    for lease in range(2, count + 1):
-        table.keys.keyspace(ETCD).grant(lease, 1 << 20)
-    yield "a new leader has as many leases", table.world, lambda: lead_anew(table.world)
-    yield "a snapshot is made", table.world, lambda: save(table.world.connect())
 
 
 def stand_still(world: Solo) -> None:
@@ -433,24 +435,28 @@ def connections(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
 
 
 def snaps(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
-    """The server is sent its own state, as if by a leader."""
     world, client = world_of()
     client.create("/t")
     tops = [f"/t/{number}" for number in range(count // 2)]
     create_all(client, [path for top in tops for path in (top, f"{top}/x")])
     del tops
+    yield f"a SNAP replaces {count:,} znodes", world, partial(receive_snap, world, True)
+    yield "another one breaks off", world, partial(receive_snap, world, False)
 
-    def receive(is_whole: bool) -> None:
-        writer = SnapshotWriter(world.replica.state)
-        chunks = map(SnapData, iter(partial(writer.next_chunk, 400), None))
-        end = SnapAdopted(writer.zxid) if is_whole else SnapAborted()
-        for event in (SnapStarted(writer.zxid), *chunks, SnapFinished(writer.digest), end):
-            world.replica.zab.member.snaps.append(event)
-            world.replica.handle_timer(world.now)
-        world.advance(60_000)
 
-    yield f"a SNAP replaces {count:,} znodes", world, partial(receive, True)
-    yield "another one breaks off", world, partial(receive, False)
+def receive_snap(world: Solo, is_whole: bool) -> None:
+    """The server is sent its own state, as if by a leader."""
+    replica, writer = world.replica, SnapshotWriter(world.replica.state)
+    chunks = map(SnapData, iter(partial(writer.next_chunk, 400), None))
+    events = [SnapStarted(writer.zxid), *chunks, SnapFinished(writer.digest)]
+    for event in events:
+        replica.zab.member.snaps.append(event)
+        replica.handle_timer(world.now)
+    while replica._received.counting is not None:
+        replica.handle_timer(world.now)
+    replica.zab.member.snaps.append(SnapAdopted(writer.zxid) if is_whole else SnapAborted())
+    replica.handle_timer(world.now)
+    world.advance(60_000)
 
 
 def local_sessions(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
@@ -575,6 +581,7 @@ class Keys:
         )
         self.grpc = GrpcConnection(self.api, lambda: None)
         self.stream = 1
+        self.token = b""
         wide = (0x7FFFFFFF).to_bytes(4, "big")
         self.grpc.receive(PREFACE + frame(SETTINGS, 0, 0, b"\0\4" + wide))
         self.grpc.receive(
@@ -598,6 +605,7 @@ class Keys:
     def ask(self, path, request, ends=True):
         body = request.encode()
         head = literal(b":path", b"/etcdserverpb." + path) + CONTENT
+        head += literal(b"token", self.token) if self.token else b""
         data = frame(HEADERS, END_HEADERS, self.stream, head)
         framed = b"\0" + len(body).to_bytes(4, "big") + body
         for start in range(0, len(framed), FRAME_BYTES):
@@ -617,6 +625,20 @@ class Keys:
             ]
             operations = [etcd.RequestOp(request_put=put) for put in puts]
             self.ask(b"KV/Txn", etcd.TxnRequest(success=operations))
+
+
+def log_in(table: Keys, others: int = 0) -> None:
+    """Switch users on.  The client's user may use k/ and m/, but nothing between them."""
+    both = PermissionType.READWRITE
+    ranges = [Permission(permType=both, key=at + b"/", range_end=at + b"0") for at in (b"k", b"m")]
+    user = StoredUser(roles=["user"])
+    rows = {b"users/%d" % each: user.encode() for each in range(others + 1)}
+    rows[b"roles/user"] = StoredRole(permissions=ranges).encode()
+    for key, value in {**rows, b"secret": b"s", b"enabled": b"1"}.items():
+        table.keys.write(etcd.PutRequest(key=key, value=value), table.world.now, ETCD_AUTH)
+        table.world.run()
+    table.run()
+    table.token = table.api.users.issue_token("0", user).encode()
 
 
 def frame(kind, flags, stream, payload):
@@ -797,6 +819,121 @@ def leases(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
     yield "all but one are deleted", table.world, lambda: table.ask(b"KV/DeleteRange", most)
 
 
+def lease_rights(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
+    table = Keys()
+    table.ask(b"Lease/LeaseGrant", etcd.LeaseGrantRequest(ID=1, TTL=1 << 30))
+    yield f"a lease gets {count:,} keys", table.world, partial(table.fill, count, lease=1)
+    log_in(table)
+    for what, path, request in (
+        ("a user adds one", b"KV/Put", etcd.PutRequest(key=b"m/", lease=1)),
+        ("renews it", b"Lease/LeaseKeepAlive", etcd.LeaseKeepAliveRequest(ID=1)),
+        ("lists its keys", b"Lease/LeaseTimeToLive", etcd.LeaseTimeToLiveRequest(ID=1, keys=True)),
+        ("ends it", b"Lease/LeaseRevoke", etcd.LeaseRevokeRequest(ID=1)),
+    ):
+        yield what, table.world, partial(table.ask, path, request)
+    assert not table.keys.count()
+
+
+def many_leases(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
+    """Every fourth has a key.  Twenty end in each second."""
+    table, rng = Keys(), random.Random(1)
+    world = table.world
+
+    def grant() -> None:
+        for each in range(count):
+            lease = rng.getrandbits(62) + 1
+            table.keys.write(etcd.LeaseGrantRequest(ID=lease, TTL=1000 + each // 20), world.now)
+            if each % 4 == 0:
+                table.keys.write(etcd.PutRequest(key=b"k/%d" % each, lease=lease), world.now)
+            if each % 100 == 0:
+                table.run()
+        table.run()
+
+    yield f"{count:,} leases are granted", world, grant
+    yield "a new leader has them", world, partial(lead_anew, world)
+    world.advance(20_000)  # the pause behind the last snapshot
+    yield "a snapshot is made", world, lambda: save(world.connect())
+    yield "a SNAP replaces them", world, partial(receive_snap, world, True)
+    log_in(table)
+    listing = b"Lease/LeaseLeases", etcd.LeaseLeasesRequest()
+    yield "a user lists them", world, partial(table.ask, *listing)
+    yield "the first ones expire", world, partial(world.advance, 1_010_000)
+    assert 0 < len(table.keys.leases()) < count
+
+
+def expiring_leases(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
+    for leases, size in ((count // 10, 1), (count // 900, 900)):
+        table = Keys()
+        for lease in range(1, leases + 1):
+            table.keys.write(etcd.LeaseGrantRequest(ID=lease, TTL=60), table.world.now)
+            for each in range(size):
+                put = etcd.PutRequest(key=b"%d/%d" % (each, lease), lease=lease)
+                table.keys.write(put, table.world.now)
+            table.run()
+        what = f"{leases:,} leases of {size} keys expire"
+        yield what, table.world, partial(table.world.advance, 70_000)
+        assert not table.keys.count()
+
+
+def many_users(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
+    table = Keys()
+    log_in(table, count)
+    root = etcd.PutRequest(key=b"users/0", value=StoredUser(roles=["root"]).encode())
+    table.keys.write(root, table.world.now, ETCD_AUTH)
+    yield f"one of {count:,} users changes", table.world, table.run
+    yield (
+        "they are listed",
+        table.world,
+        partial(table.ask, b"Auth/UserList", AuthUserListRequest()),
+    )
+    table.ask(b"Auth/RoleAdd", AuthRoleAddRequest(name="new"))
+    delete = b"Auth/RoleDelete", AuthRoleDeleteRequest(role="new")
+    yield "a role is deleted", table.world, partial(table.ask, *delete)
+
+
+def mixed_values(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
+    """The first value of a range says nothing about the others."""
+    table, every = Keys(), {"key": b"k/", "range_end": b"k0"}
+    world = table.world
+
+    def fill(space: int = ETCD) -> None:
+        for each in range(count):
+            put = {"key": b"k/%d" % each, "value": bytes(500_000 if each else 0)}
+            request = ConsulRequest(operations=[Operation(**put)]) if space == CONSUL else None
+            table.keys.write(request or etcd.PutRequest(**put), world.now, space)
+            table.run()
+
+    def delete(request, space: int = ETCD) -> None:
+        """Also the compaction of the leader, which frees them."""
+        table.keys.write(request, world.now, space)
+        table.run()
+        table.keys.write(
+            etcd.CompactionRequest(revision=table.keys.revision(space)), world.now, space
+        )
+        table.run()
+        assert not table.keys.count(space)
+
+    fill()
+    read = etcd.RangeRequest(**every)
+    yield f"{count} values of 0.5 MB are read", world, partial(table.ask, b"KV/Range", read)
+    yield "they are deleted", world, partial(delete, etcd.DeleteRangeRequest(**every))
+    fill()
+    parts = [etcd.DeleteRangeRequest(key=b"other"), etcd.DeleteRangeRequest(**every)]
+    table.ask(b"KV/Put", etcd.PutRequest(key=b"other"))
+    txn = nested([etcd.RequestOp(request_delete_range=each) for each in parts])
+    yield "the same behind another delete", world, partial(delete, txn)
+    fill(CONSUL)
+    both = [Operation(verb=Verb.DELETE, key=b"k/0"), Operation(verb=Verb.DELETE_TREE, key=b"k/")]
+    yield "the same by Consul", world, partial(delete, ConsulRequest(operations=both), CONSUL)
+
+
+def key_snaps(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
+    table = Keys()
+    table.fill(count)
+    yield f"a snapshot of {count:,} keys", table.world, lambda: save(table.world.connect())
+    yield "a SNAP replaces them", table.world, partial(receive_snap, table.world, True)
+
+
 def old_watches(count: int) -> Iterator[tuple[str, Solo, Callable[[], object]]]:
     table = Keys()
     table.fill(20_000)
@@ -898,6 +1035,12 @@ SCENES = {
     long_values: 6500,
     key_roles: 1,
     leases: 2,
+    lease_rights: 1,
+    many_leases: 1,
+    expiring_leases: 1,
+    many_users: 10,
+    mixed_values: 700,
+    key_snaps: 1,
     old_watches: 20,
     consul_keys: 4,
     lock_delays: 100,
