@@ -364,7 +364,7 @@ def test_a_restart_prepares_a_new_spare_segment(log):
     log.storage.prepare_slice()
     log.storage.close()
     log.fs.kill()
-    log.storage, _ = open_storage(log.fs)
+    log.storage, _ = open_storage(log.fs, options=log.options)
     assert not any(name.endswith(TEMP_SUFFIX) for name in log.fs.listdir(GENERATION))
     log.until_rolled()
     assert log.is_prepared()
