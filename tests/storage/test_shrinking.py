@@ -49,3 +49,14 @@ def test_a_file_that_cannot_shrink_is_removed_at_once(large, monkeypatch):
     monkeypatch.setattr(os, "ftruncate", refuse)
     OsFileSystem().unlink(str(large))
     assert not large.exists()
+
+
+@pytest.mark.parametrize("code", [errno.ENOSPC, errno.EINVAL])
+def test_a_file_whose_name_may_come_back_is_removed_whole(large, monkeypatch, code):
+    def refuse(fd):
+        raise OSError(code, os.strerror(code))
+
+    monkeypatch.setattr("zkpy.storage.fs._sync", refuse)
+    monkeypatch.setattr(os, "ftruncate", lambda fd, size: pytest.fail("it was shortened"))
+    OsFileSystem().unlink(str(large))
+    assert not large.exists()

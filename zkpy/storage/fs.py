@@ -497,8 +497,14 @@ class OsFileSystem:
             return
         with closing(OsFile(path, fd)):
             os.unlink(path)
-            self.sync_dir(parent(path))  # or a crash could bring the name back, with half a file
-            shrink(fd)
+            try:
+                self.sync_dir(parent(path))
+            except OSError as error:
+                if is_full(error):  # callers remove files to make room
+                    return
+                raise
+            if "sync" not in self._lacks:  # or a crash could bring the name back, with half a file
+                shrink(fd)
 
     def rmdir(self, path: str) -> None:
         os.rmdir(path)
