@@ -204,6 +204,15 @@ async def test_a_registration_that_goes_while_it_is_encoded_stays_away(tmp_path,
         assert not any(map(port.has, paths))
 
 
+async def test_a_registration_whose_two_znodes_fit_no_request_is_refused(tmp_path):
+    async with serving(tmp_path, "jute.maxbuffer=10000") as port:
+        asked = {"Name": "web", "Tags": ["x" * 6000]}
+        status, text = await port.put("agent/service/register", asked)
+        assert status == 413 and "jute.maxbuffer" in text
+        assert not port.has("/zkpy/catalog/web")
+        await port.register(Tags=["x" * 4000])
+
+
 async def test_a_users_service_is_changed_by_that_user_alone(tmp_path):
     async with serving(tmp_path) as port:
         ann = {"X_Consul_Token": "ann:secret"}

@@ -135,7 +135,13 @@ class CatalogSite:
         self._keys = Keys(driver, replica, step_runner, self._catalog, self._describe)
         calls = Calls(settings.networks, self._find_key)
         self._registrations = Registrations(
-            driver, lambda: replica.state, step_runner, self._catalog, self._sync, calls
+            driver,
+            lambda: replica.state,
+            step_runner,
+            self._catalog,
+            self._sync,
+            calls,
+            config.limits.frame_bytes_max,
         )
         self._check_runner = CheckRunner(
             self._client,

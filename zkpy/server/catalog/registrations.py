@@ -63,6 +63,8 @@ in Consul: it would wake every watcher of the service."""
 PAUSE_S: Final = 0.05
 SESSION_MS: Final = 30_000
 """The timeout of sessions that are closed after their requests, in case that this member dies."""
+HEADER_BYTES: Final = 8
+"""Of a request: xid and opcode."""
 FASTER: Final = (
     ErrorCode.BAD_VERSION,
     ErrorCode.NODE_EXISTS,
@@ -77,7 +79,7 @@ REFUSALS: Final = {
     ErrorCode.NO_AUTH: (403, "Permission denied: an ACL of the services' znodes refuses it"),
     ErrorCode.INVALID_ACL: (403, "Permission denied: this user cannot own znodes"),
     ErrorCode.THROTTLED_OP: (500, "the disk is nearly full: nothing can be registered"),
-    ErrorCode.MARSHALLING_ERROR: (413, "the registration is larger than jute.maxbuffer"),
+    ErrorCode.MARSHALLING_ERROR: (413, "the registration's znodes together exceed jute.maxbuffer"),
     ErrorCode.QUOTA_EXCEEDED: (500, "the quota of the services' znodes is used up"),
     ErrorCode.CONNECTION_LOSS: (500, "No cluster leader"),
 }
@@ -102,6 +104,7 @@ class Registrations:
     _sync: Callable[[], Awaitable[object]]
     """Returns when this member has caught up."""
     _calls: Calls
+    _request_bytes_max: int
     _locks: WeakValueDictionary[str, asyncio.Lock] = attrs.field(
         factory=WeakValueDictionary, init=False
     )
@@ -411,6 +414,8 @@ class Registrations:
         if plan.session:
             login = self._resume(plan.session, identities)
         body = MultiRequest([(int(opcode), body) for opcode, body in plan.operations])
+        if len(body.encode()) + HEADER_BYTES > self._request_bytes_max:
+            raise ZkError(ErrorCode.MARSHALLING_ERROR)  # it would end the connection
         requests: list[Asked] = [
             (OpCode.MULTI, body) if plan.operations else (OpCode.SYNC, SyncRequest("/"))
         ]
