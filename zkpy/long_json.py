@@ -18,6 +18,8 @@ _load = json.JSONDecoder().raw_decode
 
 
 def loads(data: bytes) -> Generator[None, None, Any]:
+    if len(data) <= PARSED_MAX:
+        return json.loads(data)
     text = data.decode(json.detect_encoding(data), "surrogatepass")
     value, end = yield from parse(text, skip_space(text, 0))
     if skip_space(text, end) < len(text):

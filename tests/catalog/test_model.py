@@ -282,6 +282,20 @@ def test_a_long_instance_is_read_in_steps_and_only_once():
     assert (service.meta, service.tags) == (pairs, ["x", "y", *(f"{key}=v" for key in pairs)])
 
 
+def test_an_instance_of_dubbos_is_not_parsed_when_it_is_noted():
+    tree, catalog = Tree(), Catalog("/services")
+    assert catalog.form_of(tree.data, "web") == ""
+    tree.create("/services/web/a", finish(encode("web", "a", "10.0.0.5", 80, {}, [], DUBBO, 0)))
+    catalog.note(tree.data, "/services/web/a")
+    assert not catalog._read and catalog.form_of(tree.data, "web") == DUBBO
+
+
+def test_an_instance_is_no_json_with_other_white_space():
+    tree, catalog = Tree(), Catalog("/services")
+    tree.create("/services/web/a", instance("web", "a") + b"\f")
+    assert catalog.entries(tree.data, "web") == []
+
+
 def test_an_instance_that_goes_while_it_is_read_leaves_nothing():
     tree, catalog = Tree(), Catalog("/services")
     tree.create("/services/web/a", instance("web", "a", **{f"k{n}": "v" for n in range(3000)}))

@@ -62,7 +62,7 @@ def test_items_leave_their_list_one_in_each_step():
 
 @pytest.mark.parametrize("layout", [{"indent": 4}, {"separators": (",", ":")}])
 @pytest.mark.parametrize(("count", "size"), [(0, 0), (50, 0), (3, PIECE_BYTES)])
-def test_the_answer_to_a_transaction_takes_steps_for_each_result(layout, count, size):
+def test_the_answer_to_a_transaction_takes_steps_for_its_results(layout, count, size):
     entries = [Entry(key=b"null\n%d" % number, value=bytes(size)) for number in range(count)]
     errors = [] if count else [ConsulError(operation=1, what="null")]
     whole = {
@@ -70,7 +70,8 @@ def test_the_answer_to_a_transaction_takes_steps_for_each_result(layout, count, 
         "Errors": None if count else [{"OpIndex": 1, "What": "null"}],
     }
     is_pretty = "indent" in layout
-    assert len(list(kv.encode_txn(entries, errors, is_pretty=is_pretty))) >= 2 * count
+    taken = len(list(kv.encode_txn(entries, errors, is_pretty=is_pretty)))
+    assert taken >= count + count // (1 if size else steps.ITEMS_AT_ONCE)
     body = finish(kv.encode_txn(entries, errors, is_pretty=is_pretty))
     assert len(body) == (count + 1 if size else 1)
     assert b"".join(body).decode() == json.dumps(whole, **layout)

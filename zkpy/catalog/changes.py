@@ -112,8 +112,9 @@ class Planner:
         self._store(wanted.record)
         ended = []
         """Checks whose session does not fit any more."""
+        checks = {check.id: check for check in reversed(after.checks)}
         for check in before.checks if before is not None else ():
-            now = after.check(check.id)
+            now = checks.get(check.id)
             if now is None or now.status == CRITICAL or now.ttl_ms != check.ttl_ms:
                 self._end(check)
                 ended.append(check.id)

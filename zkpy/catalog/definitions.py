@@ -10,6 +10,7 @@ is not in here: see `zkpy.catalog.model`.
 
 import json
 from collections.abc import Sequence
+from functools import lru_cache
 from types import UnionType
 from typing import Any, Final, TypeVar, get_args, get_origin
 
@@ -414,6 +415,7 @@ def encode(service: Service) -> Steps[bytes]:
     return (yield from dump(plain)).encode()
 
 
+@lru_cache(maxsize=1)  # a change is noted twice in a row: by the watch, and by its writer
 def decode(data: bytes | None, path: str) -> Service | None:
     """The registration in the data of the znode at `path`.  Fields that a later release adds are
     ignored.
@@ -430,9 +432,14 @@ def decode(data: bytes | None, path: str) -> Service | None:
         return None
 
 
+_TYPES: Final[dict[type, dict[str, Any]]] = {
+    kind: {each.name: each.type for each in attrs.fields(kind)} for kind in (Check, Service)
+}
+
+
 def _known(kind: type, plain: dict[str, Any]) -> dict[str, Any]:
     """The fields of a class.  Raises TypeError if one has a value of another type."""
-    types = {each.name: each.type for each in attrs.fields(kind)}
+    types = _TYPES[kind]
     known = {name: value for name, value in plain.items() if name in types}
     if not all(_fits(value, types[name]) for name, value in known.items()):
         raise TypeError

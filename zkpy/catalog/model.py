@@ -139,7 +139,7 @@ class Catalog:
         if not path.startswith(registration_paths.RECORDS + "/"):
             name = path.removeprefix(self.base + "/").rpartition("/")[0]
             self._shown.pop(name, None)
-            if self._forms.get(name) or self._is_dubbos(tree, path):
+            if self._forms.get(name) or _names_dubbo(tree, path):
                 self._forms.pop(name, None)
             return name
         name = registration_paths.service_of(path)
@@ -421,9 +421,7 @@ class Catalog:
 
     def _is_dubbos(self, tree: DataTree, path: str) -> bool:
         """Others are not parsed before a client asks for them, which is answered in steps."""
-        if path not in tree.nodes or b"dubbo" not in (tree.data_of(path) or b""):
-            return False
-        found = self._parse(tree, path, instances.decode)
+        found = self._parse(tree, path, instances.decode) if _names_dubbo(tree, path) else None
         return found is not None and found.form == DUBBO
 
     def _find_index(self, tree: DataTree, name: str) -> Steps[int]:
@@ -453,6 +451,11 @@ def _keys_of(service: Service) -> list[tuple[_Scope, str]]:
         wheres = [owner, f"address {service.address}"]
     ids = [(_SERVICE, service.id), *((_CHECK, check.id) for check in service.checks)]
     return [((kind, where), id) for kind, id in ids for where in wheres]
+
+
+def _names_dubbo(tree: DataTree, path: str) -> bool:
+    """Whether a znode may be an instance of Dubbo's; much quicker than to parse it."""
+    return path in tree.nodes and DUBBO.encode() in (tree.data_of(path) or b"")
 
 
 def find_pzxid(tree: DataTree, path: str) -> int:

@@ -15,6 +15,8 @@ Steps = Generator[None, None, _T]
 PIECE_BYTES: Final = 256 * 1024
 SORTED_AT_ONCE: Final = 2000
 PART_ITEMS: Final = 500
+ITEMS_AT_ONCE: Final = 10
+"""Items of an answer that share a step, if they are short."""
 VALUES_AT_ONCE: Final = 2000
 """So many values of JSON are written in one step, which takes up to a millisecond."""
 VALUE_CHARACTERS: Final = 100
@@ -83,10 +85,12 @@ def encode(content: Any, *, is_pretty: bool) -> Steps[list[bytes]]:
         return [layout.encode(content).encode()]
     is_list = isinstance(content, list)
     pieces, out = [], bytearray()
-    for key in range(len(content)) if is_list else content:
-        value, content[key] = content[key], None
+    for keys in in_parts(range(len(content)) if is_list else content, ITEMS_AT_ONCE):
+        part = {}
+        for key in keys:
+            part[key], content[key] = content[key], None
         out += b"," if out else b"[" if is_list else b"{"
-        for text in _write_members([value] if is_list else {key: value}, layout):
+        for text in _write_members([*part.values()] if is_list else part, layout):
             if len(out) >= PIECE_BYTES:
                 pieces.append(bytes(out))
                 out.clear()
@@ -141,8 +145,9 @@ def _is_long(content: Any) -> bool:
         if count > VALUES_AT_ONCE:
             return True
         for value in group.values() if type(group) is dict else group:
-            if type(value) is str:
+            kind = type(value)
+            if kind is str:
                 count += len(value) // VALUE_CHARACTERS
-            elif type(value) is dict or type(value) is list:
+            elif (kind is dict or kind is list) and value:
                 groups.append(value)
     return count > VALUES_AT_ONCE
