@@ -54,15 +54,16 @@ class History:
         return Entry(self.last, EntryKind.TXN, data, self.chain)
 
 
-class FakeKernel:
+class FakeKernel(KernelSync):
     """Writes at once; a sync ends when the test says so, with the error that it sets."""
+
+    busy = False
 
     def __init__(self, *, refuses=False):
         self._read, self._write = os.pipe()
         os.set_blocking(self._read, False)
         self.event = self._read
         self.refuses = refuses
-        self.busy = False
         self.begun = []
         self.failure = None
         self.closed = False
@@ -120,7 +121,7 @@ class Recorder:
 @attrs.define
 class Scene:
     path: Path
-    kernel: FakeKernel | KernelSync | None
+    kernel: KernelSync | None
     segment_bytes: int = 1 << 20
     warning_ms: int = 60_000
     history: History = attrs.Factory(History)

@@ -28,6 +28,8 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
+from mypy_extensions import mypyc_attr
+
 WRITE_BYTES_MAX: Final = 1024 * 1024
 """The size of the buffer from which the kernel writes."""
 
@@ -69,6 +71,7 @@ UNTRIED: Final = frozenset(
 errors of the file, as pwrite returns them."""
 
 
+@mypyc_attr(allow_interpreted_subclasses=True)
 class KernelSync:
     """One durable write at a time."""
 
