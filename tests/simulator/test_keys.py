@@ -33,7 +33,7 @@ def small_passes(monkeypatch):
     for where in (keyspace, scanner, work):
         monkeypatch.setattr(where, "FEW", 0)
     for where in (core, module, plans, watches):
-        monkeypatch.setattr(where, "ROWS_A_PASS", 2)
+        monkeypatch.setattr(where, "ROWS_A_PASS", 1)
     monkeypatch.setattr(simulated, "LONG_TXN", 2)
 
 
