@@ -61,7 +61,7 @@ OLDEST_VERSION: Final = 3
 NO_CLUSTER: Final = bytes(16)
 NO_VOTE: Final = -1
 LONG_BYTES: Final = 256 * 1024
-"""So many are sent without a copy: one into new memory takes 1 to 3 ms a megabyte."""
+"""Data of this size are sent without a copy, which takes 1 to 3 ms a megabyte of new memory."""
 Mark = tuple[int, int]
 """zxid and chain value there."""
 

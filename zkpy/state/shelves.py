@@ -17,7 +17,7 @@ class Shelves(Generic[V]):
 
     def __init__(self) -> None:
         self._shelves: dict[int, dict[int, V]] = {}
-        """None is empty."""
+        """No shelf is empty."""
         self._shared: dict[int, None] = {}
         """Shelves that a copy has, too."""
         self._count = 0

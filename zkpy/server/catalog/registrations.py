@@ -64,7 +64,7 @@ PAUSE_S: Final = 0.05
 SESSION_MS: Final = 30_000
 """The timeout of sessions that are closed after their requests, in case that this member dies."""
 HEADER_BYTES: Final = 8
-"""Of a request: xid and opcode."""
+"""A request has its xid and opcode before the body."""
 FASTER: Final = (
     ErrorCode.BAD_VERSION,
     ErrorCode.NODE_EXISTS,
@@ -359,30 +359,20 @@ class Registrations:
         if it is to go."""
         path = registration_paths.record_path(service.name, service.key)
         async with self._locks.setdefault(path, asyncio.Lock()):
-            await self._persist(caller, service, path, edit, heard)
-
-    async def _persist(
-        self,
-        caller: Caller,
-        service: Service,
-        path: str,
-        edit: Callable[[Service | None], Service | None],
-        heard: str,
-    ) -> None:
-        deadline = monotonic_ms() + PATIENCE_MS
-        while True:
-            await self._step_runner.until_free()
-            try:
-                plan = await self._plan(caller, service, path, edit, heard)
-                await self._carry_out(plan, caller.identities)
-                return
-            except ZkError as why:
-                if why.code not in FASTER:
-                    raise refusal_of(why.code) from None
-            if monotonic_ms() > deadline:
-                raise refusal_of(ErrorCode.CONNECTION_LOSS)
-            await asyncio.sleep(PAUSE_S)
-            await self._sync()
+            deadline = monotonic_ms() + PATIENCE_MS
+            while True:
+                await self._step_runner.until_free()
+                try:
+                    plan = await self._plan(caller, service, path, edit, heard)
+                    await self._carry_out(plan, caller.identities)
+                    return
+                except ZkError as why:
+                    if why.code not in FASTER:
+                        raise refusal_of(why.code) from None
+                if monotonic_ms() > deadline:
+                    raise refusal_of(ErrorCode.CONNECTION_LOSS)
+                await asyncio.sleep(PAUSE_S)
+                await self._sync()
 
     async def _plan(
         self,

@@ -415,7 +415,7 @@ class Keyspace(Scanner):
                 self._loaded(lease).rows.put(key_of(row), row)
 
     def load_lease(self, lease: int, ttl: int) -> None:
-        """Its rows may have been loaded before, if another lease has."""
+        """Leases are loaded in parts, so the rows of this one may be there already."""
         self._loaded(lease).ttl = ttl
         self._sum += term_of_lease(lease, ttl)
 
