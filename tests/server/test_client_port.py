@@ -31,7 +31,7 @@ def test_a_new_client_port_takes_effect_without_a_restart(tmp_path):
         with pytest.raises(ConnectionRefusedError):
             socket.create_connection(("127.0.0.1", old)).close()
 
-        member.until(partial(is_told, f" to {dynamic}"))
+        member.until(lambda _: f":{new}" in dynamic.read_text())  # the start wrote the file, too
         member.end()
         member.start()  # zoo.cfg has the old port still
         member.until_serving()
