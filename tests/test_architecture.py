@@ -31,51 +31,92 @@ CORE_SERVED = {"zkpy.wire", "zkpy.state", "zkpy.zab", "zkpy.replica"}
 ALL_BUT_TOP = (
     BASE
     | CORE_SERVED
-    | {"zkpy.storage", "zkpy.admin", "zkpy.console", "zkpy.catalog", "zkpy.zookeeper"}
+    | {"zkpy.storage", "zkpy.admin", "zkpy.console", "zkpy.consul", "zkpy.offline.zookeeper_files"}
     | {"zkpy.etcd", "zkpy.formats"}
 )
 
 MAY_IMPORT = {
     "zkpy.wire": {"cbor2"},
     **{name: {"zkpy.wire.codes"} | BASE for name in sorted(BASE)},
-    "zkpy.crc": {"zlib_ng"},
-    "zkpy.state": {"zkpy.wire", "zkpy.crc", "zkpy.errors", "zkpy.zxid", "zkpy.limits"},
-    "zkpy.zab": {"zkpy.zxid", "zkpy.effects", "zkpy.limits", "zkpy.summary"}
+    "zkpy.base.crc": {"zlib_ng"},
+    "zkpy.state": {
+        "zkpy.wire",
+        "zkpy.base.crc",
+        "zkpy.base.errors",
+        "zkpy.base.zxid",
+        "zkpy.base.limits",
+    },
+    "zkpy.zab": {"zkpy.base.zxid", "zkpy.base.effects", "zkpy.base.limits", "zkpy.base.summary"}
     | {"zkpy.wire.peer", "zkpy.wire.errors"},
-    "zkpy.storage": {"zkpy.crc", "zkpy.errors", "zkpy.zxid", "zkpy.effects"},
-    "zkpy.zookeeper": {"zkpy.wire", "zkpy.state", "zkpy.errors", "zkpy.zxid"},
-    "zkpy.replica": {"zkpy.errors", "zkpy.zxid", "zkpy.effects", "zkpy.limits"}
-    | {"zkpy.membership", "zkpy.summary"}
+    "zkpy.storage": {"zkpy.base.crc", "zkpy.base.errors", "zkpy.base.zxid", "zkpy.base.effects"},
+    "zkpy.offline.zookeeper_files": {
+        "zkpy.wire",
+        "zkpy.state",
+        "zkpy.base.errors",
+        "zkpy.base.zxid",
+    },
+    "zkpy.replica": {"zkpy.base.errors", "zkpy.base.zxid", "zkpy.base.effects", "zkpy.base.limits"}
+    | {"zkpy.base.membership", "zkpy.base.summary"}
     | {"zkpy.wire", "zkpy.state", "zkpy.zab"},
     "zkpy.admin": {
         "zkpy.wire.codes",
         "zkpy.replica.status",
         "zkpy.config",
-        "zkpy.hosts",
-        "zkpy.summary",
+        "zkpy.base.hosts",
+        "zkpy.base.summary",
     }
-    | {"zkpy.compiled", "zkpy.web", "zkpy.zxid"},
-    "zkpy.etcd": {"zkpy.wire", "zkpy.state.keys", "zkpy.replica.keys", "zkpy.long_json"},
+    | {"zkpy.base.compiled", "zkpy.base.web", "zkpy.base.zxid"},
+    "zkpy.etcd": {"zkpy.wire", "zkpy.state.keys", "zkpy.replica.keys", "zkpy.base.long_json"},
     "zkpy.formats": set(),
-    "zkpy.long_json": set(),
-    "zkpy.catalog": {"zkpy.formats", "zkpy.wire", "zkpy.state", "zkpy.errors", "zkpy.hosts"}
-    | {"zkpy.long_json"},
-    "zkpy.console": {"zkpy.config", "zkpy.errors", "zkpy.hosts", "zkpy.summary", "zkpy.web"}
-    | {"zkpy.wire", "zkpy.state", "zkpy.admin", "zkpy.replica.status", "zkpy.catalog.instances"}
-    | {"zkpy.formats", "zkpy.zxid"},
-    "zkpy.offline": {"zkpy.config", "zkpy.errors", "zkpy.membership", "zkpy.zxid", "zkpy.effects"}
+    "zkpy.base.long_json": set(),
+    "zkpy.consul": {
+        "zkpy.formats",
+        "zkpy.wire",
+        "zkpy.state",
+        "zkpy.base.errors",
+        "zkpy.base.hosts",
+    }
+    | {"zkpy.base.long_json"},
+    "zkpy.console": {
+        "zkpy.config",
+        "zkpy.base.errors",
+        "zkpy.base.hosts",
+        "zkpy.base.summary",
+        "zkpy.base.web",
+    }
+    | {
+        "zkpy.wire",
+        "zkpy.state",
+        "zkpy.admin",
+        "zkpy.replica.status",
+        "zkpy.consul.catalog.instances",
+    }
+    | {"zkpy.formats", "zkpy.base.zxid"},
+    "zkpy.offline": {
+        "zkpy.config",
+        "zkpy.base.errors",
+        "zkpy.base.membership",
+        "zkpy.base.zxid",
+        "zkpy.base.effects",
+    }
     | {"zkpy.wire", "zkpy.state", "zkpy.zab", "zkpy.replica.snapshots", "zkpy.replica.membership"}
-    | {"zkpy.storage", "zkpy.zookeeper", "zkpy.crc"},
+    | {"zkpy.storage", "zkpy.offline.zookeeper_files", "zkpy.base.crc"},
     "zkpy.server": ALL_BUT_TOP | {"zkpy.offline", "asyncio_dgram", "h11", "uvloop"},
-    "zkpy.catalog.dns": {"dns", "zkpy.catalog", "zkpy.hosts"},
-    "zkpy.catalog.filters": {"re2", "zkpy.catalog"},
-    "zkpy.server.kerberos": {"zkpy.config", "zkpy.errors", "zkpy.replica", "gssapi"},
+    "zkpy.consul.catalog.dns": {"dns", "zkpy.consul", "zkpy.base.hosts"},
+    "zkpy.consul.filters": {"re2", "zkpy.consul"},
+    "zkpy.server.kerberos": {"zkpy.config", "zkpy.base.errors", "zkpy.replica", "gssapi"},
     "zkpy.server.certificates.stores": ALL_BUT_TOP | {"zkpy.server", "cryptography"},
     "zkpy.server.certificates.facts": {"cryptography"},
     "zkpy.simulator": ALL_BUT_TOP,
     "zkpy.testing": ALL_BUT_TOP | {"zkpy.server", "zkpy.cli", "kazoo", "pytest"},
-    "zkpy.cli": {"zkpy.config", "zkpy.errors", "zkpy.membership", "zkpy.zxid", "zkpy.effects"}
-    | {"zkpy.config_keys", "zkpy.hosts", "zkpy.compiled"}
+    "zkpy.cli": {
+        "zkpy.config",
+        "zkpy.base.errors",
+        "zkpy.base.membership",
+        "zkpy.base.zxid",
+        "zkpy.base.effects",
+    }
+    | {"zkpy.base.config_keys", "zkpy.base.hosts", "zkpy.base.compiled"}
     | {
         "zkpy.wire",
         "zkpy.state",
@@ -85,8 +126,8 @@ MAY_IMPORT = {
         "zkpy.simulator",
         "zkpy.testing",
     }
-    | {"zkpy.offline", "zkpy.zookeeper", "kazoo", "click"},
-    "zkpy.cli.register": {"zkpy.cli", "zkpy.hosts", "zkpy.recipes", "kazoo", "click"},
+    | {"zkpy.offline", "zkpy.offline.zookeeper_files", "kazoo", "click"},
+    "zkpy.cli.register": {"zkpy.cli", "zkpy.base.hosts", "zkpy.recipes", "kazoo", "click"},
     "zkpy.__main__": {"zkpy.cli"},
     "zkpy": set(),
     "zkpy.recipes": {"kazoo", "zkpy.formats", "zkpy.old_names"},
@@ -107,8 +148,8 @@ TELLS_VERSION = {"zkpy.admin", "zkpy.console", "zkpy.server", "zkpy.cli"}
 
 CORE = (
     "zkpy.wire",
-    "zkpy.hosts",
-    "zkpy.membership",
+    "zkpy.base.hosts",
+    "zkpy.base.membership",
     "zkpy.state",
     "zkpy.zab",
     "zkpy.replica",
@@ -178,7 +219,7 @@ def absolute_source(module, node):
 
 
 def resolve(source, name):
-    """`from zkpy import zxid` imports the module zkpy.zxid; `from a import f` imports a."""
+    """`from zkpy import zxid` imports the module zkpy.base.zxid; `from a import f` imports a."""
     whole = f"{source}.{name}"
     path = ROOT.joinpath(*whole.split("."))
     is_module = path.with_suffix(".py").exists() or (path / "__init__.py").exists()
@@ -480,7 +521,7 @@ BREAKS = [
     (check_imports, "zkpy.state.x", "from zkpy import storage"),
     (check_imports, "zkpy.state.x", "from .. import storage"),
     (check_imports, "zkpy.zab.x", "import zkpy.wire.records"),
-    (check_imports, "zkpy.wire.x", "def f() -> None:\n    import zkpy.zxid"),
+    (check_imports, "zkpy.wire.x", "def f() -> None:\n    import zkpy.base.zxid"),
     (check_imports, "zkpy.recipes.x", "from zkpy.wire.codes import OpCode"),
     (check_imports, "zkpy.admin.x", "import zkpy.replica.core"),
     (check_imports, "zkpy.server.x", "import zkpy.simulator"),

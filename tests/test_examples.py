@@ -37,7 +37,7 @@ RUN_ELSEWHERE = {
     "docs/moving.md: --keep-sessions": "tests/moving/run.py",
     "docs/operations/authentication.md: apt-get install": "tests/kerberos/install.py",
     "docs/operations/authentication.md: Krb5LoginModule": "tests/kerberos/test_clients.py",
-    "docs/operations/authentication.md: QuorumServer": "tests/server/test_member_logins.py",
+    "docs/operations/authentication.md: QuorumServer": "tests/server/members/test_member_logins.py",
     "docs/operations/ensemble.md: zkpy ensemble": "tests/cli/test_ensemble.py",
     "docs/operations/members.md: --dry-run": "tests/cli/test_reconfig.py",
     "docs/reliability.md: zkpy simulate": "tests/cli/test_simulate.py",

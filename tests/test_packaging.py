@@ -18,7 +18,7 @@ import pytest
 
 from tests.pages import example
 from tests.waiting import until
-from zkpy.compiled import COMPILED
+from zkpy.base.compiled import COMPILED
 from zkpy.testing.realserver import HOST, RealServer, free_ports, opens_session
 
 ROOT = Path(__file__).resolve().parent.parent

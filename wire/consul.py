@@ -62,7 +62,7 @@ class Entry(Message):
     create_index: Field[int, 6, uint64] = 0
     modify_index: Field[int, 7, uint64] = 0
     row: Field[bytes, 8] = b""
-    """A long stored row, in place of all other fields: see `zkpy.state.keys.consul.unpacked`."""
+    """A long stored row, in place of all other fields: see `consul_rules.unpacked`."""
 
 
 class ConsulError(Message):

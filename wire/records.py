@@ -32,7 +32,7 @@ STAT: Final = struct.Struct(">qqqqiiiqiiq")
 
 @dataclass(slots=True)
 class Stat(Record):
-    """The metadata of a znode. Times in ms since 1970, zxids as in zkpy.zxid."""
+    """The metadata of a znode. Times in ms since 1970, zxids as in zkpy.base.zxid."""
 
     czxid: int64
     mzxid: int64

@@ -13,10 +13,10 @@ from zkpy.admin.fourletter import NOT_SERVING, answer, is_allowed
 from zkpy.admin.long_answers import PIECE_CHARACTERS
 from zkpy.admin.metrics import Metrics
 from zkpy.admin.view import NS_PER_MS, ConnectionView, ServerView, version_text
+from zkpy.base.limits import Limits
+from zkpy.base.summary import SAMPLES_KEPT, Samples, Summary
 from zkpy.config import ClientAddress, Config, parse, read_properties
-from zkpy.limits import Limits
 from zkpy.replica.status import Status, WatchCounts
-from zkpy.summary import SAMPLES_KEPT, Samples, Summary
 from zkpy.wire.client import FOUR_LETTER_WORDS
 from zkpy.zab.counts import Counts
 

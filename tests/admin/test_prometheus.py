@@ -12,8 +12,8 @@ from zkpy.admin.meanings import MEANINGS
 from zkpy.admin.metrics import Metrics
 from zkpy.admin.prometheus import COUNTERS, families, process_families, render
 from zkpy.admin.view import NS_PER_MS
-from zkpy.replica.clients.counts import ServingCounts
 from zkpy.replica.status import Status
+from zkpy.replica.zookeeper.counts import ServingCounts
 from zkpy.state.quota import Quota
 from zkpy.zab.counts import Timings
 

@@ -11,8 +11,8 @@ from zkpy.admin import documents
 from zkpy.admin.commands import COMMANDS, WITHOUT_WORD
 from zkpy.admin.long_answers import PIECE_CHARACTERS
 from zkpy.admin.web import Pages, respond
+from zkpy.base.web import HTML, JSON, Request
 from zkpy.config import parse, read_properties
-from zkpy.web import HTML, JSON, Request
 
 SITE = Pages("/commands", ("*",))
 MEMBER = """\

@@ -14,8 +14,8 @@ from tests.bench import pauses
 from tests.bench.big import creating
 from tests.bench.pauses import HOST, fetch
 from tests.etcd.client import calls_of, watch_call
-from zkpy.catalog.instances import encode
-from zkpy.catalog.steps import finish
+from zkpy.consul.catalog.instances import encode
+from zkpy.consul.steps import finish
 from zkpy.wire.codes import OpCode
 from zkpy.wire.etcd import PutRequest, RangeRequest, WatchCreateRequest, WatchRequest
 from zkpy.wire.records import SetDataRequest

@@ -19,7 +19,7 @@ import attrs
 
 from tests.bench.figures import ZKPY, ZOOKEEPER
 from tests.differential.servers import HOST, MAIN_CLASS, Server
-from tests.server.members import member_ports
+from tests.server.processes import member_ports
 
 TICK_MS: Final = 2000
 START_S: Final = 300

@@ -25,7 +25,7 @@ from typing import Any, Final
 
 sys.path.append(str(Path(__file__).resolve().parents[2]))  # behind the installed zkpy
 
-import zkpy.compiled
+import zkpy.base.compiled
 from tests.bench import etcd, figures, peers, readers
 from tests.bench.big import EMPTY, RANDOM, READS, SAME, measure_ephemerals, measure_million
 from tests.bench.figures import ZKPY, ZOOKEEPER, Fact, Pair
@@ -410,7 +410,7 @@ def machine() -> dict[str, Any]:
         "processors": os.cpu_count(),
         "load_before": os.getloadavg()[0],
         "commit": commit(),
-        "compiled": zkpy.compiled.COMPILED,
+        "compiled": zkpy.base.compiled.COMPILED,
         "time": time.strftime("%Y-%m-%d %H:%M:%S %z"),
     }
 

@@ -13,27 +13,16 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ProcessPoolExecutor
 from functools import partial
 
-from zkpy.compiled import COMPILED
-from zkpy.etcd.api import Api
+from zkpy.base.compiled import COMPILED
+from zkpy.base.membership import parse_configuration
+from zkpy.etcd.api import EtcdService
 from zkpy.etcd.grpc import GrpcConnection
-from zkpy.etcd.hpack import literal
-from zkpy.etcd.http2 import (
-    DATA,
-    END_HEADERS,
-    END_STREAM,
-    FIRST_WINDOW,
-    HEADERS,
-    PREFACE,
-    SETTINGS,
-    WINDOW_UPDATE,
-)
 from zkpy.etcd.users import StoredRole, StoredUser
-from zkpy.membership import parse_configuration
-from zkpy.replica.clients.local import LocalSessionRules
 from zkpy.replica.keys.leader import HISTORY_BYTES_MAX
 from zkpy.replica.leader.prepare import Rules
 from zkpy.replica.readers.reader import ALIVE, PAGE_SIZE, READER_BITS, SENT, Reader
 from zkpy.replica.readers.relaying import EVERY, open_relay
+from zkpy.replica.zookeeper.local import LocalSessionRules
 from zkpy.simulator.readers import fork
 from zkpy.simulator.single_server import Client, Solo
 from zkpy.state.keys.keyspaces import CONSUL, ETCD, ETCD_AUTH
@@ -49,6 +38,17 @@ from zkpy.wire.etcd_admin import (
     AuthUserListRequest,
     Permission,
     PermissionType,
+)
+from zkpy.wire.hpack import literal
+from zkpy.wire.http2 import (
+    DATA,
+    END_HEADERS,
+    END_STREAM,
+    FIRST_WINDOW,
+    HEADERS,
+    PREFACE,
+    SETTINGS,
+    WINDOW_UPDATE,
 )
 from zkpy.wire.jute import Record
 from zkpy.wire.operations import MultiRequest
@@ -576,7 +576,7 @@ class Keys:
         self.world, _ = world_of()
         self.keys = self.world.replica.keys
         untimed = self.world.replica._replica.keys  # the steps of `api` are timed as a whole
-        self.api = Api(
+        self.api = EtcdService(
             untimed, random.Random(1), lambda: self.world.wall, list, lambda job, done: None, fail
         )
         self.grpc = GrpcConnection(self.api, lambda: None)

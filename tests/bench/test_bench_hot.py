@@ -11,11 +11,19 @@ from pathlib import Path
 import pytest
 from pytest_benchmark.fixture import BenchmarkFixture
 
-from tests.replica.leader import Preparing
+from tests.replica.lone_leader import Preparing
 from tests.state.anew import chunks_of
 from tests.state.driver import next_counter
-from zkpy import zxid as zxids
-from zkpy.effects import Append, DiskBatch, Entry, EntryKind, Identity, WriteIdentity, chain_next
+from zkpy.base import zxid as zxids
+from zkpy.base.effects import (
+    Append,
+    DiskBatch,
+    Entry,
+    EntryKind,
+    Identity,
+    WriteIdentity,
+    chain_next,
+)
 from zkpy.simulator.single_server import Client, Solo
 from zkpy.state import digest, snapshot
 from zkpy.state import znode as zn

@@ -13,7 +13,7 @@ import pytest
 from click.testing import CliRunner
 from kazoo.client import KazooClient
 
-from tests.server.members import LIMIT_S
+from tests.server.processes import LIMIT_S
 from zkpy import config as configs
 from zkpy.cli.ensemble import find_refusal, hosts_of, plan_servers, write_files
 from zkpy.cli.main import zkpy

@@ -4,7 +4,7 @@ import pytest
 from click.testing import CliRunner
 from kazoo.client import KazooClient
 
-from tests.server.members import LIMIT_S, Members, is_told
+from tests.server.processes import LIMIT_S, Members, is_told
 from zkpy.cli.main import zkpy
 
 FORBIDDEN = "db.autocreate=false\ntickTime=500"

@@ -2,8 +2,8 @@
 
 import pytest
 
+from zkpy.base.effects import Entry, EntryKind
 from zkpy.cli import log, snapshot
-from zkpy.effects import Entry, EntryKind
 from zkpy.state.apply import ReplicatedState
 from zkpy.state.keys import keyspaces
 from zkpy.state.keys.keyspaces import ETCD

@@ -11,7 +11,8 @@ from kazoo.exceptions import (
     ReconfigDisabledError,
 )
 
-from tests.server.members import Servers
+from tests.server.processes import Servers
+from zkpy.base.membership import Configuration, parse_configuration
 from zkpy.cli.main import zkpy
 from zkpy.cli.reconfig import (
     Answer,
@@ -22,7 +23,6 @@ from zkpy.cli.reconfig import (
     check_quorum,
     read_answer,
 )
-from zkpy.membership import Configuration, parse_configuration
 
 OBSERVER = "server.2=127.0.0.1:7:8:observer;127.0.0.1:9"
 VOTER = "server.3=127.0.0.1:17:18:participant;127.0.0.1:19"

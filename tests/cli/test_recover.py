@@ -10,7 +10,7 @@ import pytest
 from click.testing import CliRunner
 from kazoo.client import KazooClient
 
-from tests.server.members import CHANGING, LIMIT_S, Member, Members, is_told, member_ports
+from tests.server.processes import CHANGING, LIMIT_S, Member, Members, is_told, member_ports
 from zkpy.cli.main import zkpy
 
 

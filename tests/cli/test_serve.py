@@ -7,10 +7,10 @@ import pytest
 from click.testing import CliRunner
 
 from zkpy import __version__
+from zkpy.base.errors import ConfigError
 from zkpy.cli.main import is_short_form, zkpy
 from zkpy.cli.serve import build_config
 from zkpy.config import ClientAddress
-from zkpy.errors import ConfigError
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ import pytest
 from click.testing import CliRunner
 from kazoo.exceptions import SessionClosedRequireSaslError
 
-from tests.server.members import LIMIT_S, Members
+from tests.server.processes import LIMIT_S, Members
 from zkpy.cli.main import zkpy
 from zkpy.cli.refusals import explain
 from zkpy.cli.shell import REFUSED

@@ -7,10 +7,10 @@ import time
 import pytest
 from click.testing import CliRunner
 
-from tests.server.members import Members
+from tests.server.processes import Members
+from zkpy.base.errors import ConfigError
 from zkpy.cli.main import zkpy
 from zkpy.cli.status import find_places, read
-from zkpy.errors import ConfigError
 from zkpy.testing.realserver import free_ports
 
 THREE = "server.1=zk1:2888:3888\nserver.2=zk2:2888:3888\nserver.3=zk3:2888:3888;2183\n"

@@ -9,10 +9,7 @@ import pytest
 from click.testing import CliRunner
 
 from tests.state.anew import chunks_of
-from zkpy.cli.formatting import quote_data, show_time
-from zkpy.cli.log import _show_text, describe, describe_txn
-from zkpy.cli.main import zkpy
-from zkpy.effects import (
+from zkpy.base.effects import (
     Append,
     DiskBatch,
     Entry,
@@ -24,6 +21,10 @@ from zkpy.effects import (
     WriteIdentity,
     chain_next,
 )
+from zkpy.base.zxid import show as show_id
+from zkpy.cli.formatting import quote_data, show_time
+from zkpy.cli.log import _show_text, describe, describe_txn
+from zkpy.cli.main import zkpy
 from zkpy.state.apply import ReplicatedState
 from zkpy.state.lifetimes import CONTAINER_OWNER
 from zkpy.storage import OsFileSystem, Storage, StorageOptions
@@ -42,7 +43,6 @@ from zkpy.wire.txn import (
     SetDataTxn,
     TxnHeader,
 )
-from zkpy.zxid import show as show_id
 
 SESSION = 0x100_0000_0000_0001
 SECRET = b"a session's pass"

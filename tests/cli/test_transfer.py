@@ -9,19 +9,19 @@ import pytest
 from click.testing import CliRunner
 from kazoo.client import KazooClient
 
-from tests.server.members import LIMIT_S, Members
-from tests.zookeeper.histories import History
-from tests.zookeeper.test_golden import PASSWORD, SESSION, TESTDATA
+from tests.offline.zookeeper_files.histories import History
+from tests.offline.zookeeper_files.test_golden import PASSWORD, SESSION, TESTDATA
+from tests.server.processes import LIMIT_S, Members
 from zkpy import config as configs
+from zkpy.base.errors import ConfigError, StorageError
 from zkpy.cli.main import zkpy
-from zkpy.errors import ConfigError, StorageError
 from zkpy.offline import takeover
 from zkpy.offline.migrate import Source, has_data, switch
+from zkpy.offline.zookeeper_files.directory import load
+from zkpy.offline.zookeeper_files.records import StoredEntry, StoredStat, acl_of
+from zkpy.offline.zookeeper_files.snapshot import write_snapshot
+from zkpy.offline.zookeeper_files.tree import Node, Tree
 from zkpy.state.lifetimes import is_ttl
-from zkpy.zookeeper.directory import load
-from zkpy.zookeeper.records import StoredEntry, StoredStat, acl_of
-from zkpy.zookeeper.snapshot import write_snapshot
-from zkpy.zookeeper.tree import Node, Tree
 
 TREE = json.loads((TESTDATA / "tree.json").read_text())
 EPHEMERALS = [path for path, (_, stat, _) in TREE.items() if stat[7] == SESSION]

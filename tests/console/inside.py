@@ -5,10 +5,10 @@ from contextlib import asynccontextmanager
 
 from tests.server.inside import serving
 from zkpy.admin.web import API
+from zkpy.base.web import Request, Response
 from zkpy.replica.status import Tables
 from zkpy.server.http.console import Console
 from zkpy.server.http.step_runner import StepRunner
-from zkpy.web import Request, Response
 
 HEADERS = {
     "host": "127.0.0.1:8080",

@@ -10,14 +10,14 @@ import pytest
 
 from tests.console.inside import HEADERS, News, asking
 from tests.server.fakes import until
+from zkpy.base.web import Request, Response
+from zkpy.base.zxid import show
 from zkpy.console.csrf import find_refusal
-from zkpy.replica.clients.identities import digest_id
+from zkpy.replica.zookeeper.identities import digest_id
 from zkpy.server.http import console
 from zkpy.server.in_process_client import InProcessClient
-from zkpy.web import Request, Response
 from zkpy.wire.codes import CreateMode, OpCode, Perm
 from zkpy.wire.records import ACL, OPEN_ACL, CreateRequest, GetDataRequest, SetDataRequest
-from zkpy.zxid import show
 
 ANN = ["ann", "secret"]
 ANNS = [ACL(int(Perm.ALL), "digest", digest_id(b"ann:secret"))]

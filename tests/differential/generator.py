@@ -21,7 +21,7 @@ import zlib
 from dataclasses import replace
 
 from tests.differential.trace import Ask, Batch, Connect, Drop, How, Since
-from zkpy.replica.clients.identities import digest_id
+from zkpy.replica.zookeeper.identities import digest_id
 from zkpy.wire import operations, records
 from zkpy.wire.codes import OpCode
 from zkpy.wire.records import ACL, OPEN_ACL

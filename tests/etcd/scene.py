@@ -2,7 +2,7 @@
 
 import random
 
-from zkpy.etcd.api import Api
+from zkpy.etcd.api import EtcdService
 from zkpy.etcd.calls import Call, Stream
 from zkpy.etcd.methods import METHODS
 from zkpy.simulator.single_server import Solo
@@ -55,7 +55,7 @@ class Caller(Call):
 class Scene:
     def __init__(self, **options):
         self.solo = Solo(**options)
-        self.api = Api(
+        self.api = EtcdService(
             self.solo.replica.keys,
             random.Random(1),
             lambda: self.solo.wall,

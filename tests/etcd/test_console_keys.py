@@ -1,6 +1,6 @@
 """zkpy/server/etcd/console_keys.py: keys, locks and elections in the web console."""
 
-from zkpy.catalog.steps import finish
+from zkpy.consul.steps import finish
 from zkpy.replica.status import Tables
 from zkpy.server.etcd.console_keys import show_keys
 from zkpy.wire.etcd import LeaseGrantRequest, PutRequest

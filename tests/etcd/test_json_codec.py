@@ -6,8 +6,8 @@ from base64 import b64encode, urlsafe_b64encode
 
 import pytest
 
-from zkpy import long_json
-from zkpy.catalog.steps import finish
+from zkpy.base import long_json
+from zkpy.consul.steps import finish
 from zkpy.etcd.json_codec import BASE64_BYTES, MESSAGES_MAX, JsonError, read_json, to_pieces
 from zkpy.state.keys.row import pack
 from zkpy.wire.etcd import (

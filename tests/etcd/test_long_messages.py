@@ -4,10 +4,11 @@ import random
 from types import SimpleNamespace
 
 import pytest
+from zkpy.etcd.long_messages import INTERNAL, take_txn
+from zkpy.wire.protobuf_parts import decode_into
 
 from tests.etcd.scene import BY_NAME, Caller, Scene
 from tests.etcd.test_grpc import MIB, Client
-from zkpy.etcd.long_messages import INTERNAL, take_txn
 from zkpy.replica.keys.checks import check
 from zkpy.state.keys.refusals import DUPLICATE_KEY, Refusal
 from zkpy.wire.errors import RemoteProtocolError
@@ -22,7 +23,6 @@ from zkpy.wire.etcd import (
 from zkpy.wire.etcd_admin import AlarmAction, AlarmRequest
 from zkpy.wire.protobuf import DEPTH_MAX, FIELDS_A_PART, is_long
 from zkpy.wire.protobuf_message import layout_of
-from zkpy.wire.protobuf_parts import decode_into
 
 
 def put(key, **fields):

@@ -11,7 +11,7 @@ import sys
 import time
 from pathlib import Path
 
-from tests.server.members import Member, member_ports
+from tests.server.processes import Member, member_ports
 from zkpy.testing.relays import HOST, Proxy
 
 ASK_S = 2.0

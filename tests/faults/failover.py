@@ -11,7 +11,7 @@ import time
 from tests.differential import servers
 from tests.faults.cluster import Cluster, TooLate, until
 from tests.faults.live import LiveNetwork, LiveWorld
-from tests.server.members import Member
+from tests.server.processes import Member
 from zkpy.simulator.histories import Connection
 from zkpy.simulator.workload import REGISTER, Client, Mix
 from zkpy.simulator.world import MS

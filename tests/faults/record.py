@@ -8,7 +8,8 @@ every digest that any member recorded.
 
 import attrs
 
-from zkpy.effects import Entry, EntryKind
+from zkpy.base.effects import Entry, EntryKind
+from zkpy.base.zxid import NONE, follows, show
 from zkpy.replica.membership import shown
 from zkpy.simulator.histories import Commit
 from zkpy.simulator.world import Violation
@@ -17,7 +18,6 @@ from zkpy.storage import OsFileSystem
 from zkpy.storage.inspect import find_segments, open_segment
 from zkpy.wire import txn as txns
 from zkpy.zab.quorum import VoterSet
-from zkpy.zxid import NONE, follows, show
 
 
 @attrs.define

@@ -11,8 +11,8 @@ from tests.faults.cluster import until
 from tests.faults.figures import percentile
 from tests.faults.record import MemberLog
 from tests.faults.rounds import KINDS, draw_rounds
-from tests.server.members import LIMIT_S, member_ports
-from zkpy.effects import CHAIN_START, Entry, EntryKind, chain_next
+from tests.server.processes import LIMIT_S, member_ports
+from zkpy.base.effects import CHAIN_START, Entry, EntryKind, chain_next
 from zkpy.simulator.world import Violation
 from zkpy.storage import OsFileSystem
 from zkpy.storage.txnlog import TxnLog

@@ -20,9 +20,9 @@ import pytest
 from tests.faults.cluster import SERVING_S, Cluster, release_command, until
 from tests.faults.run import ROLLING_TIMEOUT_MS, SETTINGS
 from tests.faults.session import Session
-from tests.replica.leader import ANN, BOB, CEM, DAN, JANE, SUPER, Preparing, create
+from tests.replica.lone_leader import ANN, BOB, CEM, DAN, JANE, SUPER, Preparing, create
 from tests.replica.test_lag import Requests
-from tests.server.test_catalog_ensemble import Port
+from tests.server.consul.test_catalog_ensemble import Port
 from tests.state.histories import history
 from zkpy.config.given import KEYS
 from zkpy.simulator.workload import Mix

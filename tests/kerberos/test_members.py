@@ -5,11 +5,11 @@ import time
 import pytest
 
 from tests.kerberos.kdc import REALM
-from tests.server.members import Members
+from tests.server.processes import Members
 from zkpy.config import parse_server
 from zkpy.config.access import KerberosLogin
 from zkpy.config.members_access import MembersAccess
-from zkpy.replica.clients.digest_md5 import SaslError
+from zkpy.replica.zookeeper.digest_md5 import SaslError
 from zkpy.server.members.addresses import Directory
 
 pytestmark = pytest.mark.served

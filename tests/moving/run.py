@@ -23,11 +23,11 @@ from tests.differential import servers
 from tests.differential.run import install, write_junit
 from tests.moving.holders import Curators, Holder
 from tests.recipes.beside.programs import LOGGING, classpath
+from zkpy.offline.zookeeper_files.records import StoredStat
+from zkpy.offline.zookeeper_files.snapshot import write_snapshot
+from zkpy.offline.zookeeper_files.tree import Node, Tree
 from zkpy.testing.realserver import RealServer, free_ports
 from zkpy.wire.records import OPEN_ACL
-from zkpy.zookeeper.records import StoredStat
-from zkpy.zookeeper.snapshot import write_snapshot
-from zkpy.zookeeper.tree import Node, Tree
 
 CURATOR = ("org.apache.curator:curator-recipes:5.9.0", LOGGING)
 ZKPY = (sys.executable, "-m", "zkpy")
@@ -83,7 +83,7 @@ class Journey:
             zkpy.start(wait=False)
             wait_for_line(zkpy, "stop ZooKeeper")
             complaints = self.switch("to zkpy", zookeeper, zkpy)
-            late = Holder(zkpy.hosts, timeouts[0], "kazoo-later")
+            late = Holder(zkpy.base.hosts, timeouts[0], "kazoo-later")
             stack.callback(late.stop)
             self.holders.append(late)
             back = self.server(again, self.java())

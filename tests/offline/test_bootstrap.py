@@ -2,8 +2,8 @@
 
 import pytest
 
+from zkpy.base.effects import Identity, Recovered, WriteIdentity
 from zkpy.config import parse, read_properties
-from zkpy.effects import Identity, Recovered, WriteIdentity
 from zkpy.offline.bootstrap import (
     MARK,
     SEED,

@@ -2,7 +2,7 @@
 
 import pytest
 
-from zkpy.errors import CorruptionError
+from zkpy.base.errors import CorruptionError
 from zkpy.offline import keys_file
 from zkpy.state.keys import keyspaces
 from zkpy.state.keys.keyspaces import ETCD, Keyspaces

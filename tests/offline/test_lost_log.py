@@ -6,8 +6,8 @@ import shutil
 import pytest
 
 from tests.server.inside import serving
+from zkpy.base.errors import ConfigError, MissingError
 from zkpy.config import option_setting, standalone
-from zkpy.errors import ConfigError, MissingError
 from zkpy.offline.data import open_storage
 from zkpy.offline.startup_checks import check_data
 

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.zookeeper.histories import History
-from tests.zookeeper.test_snapshot import sealed, written
+from tests.offline.zookeeper_files.histories import History
+from tests.offline.zookeeper_files.test_snapshot import sealed, written
 from zkpy.config import parse, read_properties
 from zkpy.offline import bootstrap
 from zkpy.offline.bootstrap import find_time_to_return
@@ -14,9 +14,9 @@ from zkpy.offline.data import open_storage
 from zkpy.offline.migrate import Source
 from zkpy.offline.takeover import Takeover
 from zkpy.offline.transfer import replayed
-from zkpy.zookeeper.convert import to_state
-from zkpy.zookeeper.log import LogRewritten
-from zkpy.zookeeper.records import FILE_VERSION, LOG_MAGIC, FileHeader
+from zkpy.offline.zookeeper_files.convert import to_state
+from zkpy.offline.zookeeper_files.log import LogRewritten
+from zkpy.offline.zookeeper_files.records import FILE_VERSION, LOG_MAGIC, FileHeader
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ import random
 
 import pytest
 
-from tests.replica.leader import ANN, ANONYMOUS, BOB, CEM, DAN, JANE, Preparing
+from tests.replica.lone_leader import ANN, ANONYMOUS, BOB, CEM, DAN, JANE, Preparing
 from zkpy.wire import operations, records
 from zkpy.wire.codes import CreateMode, OpCode, Perm
 from zkpy.wire.records import ACL, OPEN_ACL

@@ -4,7 +4,8 @@ from itertools import pairwise
 
 import pytest
 
-from zkpy.effects import SnapshotEnd
+from zkpy.base.effects import SnapshotEnd
+from zkpy.base.zxid import COUNTER_MAX
 from zkpy.replica.leader.prepare import Rules
 from zkpy.simulator.single_server import Solo
 from zkpy.state.table import PART
@@ -25,7 +26,6 @@ from zkpy.wire.records import (
     SetDataRequest,
     SyncRequest,
 )
-from zkpy.zxid import COUNTER_MAX
 
 AT_ONCE = 3
 OTHER_SERVER = 2

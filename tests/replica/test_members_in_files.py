@@ -2,7 +2,7 @@
 
 import pytest
 
-from zkpy.membership import parse_configuration
+from zkpy.base.membership import parse_configuration
 from zkpy.replica.members_in_files import MembersInFiles
 from zkpy.replica.membership import founding_set
 from zkpy.zab.quorum import VoterSet

@@ -1,8 +1,8 @@
 """Sessions that come from ZooKeeper, or may go there."""
 
-from zkpy.effects import Recovered
-from zkpy.replica.clients.local import LocalSessionRules
+from zkpy.base.effects import Recovered
 from zkpy.replica.leader.prepare import Rules
+from zkpy.replica.zookeeper.local import LocalSessionRules
 from zkpy.simulator.single_server import Solo
 from zkpy.state.sessions import password_of
 

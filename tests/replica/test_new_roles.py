@@ -12,12 +12,12 @@ from tests.replica.keys.test_requests import KeysClient
 from tests.replica.test_long_txns import create
 from tests.replica.test_reconfig import ONE, TWO, reconfig
 from tests.replica.test_steps import create_all
-from zkpy.membership import parse_configuration
-from zkpy.replica.clients.local import LocalSessionRules
+from zkpy.base.membership import parse_configuration
 from zkpy.replica.core import APPLY_CHANGES_MAX
 from zkpy.replica.leader.expiry import INHERITED_AT_ONCE
 from zkpy.replica.spent import FREED_AT_ONCE
 from zkpy.replica.status import status_of
+from zkpy.replica.zookeeper.local import LocalSessionRules
 from zkpy.simulator.single_server import Solo
 from zkpy.state.keys.keyspaces import ETCD
 from zkpy.state.keys.work import ROWS_A_PASS

@@ -5,16 +5,16 @@ from collections import deque
 import pytest
 
 from tests.replica.keys.test_requests import KeysClient
-from zkpy.effects import EntryKind
-from zkpy.limits import Limits
+from zkpy.base.effects import EntryKind
+from zkpy.base.limits import Limits
 from zkpy.replica.backend import SESSION
-from zkpy.replica.clients.digest_md5 import RANDOM_BYTES, Exchange
-from zkpy.replica.clients.local import LocalSessionRules
 from zkpy.replica.keys.roles import READS_KEYS, LearnerKeys
 from zkpy.replica.read_only import ReadOnlyBackend
 from zkpy.replica.readers.moving import pack_client, unpack_client
 from zkpy.replica.readers.reader import ALIVE, PAGE_SIZE, READER_BITS, READY, SENT, Reader
 from zkpy.replica.readers.relaying import EVERY, open_relay
+from zkpy.replica.zookeeper.digest_md5 import RANDOM_BYTES, Exchange
+from zkpy.replica.zookeeper.local import LocalSessionRules
 from zkpy.simulator.readers import fork
 from zkpy.simulator.single_server import Client, Raw, Solo
 from zkpy.state.keys.keyspaces import Keyspaces

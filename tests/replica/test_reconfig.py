@@ -2,7 +2,7 @@
 
 import pytest
 
-from zkpy.membership import parse_configuration
+from zkpy.base.membership import parse_configuration
 from zkpy.replica.leader.prepare import Rules
 from zkpy.simulator.single_server import Solo
 from zkpy.wire import records

@@ -5,9 +5,9 @@ import random
 import pytest
 
 from tests.replica.test_steps import create_all
-from zkpy.effects import SnapshotBegin, SnapshotChunk
-from zkpy.errors import CorruptionError
-from zkpy.limits import Limits
+from zkpy.base.effects import SnapshotBegin, SnapshotChunk
+from zkpy.base.errors import CorruptionError
+from zkpy.base.limits import Limits
 from zkpy.replica.snapshots import MAKE_ROOM_MS, OwnSnapshots, ReceivedSnapshot, SentSnapshots
 from zkpy.simulator.single_server import Solo
 from zkpy.state.apply import ReplicatedState

@@ -2,12 +2,12 @@
 
 import pytest
 
-from zkpy.effects import Ready
-from zkpy.replica.clients.identities import Authenticator, digest_id
-from zkpy.replica.clients.requests import REQUESTS_AT_ONCE
+from zkpy.base.effects import Ready
 from zkpy.replica.core import READ_ONLY_AFTER_MS
 from zkpy.replica.leader.prepare import Rules
 from zkpy.replica.status import status_of
+from zkpy.replica.zookeeper.identities import Authenticator, digest_id
+from zkpy.replica.zookeeper.requests import REQUESTS_AT_ONCE
 from zkpy.simulator.single_server import Solo
 from zkpy.wire import operations, records
 from zkpy.wire.client import ClientConnection, Request, Role, WatchEvent
@@ -565,7 +565,7 @@ def test_a_log_with_a_wrong_digest_is_not_served(world, client):
 
 
 def test_a_snapshot_is_made_slice_by_slice_while_requests_are_served():
-    from zkpy.effects import SnapshotBegin, SnapshotChunk, SnapshotEnd
+    from zkpy.base.effects import SnapshotBegin, SnapshotChunk, SnapshotEnd
     from zkpy.replica.snapshots import SLICE_MS
     from zkpy.state.snapshot import load
 

@@ -2,12 +2,12 @@
 
 from itertools import pairwise
 
-from zkpy.replica.clients.events import WATCHES_AT_ONCE
-from zkpy.replica.clients.links import LINKS_PER_PASS
-from zkpy.replica.clients.requests import REQUESTS_AT_ONCE
 from zkpy.replica.core import APPLY_CHANGES_MAX
 from zkpy.replica.leader.backend import SCAN_NODES
 from zkpy.replica.leader.expiry import DUE_AT_ONCE
+from zkpy.replica.zookeeper.events import WATCHES_AT_ONCE
+from zkpy.replica.zookeeper.links import LINKS_PER_PASS
+from zkpy.replica.zookeeper.requests import REQUESTS_AT_ONCE
 from zkpy.simulator.single_server import Solo
 from zkpy.wire.client import Request
 from zkpy.wire.codes import XID_PING, EventType, OpCode

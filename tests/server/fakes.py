@@ -4,9 +4,9 @@ import asyncio
 import threading
 from typing import TypeVar
 
+from zkpy.base.effects import DiskBatch, Ready, SnapshotEnd
+from zkpy.base.limits import Limits
 from zkpy.config import ClientAddress, Config
-from zkpy.effects import DiskBatch, Ready, SnapshotEnd
-from zkpy.limits import Limits
 from zkpy.replica.status import Status
 from zkpy.server.app import Server
 from zkpy.server.certificates.contexts import Certificates

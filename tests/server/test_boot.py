@@ -7,13 +7,13 @@ import random
 import attrs
 import pytest
 
+from zkpy.base.effects import DiskBatch, Identity, Recovered, WriteIdentity
+from zkpy.base.errors import ConfigError
+from zkpy.base.limits import Limits
 from zkpy.config import parse, read_properties
-from zkpy.effects import DiskBatch, Identity, Recovered, WriteIdentity
-from zkpy.errors import ConfigError
-from zkpy.limits import Limits
 from zkpy.offline.data import open_storage
 from zkpy.offline.startup_checks import refuse_hopeless, refuse_without_room
-from zkpy.replica.clients.digest_md5 import secret_of
+from zkpy.replica.zookeeper.digest_md5 import secret_of
 from zkpy.server.boot import (
     build_authenticator,
     build_replica,

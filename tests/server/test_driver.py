@@ -13,16 +13,16 @@ import attrs
 import pytest
 
 from tests.server.fakes import LIMIT_S, Bench
-from zkpy.effects import Ready, SnapshotBegin, SnapshotChunk, SnapshotEnd
-from zkpy.errors import StorageError
-from zkpy.limits import Limits
+from zkpy.base.effects import Ready, SnapshotBegin, SnapshotChunk, SnapshotEnd
+from zkpy.base.errors import StorageError
+from zkpy.base.limits import Limits
 from zkpy.server.app import EXIT_HALTED, EXIT_STOPPED
 from zkpy.server.clock import monotonic_ms, monotonic_ns
 from zkpy.server.disk.housekeeping import SNAPSHOT_BACKLOG_MAX
 from zkpy.server.driver import CLOSES_PER_PASS, CROWD, INBOX_BYTES, RELEASES_PER_PASS
 from zkpy.server.in_process_link import InProcessLink
 from zkpy.server.log_limits import LOG_BURST
-from zkpy.server.serving.tcp import ACCEPTORS
+from zkpy.server.zookeeper.tcp import ACCEPTORS
 
 
 async def is_cut(reader):

@@ -5,15 +5,15 @@ from itertools import pairwise
 
 import pytest
 
+from tests.server.consul.test_catalog import CLOSE, serving
 from tests.server.fakes import until
-from tests.server.test_admin_http import head
-from tests.server.test_catalog import CLOSE, serving
+from tests.server.http.test_admin_http import head
 from zkpy.admin.web import API
-from zkpy.membership import ClientAddress
-from zkpy.server.catalog import registrations
-from zkpy.server.catalog.check_runner import LOCK
-from zkpy.server.catalog.port import CatalogSite
-from zkpy.server.catalog.short_connections import Login, send_requests
+from zkpy.base.membership import ClientAddress
+from zkpy.server.consul import registrations
+from zkpy.server.consul.check_runner import LOCK
+from zkpy.server.consul.port import CatalogSite
+from zkpy.server.consul.short_connections import Login, send_requests
 from zkpy.server.etcd.members import Members
 from zkpy.server.http import step_runner as step_runner_module
 from zkpy.server.http.admin_ports import ADMIN, CATALOG

@@ -2,7 +2,7 @@
 
 import pytest
 
-from zkpy.errors import ConfigError, InUseError, NotYetError
+from zkpy.base.errors import ConfigError, InUseError, NotYetError
 from zkpy.server.startup_retry import retry_start
 
 

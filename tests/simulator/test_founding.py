@@ -7,7 +7,7 @@ import attrs
 import pytest
 
 from tests.simulator.stages import begin, leader_of, play, run, settle
-from zkpy.effects import EntryKind
+from zkpy.base.effects import EntryKind
 from zkpy.replica.status import WAITS_FOR_DATA, status_of
 from zkpy.simulator.cluster import Watcher
 from zkpy.simulator.script import Stage

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from zkpy.effects import (
+from zkpy.base.effects import (
     Append,
     DiskBatch,
     Entry,

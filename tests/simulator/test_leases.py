@@ -4,13 +4,13 @@ import random
 
 import pytest
 
-from tests.catalog.trees import encoded
+from tests.consul.trees import encoded
 from tests.simulator.raw import TICK_MS, Raw
 from tests.simulator.stages import begin, leader_of, play, run
-from zkpy.catalog import definitions, registration_paths
-from zkpy.catalog.changes import Planner
-from zkpy.catalog.definitions import Check, Service
-from zkpy.catalog.model import Catalog
+from zkpy.consul.catalog import definitions, registration_paths
+from zkpy.consul.catalog.changes import Planner
+from zkpy.consul.catalog.definitions import Check, Service
+from zkpy.consul.catalog.model import Catalog
 from zkpy.simulator.world import MS, SECOND
 from zkpy.state import znode as zn
 from zkpy.wire.client import Reply

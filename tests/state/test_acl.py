@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from zkpy.errors import ZkError
+from zkpy.base.errors import ZkError
 from zkpy.state import acl as acls_of
 from zkpy.state.acl import AclPool, allowed, fix_up, valid_ids, visible
 from zkpy.wire.codes import ErrorCode, Perm

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from zkpy.errors import ZkError
+from zkpy.base.errors import ZkError
 from zkpy.state import paths
 from zkpy.wire.codes import ErrorCode
 

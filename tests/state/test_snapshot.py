@@ -5,7 +5,7 @@ import pytest
 from tests.state.anew import chunks_of
 from tests.state.driver import Driver
 from tests.state.histories import history
-from zkpy.errors import CorruptionError
+from zkpy.base.errors import CorruptionError
 from zkpy.state import snapshot
 from zkpy.state.apply import ReplicatedState
 from zkpy.wire.records import ACL

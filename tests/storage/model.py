@@ -10,8 +10,8 @@ from dataclasses import replace
 
 import attrs
 
-from zkpy import zxid as zxids
-from zkpy.effects import (
+from zkpy.base import zxid as zxids
+from zkpy.base.effects import (
     Append,
     BeginGeneration,
     DiskBatch,

@@ -15,8 +15,8 @@ from tests.storage.model import (
     open_storage,
     state_of,
 )
-from zkpy.effects import DiskBatch, Truncate, WriteIdentity
-from zkpy.errors import StorageError
+from zkpy.base.effects import DiskBatch, Truncate, WriteIdentity
+from zkpy.base.errors import StorageError
 from zkpy.simulator.memfs import MemFileSystem, PowerCut
 from zkpy.storage.segments import segment_bases
 from zkpy.storage.txnlog import SPARE_NAME

@@ -18,7 +18,7 @@ from tests.storage.model import (
     state_of,
     write_snapshot,
 )
-from zkpy.effects import (
+from zkpy.base.effects import (
     Append,
     BeginGeneration,
     DiskBatch,
@@ -31,7 +31,7 @@ from zkpy.effects import (
     Truncate,
     WriteIdentity,
 )
-from zkpy.errors import StorageError
+from zkpy.base.errors import StorageError
 from zkpy.simulator.memfs import MemFile, PowerCut
 from zkpy.storage import OsFileSystem, Storage, StorageOptions
 from zkpy.storage.datadir import DataDir

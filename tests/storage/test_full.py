@@ -16,7 +16,7 @@ from tests.storage.model import (
     state_of,
     write_snapshot,
 )
-from zkpy.effects import (
+from zkpy.base.effects import (
     BeginGeneration,
     DiskBatch,
     EndGeneration,
@@ -26,7 +26,7 @@ from zkpy.effects import (
     Truncate,
     WriteIdentity,
 )
-from zkpy.errors import StorageError
+from zkpy.base.errors import StorageError
 
 GENERATION = f"{DATA_DIR}/gen-0001"
 ADOPTED = replace(IDENTITY, generation=IDENTITY.generation + 1)

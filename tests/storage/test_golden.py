@@ -8,7 +8,7 @@ import random
 from pathlib import Path
 
 from tests.storage.model import DATA_DIR, IDENTITY, append, state_of, write_snapshot
-from zkpy.effects import DiskBatch, WriteIdentity
+from zkpy.base.effects import DiskBatch, WriteIdentity
 from zkpy.simulator.memfs import MemFileSystem
 from zkpy.storage import Storage, StorageOptions
 

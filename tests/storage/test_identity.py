@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 
 from tests.storage.model import DATA_DIR, IDENTITY, append, open_storage, state_of, write_snapshot
-from zkpy.effects import DiskBatch, Identity, WriteIdentity
-from zkpy.errors import CorruptionError, StorageError
+from zkpy.base.effects import DiskBatch, Identity, WriteIdentity
+from zkpy.base.errors import CorruptionError, StorageError
 from zkpy.simulator.memfs import PowerCut
 from zkpy.storage import identity as identities
 from zkpy.storage.identity import decode_identity, encode_identity, read_identity, write_identity

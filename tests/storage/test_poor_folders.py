@@ -8,8 +8,8 @@ import stat
 import pytest
 
 from tests.storage.model import IDENTITY
-from zkpy.effects import DiskBatch, WriteIdentity
-from zkpy.errors import StorageError
+from zkpy.base.effects import DiskBatch, WriteIdentity
+from zkpy.base.errors import StorageError
 from zkpy.storage import OsFileSystem, Storage
 
 

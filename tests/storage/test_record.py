@@ -5,8 +5,8 @@ import tracemalloc
 import pytest
 
 from tests.storage.model import make_entries, plain_entries
-from zkpy.effects import Append, Entry
-from zkpy.errors import CorruptionError, StorageError
+from zkpy.base.effects import Append, Entry
+from zkpy.base.errors import CorruptionError, StorageError
 from zkpy.storage import record
 
 SALT = 0x5A17

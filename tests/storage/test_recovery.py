@@ -13,8 +13,8 @@ from tests.storage.model import (
     state_of,
     write_snapshot,
 )
-from zkpy.effects import Append, DiskBatch, Truncate, WriteIdentity
-from zkpy.errors import StorageError
+from zkpy.base.effects import Append, DiskBatch, Truncate, WriteIdentity
+from zkpy.base.errors import StorageError
 from zkpy.simulator.memfs import MemFileSystem, PowerCut
 from zkpy.storage import Storage, record
 from zkpy.storage.inspect import read_running

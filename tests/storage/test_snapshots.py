@@ -3,7 +3,7 @@
 import pytest
 
 from tests.storage.model import DATA_DIR
-from zkpy.errors import CorruptionError, StorageError
+from zkpy.base.errors import CorruptionError, StorageError
 from zkpy.simulator.memfs import PowerCut
 from zkpy.storage import snapshots
 from zkpy.storage.snapshots import (

@@ -8,7 +8,7 @@ import attrs
 import pytest
 
 from tests.storage.model import DATA_DIR, IDENTITY, SMALL, append, open_storage, state_of
-from zkpy.effects import (
+from zkpy.base.effects import (
     CHAIN_START,
     BeginGeneration,
     DiskBatch,
@@ -16,7 +16,7 @@ from zkpy.effects import (
     Entry,
     WriteIdentity,
 )
-from zkpy.errors import StorageError
+from zkpy.base.errors import StorageError
 from zkpy.simulator.memfs import MemFile, MemFileSystem
 from zkpy.storage import OsFileSystem, Storage, StorageOptions
 from zkpy.storage.fs import TEMP_SUFFIX

@@ -3,8 +3,8 @@
 import random
 
 import pytest
-
 from zkpy.etcd.long_messages import encode_in_parts
+
 from zkpy.wire import etcd, etcd_admin
 from zkpy.wire.errors import RemoteProtocolError
 from zkpy.wire.etcd import (

@@ -7,8 +7,8 @@ import attrs
 import pytest
 
 from tests.zab.scripted import CLUSTER, OPTIONS, VOTERS, Driver, log_to, member, vote_from
-from zkpy import zxid as zxids
-from zkpy.effects import Append, EntryKind, WriteIdentity
+from zkpy.base import zxid as zxids
+from zkpy.base.effects import Append, EntryKind, WriteIdentity
 from zkpy.wire.peer import (
     Ack,
     AckEpoch,

@@ -6,8 +6,8 @@ from dataclasses import replace
 import pytest
 
 from tests.zab.scripted import Driver, vote_from
-from zkpy import zxid as zxids
-from zkpy.effects import Append, EntryKind, WriteIdentity
+from zkpy.base import zxid as zxids
+from zkpy.base.effects import Append, EntryKind, WriteIdentity
 from zkpy.wire.peer import NO_CLUSTER, Notification, Role, Standing
 from zkpy.zab.bootstrap import Claim
 from zkpy.zab.member import ZabOptions

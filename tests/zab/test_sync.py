@@ -6,8 +6,8 @@ import itertools
 import pytest
 
 from tests.zab.test_window import log_of
-from zkpy import zxid as zxids
-from zkpy.effects import CHAIN_START, Entry
+from zkpy.base import zxid as zxids
+from zkpy.base.effects import CHAIN_START, Entry
 from zkpy.zab.sync import Plan, Way, plan_sync
 from zkpy.zab.window import Window
 

@@ -4,8 +4,8 @@ import random
 
 import pytest
 
-from zkpy import zxid as zxids
-from zkpy.effects import CHAIN_START, Entry, chain_next
+from zkpy.base import zxid as zxids
+from zkpy.base.effects import CHAIN_START, Entry, chain_next
 from zkpy.zab.window import DROPPED_AT_ONCE, ENTRY_OVERHEAD_BYTES, Window
 
 

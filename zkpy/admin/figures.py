@@ -6,8 +6,8 @@ from typing import Final
 import attrs
 
 from zkpy.admin.view import NS_PER_MS, Answer, ServerView, version_text
-from zkpy.compiled import COMPILED
-from zkpy.summary import Samples, Summary
+from zkpy.base.compiled import COMPILED
+from zkpy.base.summary import Samples, Summary
 from zkpy.wire.codes import EventType
 
 PERCENTILES: Final = {"p50": 500, "p95": 950, "p99": 990, "p999": 999}

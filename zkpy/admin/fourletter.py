@@ -11,8 +11,8 @@ from zkpy.admin.commands import COMMANDS
 from zkpy.admin.long_answers import in_pieces
 from zkpy.admin.tables import dump_sessions, expiry_of
 from zkpy.admin.view import NS_PER_MS, Answer, ConnectionView, ServerView, tables_of
+from zkpy.base.zxid import show
 from zkpy.wire.codes import OpCode
-from zkpy.zxid import show
 
 NOT_SERVING: Final = "This ZooKeeper instance is not currently serving requests\n"
 

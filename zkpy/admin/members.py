@@ -4,9 +4,9 @@ from collections.abc import Sequence
 from typing import Final
 
 from zkpy.admin.view import Answer, ServerView
+from zkpy.base.hosts import join_address
+from zkpy.base.zxid import counter_of, epoch_of, show
 from zkpy.config import ServerSpec, parse_server
-from zkpy.hosts import join_address
-from zkpy.zxid import counter_of, epoch_of, show
 
 ANY_HOST: Final = "0.0.0.0"
 

@@ -6,7 +6,7 @@ may hold many requests.
 
 from dataclasses import dataclass, field, fields
 
-from zkpy.summary import Samples, Summary
+from zkpy.base.summary import Samples, Summary
 
 
 @dataclass(eq=False, slots=True)

@@ -18,7 +18,7 @@ import attrs
 from zkpy.admin.figures import Distribution, count_descriptors, figures, measure_memory
 from zkpy.admin.meanings import MEANINGS
 from zkpy.admin.view import Answer, ServerView
-from zkpy.summary import Summary
+from zkpy.base.summary import Summary
 
 CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 QUANTILES: Final = {"0.5": 500, "0.9": 900, "0.99": 990}

@@ -8,9 +8,9 @@ import attrs
 
 from zkpy import __version__
 from zkpy.admin.metrics import Metrics
+from zkpy.base.summary import Summary
 from zkpy.config import Config
 from zkpy.replica.status import Status, Tables
-from zkpy.summary import Summary
 
 ZOOKEEPER_VERSION: Final = "3.9.5"
 """The release whose protocol zkpy serves; clients choose their requests by it."""

@@ -35,7 +35,7 @@ from zkpy.admin.documents import (
 )
 from zkpy.admin.fourletter import is_allowed
 from zkpy.admin.view import ServerView
-from zkpy.web import HTML, JSON, Request, Response, is_from_browser, is_own_host, say
+from zkpy.base.web import HTML, JSON, Request, Response, is_from_browser, is_own_host, say
 
 METRICS_PATH: Final = "/metrics"
 CONSOLE: Final = "/console/"

@@ -7,9 +7,9 @@ from typing import Final
 
 import click
 
+from zkpy.base.config_keys import KEYS
 from zkpy.cli.serve import build_config, server_options
 from zkpy.config import Config, Setting
-from zkpy.config_keys import KEYS
 
 KEY_WIDTH: Final = 44
 

@@ -29,11 +29,11 @@ import attrs
 import click
 
 from zkpy import config as configs
+from zkpy.base.errors import ConfigError
 from zkpy.cli.formatting import append_to_files
 from zkpy.cli.security import PLAIN
 from zkpy.cli.serve import EXIT_NOT_YET, EXIT_REFUSED
 from zkpy.cli.status import ask_all
-from zkpy.errors import ConfigError
 from zkpy.server.sockets import bind_one, place
 from zkpy.storage.identity import IDENTITY_NAME
 from zkpy.testing.realserver import free_ports

@@ -14,7 +14,7 @@ from datetime import UTC, datetime
 from difflib import get_close_matches
 from typing import TYPE_CHECKING, Any, Final
 
-from zkpy.zxid import show
+from zkpy.base.zxid import show
 
 if TYPE_CHECKING:  # other commands need no kazoo, which is slow to import
     from kazoo.protocol.states import ZnodeStat

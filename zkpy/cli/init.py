@@ -9,7 +9,7 @@ import os
 import click
 
 from zkpy import config as configs
-from zkpy.errors import InUseError
+from zkpy.base.errors import InUseError
 from zkpy.offline import bootstrap
 
 

@@ -12,9 +12,9 @@ import attrs
 from kazoo.exceptions import AuthFailedError, ConnectionLoss, KazooException
 from kazoo.protocol.states import KeeperState
 
+from zkpy.base.hosts import check_host
 from zkpy.cli.security import PLAIN, AuthenticatingClient, Tls, identity_options
 from zkpy.cli.srvr import why_no_session
-from zkpy.hosts import check_host
 
 DEFAULT_TIMEOUT_S: Final = 10.0
 RECONNECT: Final = {"max_tries": -1, "delay": 0.1, "max_delay": 1.0}

@@ -10,8 +10,9 @@ from typing import Any, Final
 
 import click
 
+from zkpy.base.effects import Entry, EntryKind
+from zkpy.base.zxid import show as show_id
 from zkpy.cli.formatting import quote_data, show_json, show_time
-from zkpy.effects import Entry, EntryKind
 from zkpy.state.keys.keyspaces import SPACES, request_of
 from zkpy.storage import OsFileSystem
 from zkpy.storage.inspect import Segment, find_segments, open_segment
@@ -32,7 +33,6 @@ from zkpy.wire.txn import (
     SetDataTxn,
     Txn,
 )
-from zkpy.zxid import show as show_id
 
 Fields = dict[str, Any]
 

@@ -12,9 +12,9 @@ from typing import Final
 import click
 
 from zkpy import __version__
+from zkpy.base.compiled import BUILD
+from zkpy.base.errors import ConfigError, StorageError
 from zkpy.cli.formatting import escape_unprintable, suggest
-from zkpy.compiled import BUILD
-from zkpy.errors import ConfigError, StorageError
 
 COMMANDS: Final = {
     "check": "zkpy.cli.check",

@@ -19,14 +19,14 @@ import click
 from kazoo.client import KazooClient
 from kazoo.exceptions import BadArgumentsError, BadVersionError, KazooException, ThrottledOpError
 
-from zkpy import membership
+from zkpy.base import membership
+from zkpy.base.membership import Configuration, ServerSpec
 from zkpy.cli.options import auth_option, server_option, timeout_option
 from zkpy.cli.refusals import explain
 from zkpy.cli.security import AuthenticatingClient, Tls, identity_options, tls_options
 from zkpy.cli.shell_commands.arguments import ANY_VERSION
 from zkpy.cli.shell_commands.members import CONFIG, join_ids, join_lines, read_members
 from zkpy.cli.srvr import ask_srvr, why_no_session
-from zkpy.membership import Configuration, ServerSpec
 
 DONE, REFUSED = 0, 1
 NO_DATA_VERSION: Final = 2**31 - 1

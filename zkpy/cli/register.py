@@ -25,12 +25,12 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import KazooException
 from kazoo.hosts import collect_hosts
 
+from zkpy.base.hosts import check_host, is_any_address
 from zkpy.cli.child import check_command, pass_on, refuse, wait_for
 from zkpy.cli.formatting import append_to_files
 from zkpy.cli.options import auth_option, server_option
 from zkpy.cli.refusals import explain
 from zkpy.cli.security import AuthenticatingClient, Tls, identity_options, tls_options
-from zkpy.hosts import check_host, is_any_address
 from zkpy.recipes.registry import ServiceInstance, ServiceRegistration
 from zkpy.recipes.registry.instance import check_name, encode, new_id
 from zkpy.recipes.shared.wait import TimeUp

@@ -10,9 +10,9 @@ from typing import Final, NoReturn
 import click
 
 from zkpy import config as configs
+from zkpy.base.errors import ConfigError, Obstacle, StorageError
 from zkpy.cli.formatting import append_to_files
 from zkpy.config import Config, Setting
-from zkpy.errors import ConfigError, Obstacle, StorageError
 from zkpy.server.startup_retry import retry_start
 
 DATA_DIR: Final = "zkpy-data"

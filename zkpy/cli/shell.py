@@ -14,6 +14,7 @@ import attrs
 import click
 from kazoo.exceptions import KazooException
 
+from zkpy.base.errors import ConfigError
 from zkpy.cli.formatting import escape_controls, quote_data, suggest
 from zkpy.cli.link import DEFAULT_TIMEOUT_S, Link
 from zkpy.cli.options import auth_option, server_option, timeout_option
@@ -24,7 +25,6 @@ from zkpy.cli.shell_commands.arguments import BY_NAME, Verb
 from zkpy.cli.shell_commands.context import Context, Leave, Redo
 from zkpy.cli.shell_commands.lines import split_line
 from zkpy.config.text import read_lines
-from zkpy.errors import ConfigError
 
 DONE, REFUSED, WRONG = 0, 1, 2
 

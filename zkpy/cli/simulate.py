@@ -23,7 +23,7 @@ import attrs
 import click
 from click.core import ParameterSource
 
-from zkpy.compiled import COMPILED
+from zkpy.base.compiled import COMPILED
 from zkpy.simulator.histories import Summary
 from zkpy.simulator.mutants import MUTANTS, planted
 from zkpy.simulator.rules import RULES

@@ -11,6 +11,7 @@ from typing import Any, Final
 
 import click
 
+from zkpy.base.zxid import show as show_id
 from zkpy.cli.formatting import quote_data, show_json, show_time
 from zkpy.state import znode as zn
 from zkpy.state.apply import ReplicatedState
@@ -22,7 +23,6 @@ from zkpy.state.snapshot import load
 from zkpy.storage import OsFileSystem
 from zkpy.storage.inspect import find_snapshots, open_snapshot
 from zkpy.wire.records import STAT
-from zkpy.zxid import show as show_id
 
 TOP: Final = 10
 _STAT: Final = (

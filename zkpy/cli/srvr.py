@@ -7,8 +7,8 @@ from typing import Final
 
 from kazoo.hosts import collect_hosts
 
+from zkpy.base.hosts import join_address
 from zkpy.cli.security import PLAIN, Tls
-from zkpy.hosts import join_address
 
 TIMEOUT_S: Final = 2.0
 

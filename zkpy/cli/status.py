@@ -19,14 +19,14 @@ import click
 from kazoo.hosts import collect_hosts
 
 from zkpy import config as configs
+from zkpy.base.errors import ConfigError
+from zkpy.base.hosts import join_address
 from zkpy.cli.link import check_server
 from zkpy.cli.options import SERVER
 from zkpy.cli.security import Tls, tls_options
 from zkpy.cli.srvr import ask_srvr
 from zkpy.config import Config
 from zkpy.config.member_lines import is_wildcard
-from zkpy.errors import ConfigError
-from zkpy.hosts import join_address
 
 ALL_SERVE, SOME_DO_NOT = 0, 1
 RETRY_S: Final = 0.5

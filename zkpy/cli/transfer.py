@@ -66,7 +66,7 @@ def import_(
     """
     from zkpy.offline.bootstrap import tell_next
     from zkpy.offline.transfer import take_over
-    from zkpy.zookeeper.directory import load
+    from zkpy.offline.zookeeper_files.directory import load
 
     config = configs.load(zoo_cfg)
     begun_ms = time.time_ns() // 1_000_000

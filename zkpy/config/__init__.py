@@ -15,7 +15,7 @@ Warnings contain no values, and errors none of secrets.
     properties.py      text -> settings
     given.py           settings -> the value of each, with its place
     ignored.py         the keys that have no effect, and why
-    config.py          the keys that have one, but for those of the next five and `zkpy.limits`
+    config.py          the keys that have one, but for those of the next five and `zkpy.base.limits`
     tls.py             TLS with clients, and between members
     access.py          authentication and ACLs
     members_access.py  authentication between members
@@ -31,13 +31,13 @@ Warnings contain no values, and errors none of secrets.
     logins.py          the logins of members in it
 """
 
+from zkpy.base.hosts import ANY_ADDRESS
+from zkpy.base.membership import ClientAddress, PeerAddress, ServerSpec, parse_server
 from zkpy.config.build import parse
 from zkpy.config.config import Config
 from zkpy.config.files import CLIENT_PORT, load, read_myid, standalone
 from zkpy.config.http import ADMIN_PORT, LOOPBACK
 from zkpy.config.properties import Setting, option_setting, read_properties
-from zkpy.hosts import ANY_ADDRESS
-from zkpy.membership import ClientAddress, PeerAddress, ServerSpec, parse_server
 
 __all__ = [
     "ADMIN_PORT",

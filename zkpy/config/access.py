@@ -4,12 +4,12 @@ from collections.abc import Mapping
 
 import attrs
 
-from zkpy import config_values
+from zkpy.base import config_values
+from zkpy.base.config_keys import key, section
 from zkpy.config.given import ENSEMBLE_PROVIDER, SASL_PROVIDER, Given
 from zkpy.config.ignored import LOUD
 from zkpy.config.principals import Rule, parse_rules
 from zkpy.config.tls import Tls
-from zkpy.config_keys import key, section
 
 
 @attrs.frozen

@@ -5,6 +5,11 @@ from collections.abc import Iterable
 
 import attrs
 
+from zkpy.base.config_keys import key, section
+from zkpy.base.config_values import bound, whole
+from zkpy.base.hosts import ANY_ADDRESS, ANY_IPV4
+from zkpy.base.limits import ENTRY_BYTES_CEILING, ENTRY_BYTES_LEAST, Limits, buffer
+from zkpy.base.membership import ClientAddress, ServerSpec
 from zkpy.config.access import read_access
 from zkpy.config.config import Config
 from zkpy.config.etcd import Etcd, read_etcd
@@ -16,11 +21,6 @@ from zkpy.config.members_access import read_members_access
 from zkpy.config.ports import check_ports
 from zkpy.config.properties import Setting
 from zkpy.config.tls import CLIENTS, MEMBERS, Tls, read_metrics_tls, read_tls, read_web_tls
-from zkpy.config_keys import key, section
-from zkpy.config_values import bound, whole
-from zkpy.hosts import ANY_ADDRESS, ANY_IPV4
-from zkpy.limits import ENTRY_BYTES_CEILING, ENTRY_BYTES_LEAST, Limits, buffer
-from zkpy.membership import ClientAddress, ServerSpec
 
 
 def parse(settings: Iterable[Setting], source: str, server_id: int | None = None) -> Config:

@@ -8,16 +8,16 @@ from typing import Final
 
 import attrs
 
-from zkpy import config_values
+from zkpy.base import config_values
+from zkpy.base.config_keys import key, listen, section
+from zkpy.base.limits import Limits
+from zkpy.base.membership import ClientAddress, Configuration, ServerSpec, parse_role
 from zkpy.config.access import Access
 from zkpy.config.etcd import Etcd
 from zkpy.config.given import Given
 from zkpy.config.http import Admin, Catalog
 from zkpy.config.members_access import MembersAccess
 from zkpy.config.tls import Tls
-from zkpy.config_keys import key, listen, section
-from zkpy.limits import Limits
-from zkpy.membership import ClientAddress, Configuration, ServerSpec, parse_role
 
 
 def parse_directory(text: str) -> str:

@@ -4,11 +4,11 @@ from typing import Final
 
 import attrs
 
-from zkpy import config_values
+from zkpy.base import config_values
+from zkpy.base.config_keys import key, keys_of, listen, section
+from zkpy.base.hosts import ANY_ADDRESS
+from zkpy.base.membership import ClientAddress
 from zkpy.config.given import Given
-from zkpy.config_keys import key, keys_of, listen, section
-from zkpy.hosts import ANY_ADDRESS
-from zkpy.membership import ClientAddress
 
 LOOPBACK: Final = "127.0.0.1"
 

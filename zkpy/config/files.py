@@ -5,14 +5,14 @@ import re
 from collections.abc import Iterable
 from typing import Final
 
+from zkpy.base.errors import ConfigError
+from zkpy.base.membership import SERVER_ID_MAX
 from zkpy.config.build import parse
 from zkpy.config.config import Config
 from zkpy.config.given import MEMBER, is_member
 from zkpy.config.http import LOOPBACK
 from zkpy.config.properties import Setting, read_properties
 from zkpy.config.text import decode_text, read_bytes, read_text
-from zkpy.errors import ConfigError
-from zkpy.membership import SERVER_ID_MAX
 
 CLIENT_PORT: Final = 2181
 CHEAP_WORDS: Final = "srvr,ruok,stat,isro,mntr,envi,conf"

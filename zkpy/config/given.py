@@ -6,12 +6,12 @@ from typing import Any, Final, TypeVar
 
 import attrs
 
+from zkpy.base.config_keys import KEYS, keys_of_field
+from zkpy.base.config_values import Corrected
+from zkpy.base.errors import ConfigError
+from zkpy.base.membership import ClientAddress
 from zkpy.config.ignored import IGNORED, ignored, judge, meant_by
 from zkpy.config.properties import PREFIX, Setting
-from zkpy.config_keys import KEYS, keys_of_field
-from zkpy.config_values import Corrected
-from zkpy.errors import ConfigError
-from zkpy.membership import ClientAddress
 
 _Section = TypeVar("_Section", bound=attrs.AttrsInstance)
 

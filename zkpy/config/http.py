@@ -6,12 +6,12 @@ from typing import Final
 
 import attrs
 
-from zkpy import config_values
+from zkpy.base import config_values
+from zkpy.base.config_keys import key, keys_of, listen, section
+from zkpy.base.hosts import ANY_IPV4, is_loopback
+from zkpy.base.membership import ClientAddress
 from zkpy.config.given import Given
 from zkpy.config.ignored import LOUD
-from zkpy.config_keys import key, keys_of, listen, section
-from zkpy.hosts import ANY_IPV4, is_loopback
-from zkpy.membership import ClientAddress
 
 LOOPBACK: Final = "127.0.0.1"
 ADMIN_PORT: Final = 8080

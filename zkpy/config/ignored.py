@@ -6,8 +6,8 @@ from typing import Final
 
 import attrs
 
+from zkpy.base.config_keys import KEYS
 from zkpy.config.properties import Setting
-from zkpy.config_keys import KEYS
 
 
 @attrs.frozen

@@ -23,7 +23,7 @@ from typing import Final
 
 import attrs
 
-from zkpy.errors import ConfigError
+from zkpy.base.errors import ConfigError
 
 FLAGS: Final = ("required", "requisite", "sufficient", "optional")
 USER: Final = "user_"

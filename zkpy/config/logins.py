@@ -12,6 +12,7 @@ from collections.abc import Sequence
 
 import attrs
 
+from zkpy.base.errors import ConfigError
 from zkpy.config.config import Config
 from zkpy.config.jaas import LoginModule, parse_jaas
 from zkpy.config.members_access import ENABLED, MemberLogins
@@ -24,7 +25,6 @@ from zkpy.config.sasl import (
     users_of,
 )
 from zkpy.config.text import read_text
-from zkpy.errors import ConfigError
 
 
 def with_logins(config: Config) -> Config:

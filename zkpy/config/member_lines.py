@@ -6,12 +6,12 @@ from typing import Final
 
 import attrs
 
+from zkpy.base.config_values import count
+from zkpy.base.errors import ConfigError, MissingError
+from zkpy.base.hosts import ANY_ADDRESS, ANY_IPV4, parse_host
+from zkpy.base.membership import SERVER_ID_MAX, Configuration, ServerSpec, check_hosts, parse_server
 from zkpy.config.given import Given, is_member
 from zkpy.config.properties import Setting
-from zkpy.config_values import count
-from zkpy.errors import ConfigError, MissingError
-from zkpy.hosts import ANY_ADDRESS, ANY_IPV4, parse_host
-from zkpy.membership import SERVER_ID_MAX, Configuration, ServerSpec, check_hosts, parse_server
 
 WILDCARDS: Final = frozenset({ANY_ADDRESS, ANY_IPV4})
 

@@ -9,10 +9,10 @@ from typing import Final
 
 import attrs
 
-from zkpy import config_values
+from zkpy.base import config_values
+from zkpy.base.config_keys import key, section
 from zkpy.config.access import KerberosLogin
 from zkpy.config.given import Given
-from zkpy.config_keys import key, section
 
 ENABLED: Final = "quorum.auth.enableSasl"
 LEARNER: Final = "quorum.auth.learnerRequireSasl"

@@ -5,11 +5,11 @@ from typing import Final
 
 import attrs
 
+from zkpy.base.errors import ConfigError
+from zkpy.base.hosts import is_loopback
+from zkpy.base.membership import ClientAddress, ServerSpec
 from zkpy.config.config import Config
 from zkpy.config.member_lines import is_wildcard, sockets_of
-from zkpy.errors import ConfigError
-from zkpy.hosts import is_loopback
-from zkpy.membership import ClientAddress, ServerSpec
 
 LOOPBACK_NAMES: Final = frozenset({"localhost", "127.0.0.1", "::1"})
 

@@ -56,7 +56,7 @@ class Rule:
 
 
 def parse_rules(text: str) -> tuple[Rule, ...]:
-    """A parser for `zkpy.config_keys`."""
+    """A parser for `zkpy.base.config_keys`."""
     rules, at, text = [], 0, text.strip()
     while at < len(text):
         found = _RULE.match(text, at)

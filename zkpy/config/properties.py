@@ -10,9 +10,9 @@ from typing import Final, TypeVar
 
 import attrs
 
-from zkpy.config_keys import is_secret
-from zkpy.config_values import find_slip
-from zkpy.errors import ConfigError
+from zkpy.base.config_keys import is_secret
+from zkpy.base.config_values import find_slip
+from zkpy.base.errors import ConfigError
 
 _T = TypeVar("_T")
 

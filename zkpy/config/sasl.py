@@ -13,12 +13,12 @@ from typing import Final
 
 import attrs
 
+from zkpy.base.errors import ConfigError
 from zkpy.config.access import Access, KerberosLogin
 from zkpy.config.config import Config
 from zkpy.config.given import SASL_PROVIDER, Given
 from zkpy.config.jaas import USER, LoginModule, parse_jaas, show_option
 from zkpy.config.text import read_text
-from zkpy.errors import ConfigError
 
 DIGEST_MODULE: Final = "org.apache.zookeeper.server.auth.DigestLoginModule"
 PRINCIPAL: Final = re.compile(r"[^/@\s]+/[^/@\s]+@[^/@\s]+")

@@ -9,10 +9,10 @@ from typing import Final
 
 import attrs
 
-from zkpy import config_values
+from zkpy.base import config_values
+from zkpy.base.config_keys import key, keys_of, section
+from zkpy.base.errors import ConfigError
 from zkpy.config.given import Given
-from zkpy.config_keys import key, keys_of, section
-from zkpy.errors import ConfigError
 
 PROTOCOLS: Final = ("TLSv1.2", "TLSv1.3")
 """Oldest first."""

@@ -15,7 +15,7 @@ What a request may read and change is decided by ACLs, as for every client.
 from collections.abc import Callable, Container
 from typing import Final
 
-from zkpy.web import JSON, Request, is_own_host
+from zkpy.base.web import JSON, Request, is_own_host
 
 OTHER_HOST: Final = (
     "open the console by this machine's address, its host name, or a name in the configuration "

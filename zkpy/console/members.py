@@ -12,10 +12,10 @@ import attrs
 
 from zkpy.admin.members import member_specs
 from zkpy.admin.view import ServerView
+from zkpy.base.hosts import join_address
+from zkpy.base.zxid import epoch_of
 from zkpy.config import ServerSpec
 from zkpy.config.member_lines import is_wildcard
-from zkpy.hosts import join_address
-from zkpy.zxid import epoch_of
 
 WELL: Final = "well"
 CARE: Final = "care"

@@ -9,8 +9,8 @@ from typing import Final
 import attrs
 
 from zkpy.admin.view import NS_PER_MS, ServerView
-from zkpy.summary import Samples
-from zkpy.zxid import counter_of, epoch_of
+from zkpy.base.summary import Samples
+from zkpy.base.zxid import counter_of, epoch_of
 
 KEPT_MS: Final = 600_000
 

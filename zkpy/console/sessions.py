@@ -10,9 +10,9 @@ from itertools import islice
 from typing import Any, Final
 
 from zkpy.admin.view import ConnectionView, ServerView, tables_of
+from zkpy.base.zxid import show
 from zkpy.console.tree import Reader
 from zkpy.wire.codes import OpCode
-from zkpy.zxid import show
 
 AT_ONCE: Final = 200
 HELD_MAX: Final = 20

@@ -13,8 +13,9 @@ from typing import Any, Final, Protocol
 
 import attrs
 
+from zkpy.base.errors import ZkError
+from zkpy.base.zxid import show
 from zkpy.console.znode_purposes import Purpose, recognise
-from zkpy.errors import ZkError
 from zkpy.replica.status import Tables
 from zkpy.state.lifetimes import TTL_MS_MAX, is_container, is_session, is_ttl
 from zkpy.state.paths import ROOT, SYSTEM_PATHS, lineage, parent, prefix_of
@@ -30,7 +31,6 @@ from zkpy.wire.records import (
     SetDataRequest,
     Stat,
 )
-from zkpy.zxid import show
 
 SHOWN_BYTES: Final = 64 * 1024
 """The most data of a znode that the page shows."""

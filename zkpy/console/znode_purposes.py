@@ -15,8 +15,8 @@ from urllib.parse import unquote
 
 import attrs
 
-from zkpy.catalog.instances import decode
 from zkpy.console.members import BAD, CARE, WELL
+from zkpy.consul.catalog.instances import decode
 from zkpy.formats.contenders import (
     CURATOR_LATCH,
     CURATOR_LEASE,

@@ -10,8 +10,8 @@ from functools import partial
 from itertools import islice
 from typing import Any, Final
 
-from zkpy.etcd.api import Api
-from zkpy.etcd.calls import Call, Job, Part, Pass, Steps
+from zkpy.etcd.api import EtcdService
+from zkpy.etcd.calls import Call, Job, Part, Pass, Procedure
 from zkpy.etcd.users import (
     ENABLED,
     ROLES,
@@ -102,7 +102,7 @@ def _role_key(name: str) -> bytes:
     return ROLES + name.encode()
 
 
-def _read(api: Api, key: bytes) -> Part:
+def _read(api: EtcdService, key: bytes) -> Part:
     """The value and its revision; (None, 0) without the key."""
     found = yield api.read(RangeRequest(key=key), ETCD_AUTH)
     if not found.kvs:
@@ -111,7 +111,7 @@ def _read(api: Api, key: bytes) -> Part:
     return fields.value, fields.modified
 
 
-def _list(api: Api, prefix: bytes, wanted: Callable[[bytes], bool] = bool) -> Part:
+def _list(api: EtcdService, prefix: bytes, wanted: Callable[[bytes], bool] = bool) -> Part:
     """Name -> row, for the wanted rows below a prefix."""
     end = prefix[:-1] + bytes([prefix[-1] + 1])
     found = yield api.read(RangeRequest(key=prefix, range_end=end), ETCD_AUTH)
@@ -136,7 +136,7 @@ def _unchanged(key: bytes, revision: int) -> Compare:
     return Compare(target=CompareTarget.MOD, key=key, mod_revision=revision)
 
 
-def _change(api: Api, compares: list[Compare], operations: list[RequestOp]) -> Part:
+def _change(api: EtcdService, compares: list[Compare], operations: list[RequestOp]) -> Part:
     """Whether it was carried out; not if something has changed."""
     answer = yield api.write(TxnRequest(compare=compares, success=operations), ETCD_AUTH)
     return answer.succeeded
@@ -145,7 +145,7 @@ def _change(api: Api, compares: list[Compare], operations: list[RequestOp]) -> P
 # --- the switch
 
 
-def enable(api: Api, call: Call, request: AuthEnableRequest) -> Steps:
+def enable(api: EtcdService, call: Call, request: AuthEnableRequest) -> Procedure:
     while True:
         root, revision = yield from _read(api, _user_key(ROOT))
         if root is None:
@@ -159,18 +159,18 @@ def enable(api: Api, call: Call, request: AuthEnableRequest) -> Steps:
             return HeaderResponse()
 
 
-def disable(api: Api, call: Call, request: AuthDisableRequest) -> Steps:
+def disable(api: EtcdService, call: Call, request: AuthDisableRequest) -> Procedure:
     yield from _change(api, [], [_put(ENABLED, b"0"), _put(SECRET, b"")])
     return HeaderResponse()
 
 
-def status(api: Api, call: Call, request: AuthStatusRequest) -> AuthStatusResponse:
+def status(api: EtcdService, call: Call, request: AuthStatusRequest) -> AuthStatusResponse:
     return AuthStatusResponse(
         enabled=api.users.enabled, authRevision=api.keys.status(ETCD_AUTH).revision
     )
 
 
-def authenticate(api: Api, call: Call, request: AuthenticateRequest) -> Steps:
+def authenticate(api: EtcdService, call: Call, request: AuthenticateRequest) -> Procedure:
     if not api.users.enabled:
         raise Refusal(*NOT_ENABLED)
     if not request.name:
@@ -178,7 +178,7 @@ def authenticate(api: Api, call: Call, request: AuthenticateRequest) -> Steps:
     return _authenticate(api, request)
 
 
-def _authenticate(api: Api, request: AuthenticateRequest) -> Steps:
+def _authenticate(api: EtcdService, request: AuthenticateRequest) -> Procedure:
     found, _ = yield from _read(api, _user_key(request.name))
     user = StoredUser.decode(found or b"")
     # Without such a user it takes as long, so that names cannot be guessed.
@@ -191,7 +191,7 @@ def _authenticate(api: Api, request: AuthenticateRequest) -> Steps:
 # --- users
 
 
-def add_user(api: Api, call: Call, request: AuthUserAddRequest) -> Steps:
+def add_user(api: EtcdService, call: Call, request: AuthUserAddRequest) -> Procedure:
     if not request.name:
         raise Refusal(*USER_EMPTY)
     # No token of an earlier user of that name is good.
@@ -209,7 +209,9 @@ def _set_password(user: StoredUser, password: str) -> Part:
     user.password = yield Job(partial(hash_password, password, user.salt))
 
 
-def change_password(api: Api, call: Call, request: AuthUserChangePasswordRequest) -> Steps:
+def change_password(
+    api: EtcdService, call: Call, request: AuthUserChangePasswordRequest
+) -> Procedure:
     while True:
         user, revision = yield from _find_user(api, request.name)
         yield from _set_password(user, request.password)
@@ -218,19 +220,19 @@ def change_password(api: Api, call: Call, request: AuthUserChangePasswordRequest
             return HeaderResponse()
 
 
-def _find_user(api: Api, name: str) -> Part:
+def _find_user(api: EtcdService, name: str) -> Part:
     found, revision = yield from _read(api, _user_key(name))
     if found is None:
         raise Refusal(*USER_NOT_FOUND)
     return StoredUser.decode(found), revision
 
 
-def _store_user(api: Api, name: str, user: StoredUser, revision: int) -> Part:
+def _store_user(api: EtcdService, name: str, user: StoredUser, revision: int) -> Part:
     key = _user_key(name)
     return (yield from _change(api, [_unchanged(key, revision)], [_put(key, user.encode())]))
 
 
-def delete_user(api: Api, call: Call, request: AuthUserDeleteRequest) -> Steps:
+def delete_user(api: EtcdService, call: Call, request: AuthUserDeleteRequest) -> Procedure:
     if api.users.enabled and request.name == ROOT:
         raise Refusal(*INVALID_CHANGE)
     yield from _find_user(api, request.name)
@@ -238,16 +240,16 @@ def delete_user(api: Api, call: Call, request: AuthUserDeleteRequest) -> Steps:
     return HeaderResponse()
 
 
-def get_user(api: Api, call: Call, request: AuthUserGetRequest) -> Steps:
+def get_user(api: EtcdService, call: Call, request: AuthUserGetRequest) -> Procedure:
     user, _ = yield from _find_user(api, request.name)
     return AuthUserGetResponse(roles=user.roles)
 
 
-def list_users(api: Api, call: Call, request: AuthUserListRequest) -> Steps:
+def list_users(api: EtcdService, call: Call, request: AuthUserListRequest) -> Procedure:
     return AuthUserListResponse(users=list((yield from _list(api, USERS))))
 
 
-def grant_role(api: Api, call: Call, request: AuthUserGrantRoleRequest) -> Steps:
+def grant_role(api: EtcdService, call: Call, request: AuthUserGrantRoleRequest) -> Procedure:
     while True:
         user, revision = yield from _find_user(api, request.user)
         if request.role != ROOT and (yield from _read(api, _role_key(request.role)))[0] is None:
@@ -259,7 +261,7 @@ def grant_role(api: Api, call: Call, request: AuthUserGrantRoleRequest) -> Steps
             return HeaderResponse()
 
 
-def revoke_role(api: Api, call: Call, request: AuthUserRevokeRoleRequest) -> Steps:
+def revoke_role(api: EtcdService, call: Call, request: AuthUserRevokeRoleRequest) -> Procedure:
     if api.users.enabled and request.name == request.role == ROOT:
         raise Refusal(*INVALID_CHANGE)
     while True:
@@ -274,7 +276,7 @@ def revoke_role(api: Api, call: Call, request: AuthUserRevokeRoleRequest) -> Ste
 # --- roles
 
 
-def add_role(api: Api, call: Call, request: AuthRoleAddRequest) -> Steps:
+def add_role(api: EtcdService, call: Call, request: AuthRoleAddRequest) -> Procedure:
     if not request.name:
         raise Refusal(*ROLE_EMPTY)
     key = _role_key(request.name)
@@ -283,24 +285,24 @@ def add_role(api: Api, call: Call, request: AuthRoleAddRequest) -> Steps:
     return HeaderResponse()
 
 
-def _find_role(api: Api, name: str) -> Part:
+def _find_role(api: EtcdService, name: str) -> Part:
     found, revision = yield from _read(api, _role_key(name))
     if found is None:
         raise Refusal(*ROLE_NOT_FOUND)
     return StoredRole.decode(found), revision
 
 
-def get_role(api: Api, call: Call, request: AuthRoleGetRequest) -> Steps:
+def get_role(api: EtcdService, call: Call, request: AuthRoleGetRequest) -> Procedure:
     role, _ = yield from _find_role(api, request.role)
     everything = Permission(permType=PermissionType.READWRITE, range_end=b"\0")
     return AuthRoleGetResponse(perm=[everything] if request.role == ROOT else role.permissions)
 
 
-def list_roles(api: Api, call: Call, request: AuthRoleListRequest) -> Steps:
+def list_roles(api: EtcdService, call: Call, request: AuthRoleListRequest) -> Procedure:
     return AuthRoleListResponse(roles=list((yield from _list(api, ROLES))))
 
 
-def delete_role(api: Api, call: Call, request: AuthRoleDeleteRequest) -> Steps:
+def delete_role(api: EtcdService, call: Call, request: AuthRoleDeleteRequest) -> Procedure:
     """First from its users, so that a new role of that name grants them nothing."""
     if api.users.enabled and request.role == ROOT:
         raise Refusal(*INVALID_CHANGE)
@@ -325,7 +327,9 @@ def _has_role(role: str, row: bytes) -> bool:
     return role in StoredUser.decode(value_of(row)).roles
 
 
-def grant_permission(api: Api, call: Call, request: AuthRoleGrantPermissionRequest) -> Steps:
+def grant_permission(
+    api: EtcdService, call: Call, request: AuthRoleGrantPermissionRequest
+) -> Procedure:
     wanted = request.perm
     if wanted is None:
         raise Refusal(*PERMISSION_NOT_GIVEN)
@@ -334,13 +338,15 @@ def grant_permission(api: Api, call: Call, request: AuthRoleGrantPermissionReque
     return _change_permissions(api, request.name, wanted.key, wanted.range_end, [wanted])
 
 
-def revoke_permission(api: Api, call: Call, request: AuthRoleRevokePermissionRequest) -> Steps:
+def revoke_permission(
+    api: EtcdService, call: Call, request: AuthRoleRevokePermissionRequest
+) -> Procedure:
     return _change_permissions(api, request.role, request.key, request.range_end, [])
 
 
 def _change_permissions(
-    api: Api, name: str, key: bytes, range_end: bytes, given: list[Permission]
-) -> Steps:
+    api: EtcdService, name: str, key: bytes, range_end: bytes, given: list[Permission]
+) -> Procedure:
     """Replace what the role has for this range."""
     while True:
         role, revision = yield from _find_role(api, name)

@@ -22,8 +22,8 @@ from functools import partial
 from itertools import islice, pairwise
 from typing import Final, NamedTuple, TypeAlias
 
-from zkpy.etcd.api import Api
-from zkpy.etcd.calls import Call, Job, Steps
+from zkpy.etcd.api import EtcdService
+from zkpy.etcd.calls import Call, Job, Procedure
 from zkpy.state.keys.keyspaces import ETCD
 from zkpy.state.keys.lease import Lease
 from zkpy.state.keys.row import MODIFIED, number_of
@@ -56,7 +56,7 @@ _Entries: TypeAlias = Callable[[], Iterable[tuple[bytes, bytes]]]
 """Gives keys and values, in order of keys."""
 
 
-def save(api: Api, call: Call, request: SnapshotRequest) -> Steps:
+def save(api: EtcdService, call: Call, request: SnapshotRequest) -> Procedure:
     """Send the file, then its SHA-256, which `etcdctl` writes behind it."""
     yield api.read(RangeRequest(key=b"\0"))  # then all acknowledged writes are there
     keys = api.keys.keyspace(ETCD)

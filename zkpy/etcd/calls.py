@@ -10,7 +10,7 @@ A method is a function of an `Api`, a `Call` and a request.  What it returns say
             answer = yield api.write(DeleteRangeRequest(key=request.key))
             return HeaderResponse(header=answer.header)
 
-Steps may yield
+Procedure may yield
 
     a number     to wait for the core's answer, which is raised if it is a `Refusal`
     a `Job`      to wait for its result
@@ -54,10 +54,10 @@ class Pass:
 
 
 Step: TypeAlias = int | Job | News | Tick | Pass | None
-Steps: TypeAlias = Generator[Step, Any, Message | None]
+Procedure: TypeAlias = Generator[Step, Any, Message | None]
 Part: TypeAlias = Generator[Step, Any, Any]
-"""Steps within others, for `yield from`."""
-Outcome: TypeAlias = Message | int | Steps | None
+"""Procedure within others, for `yield from`."""
+Outcome: TypeAlias = Message | int | Procedure | None
 
 
 @trait
@@ -95,7 +95,7 @@ class Call(ABC):
         self.token = token
         self.subject = subject
         self.needs_leader = needs_leader
-        self.running: Stream | Steps | int | None = None
+        self.running: Stream | Procedure | int | None = None
         """What has to end with the call; a number is that of a request to the core."""
 
     @abstractmethod

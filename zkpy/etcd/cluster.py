@@ -8,8 +8,8 @@ from typing import Final
 from zlib import crc32
 
 from zkpy.etcd.alarms import ALARMS
-from zkpy.etcd.api import Api
-from zkpy.etcd.calls import Call, Part, Pass, Steps, Tick
+from zkpy.etcd.api import EtcdService
+from zkpy.etcd.calls import Call, Part, Pass, Procedure, Tick
 from zkpy.etcd.kv import in_parts
 from zkpy.state.keys.keyspaces import ETCD_AUTH
 from zkpy.state.keys.refusals import Refusal
@@ -55,19 +55,19 @@ UNIMPLEMENTED: Final = 12
 MEMBERS: Final = "zkpy: change the members of the ensemble with `zkpy reconfig`"
 
 
-def list_members(api: Api, call: Call, request: MemberListRequest) -> MembersResponse:
+def list_members(api: EtcdService, call: Call, request: MemberListRequest) -> MembersResponse:
     return MembersResponse(header=ResponseHeader(), members=api.members())
 
 
-def refuse_members(api: Api, call: Call, request: Message) -> Message:
+def refuse_members(api: EtcdService, call: Call, request: Message) -> Message:
     raise Refusal(UNIMPLEMENTED, MEMBERS)
 
 
-def refuse_downgrade(api: Api, call: Call, request: Message) -> Message:
+def refuse_downgrade(api: EtcdService, call: Call, request: Message) -> Message:
     raise Refusal(UNIMPLEMENTED, "zkpy: install another release on one member after the other")
 
 
-def alarm(api: Api, call: Call, request: AlarmRequest) -> Steps:
+def alarm(api: EtcdService, call: Call, request: AlarmRequest) -> Procedure:
     if request.action == AlarmAction.GET:
         wanted = (AlarmType.NONE, AlarmType.NOSPACE)
         return AlarmResponse(alarms=api.alarms if request.alarm in wanted else [])
@@ -84,7 +84,7 @@ def alarm(api: Api, call: Call, request: AlarmRequest) -> Steps:
     return AlarmResponse(alarms=[known])
 
 
-def status(api: Api, call: Call, request: StatusRequest) -> StatusResponse:
+def status(api: EtcdService, call: Call, request: StatusRequest) -> StatusResponse:
     now = api.status
     return StatusResponse(
         version=VERSION,
@@ -103,22 +103,22 @@ def status(api: Api, call: Call, request: StatusRequest) -> StatusResponse:
     )
 
 
-def defragment(api: Api, call: Call, request: DefragmentRequest) -> DefragmentResponse:
+def defragment(api: EtcdService, call: Call, request: DefragmentRequest) -> DefragmentResponse:
     return DefragmentResponse()
 
 
-def check_health(api: Api, call: Call, request: HealthCheckRequest) -> HealthCheckResponse:
+def check_health(api: EtcdService, call: Call, request: HealthCheckRequest) -> HealthCheckResponse:
     """gRPC's own health check.  The server as a whole is the only service that it knows."""
     if request.service:
         raise Refusal(NOT_FOUND, "unknown service")
     return HealthCheckResponse(status=_find_health(api))
 
 
-def _find_health(api: Api) -> Health:
+def _find_health(api: EtcdService) -> Health:
     return Health.SERVING if api.status.leader else Health.NOT_SERVING
 
 
-def watch_health(api: Api, call: Call, request: HealthCheckRequest) -> Steps:
+def watch_health(api: EtcdService, call: Call, request: HealthCheckRequest) -> Procedure:
     """Say it now, and after each change."""
     told = None
     while True:
@@ -129,19 +129,19 @@ def watch_health(api: Api, call: Call, request: HealthCheckRequest) -> Steps:
         yield Tick()
 
 
-def hash_all(api: Api, call: Call, request: HashRequest) -> Steps:
+def hash_all(api: EtcdService, call: Call, request: HashRequest) -> Procedure:
     revision, checksum = yield from _hash(api, 0)
     return HashResponse(hash=checksum)
 
 
-def hash_keys(api: Api, call: Call, request: HashKVRequest) -> Steps:
+def hash_keys(api: EtcdService, call: Call, request: HashKVRequest) -> Procedure:
     revision, checksum = yield from _hash(api, request.revision)
     return HashKVResponse(
         hash=checksum, compact_revision=api.status.compacted, hash_revision=revision
     )
 
 
-def _hash(api: Api, revision: int) -> Part:
+def _hash(api: EtcdService, revision: int) -> Part:
     """The revision and a checksum of all keys then, which is the same at each member."""
     wanted = RangeRequest(
         key=b"\0", range_end=b"\0", limit=HASHED_KEYS, revision=revision, serializable=True

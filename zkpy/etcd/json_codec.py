@@ -14,7 +14,7 @@ from collections.abc import Generator, Iterable, Iterator, Sequence
 from functools import cache
 from typing import Any, Final, TypeVar
 
-from zkpy.long_json import parse, skip_space
+from zkpy.base.long_json import parse, skip_space
 from zkpy.state.keys.row import Fields, key_of
 from zkpy.wire import protobuf
 from zkpy.wire.etcd import KeyValue, LeaseStatus

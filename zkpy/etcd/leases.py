@@ -4,8 +4,8 @@ import random
 from itertools import islice
 from typing import Any, Final
 
-from zkpy.etcd.api import Api
-from zkpy.etcd.calls import Call, Pass, Steps, Stream, Waiter
+from zkpy.etcd.api import EtcdService
+from zkpy.etcd.calls import Call, Pass, Procedure, Stream, Waiter
 from zkpy.replica.keys.requests import LeaseTime
 from zkpy.state.keys.keyspace import add_keys
 from zkpy.state.keys.keyspaces import ETCD
@@ -29,7 +29,7 @@ LISTED_AT_ONCE: Final = 500
 """Leases that one pass lists; in 2 ms, with a look at the rights to their keys."""
 
 
-def grant(api: Api, call: Call, request: LeaseGrantRequest) -> int:
+def grant(api: EtcdService, call: Call, request: LeaseGrantRequest) -> int:
     return api.write(LeaseGrantRequest(TTL=request.TTL, ID=request.ID or new_id(api.rng)))
 
 
@@ -37,11 +37,11 @@ def new_id(rng: random.Random) -> int:
     return rng.getrandbits(ID_BITS) + 1
 
 
-def revoke(api: Api, call: Call, request: LeaseRevokeRequest) -> int:
+def revoke(api: EtcdService, call: Call, request: LeaseRevokeRequest) -> int:
     return api.write(request)
 
 
-def time_to_live(api: Api, call: Call, request: LeaseTimeToLiveRequest) -> Steps:
+def time_to_live(api: EtcdService, call: Call, request: LeaseTimeToLiveRequest) -> Procedure:
     time: LeaseTime = yield api.keys.time_to_live(request.ID, api.now)
     response = LeaseTimeToLiveResponse(ID=request.ID, TTL=time.ttl, grantedTTL=time.granted)
     api.sign(response)  # with the revision of these keys
@@ -56,7 +56,7 @@ def time_to_live(api: Api, call: Call, request: LeaseTimeToLiveRequest) -> Steps
     return response
 
 
-def list_leases(api: Api, call: Call, request: LeaseLeasesRequest) -> Steps:
+def list_leases(api: EtcdService, call: Call, request: LeaseLeasesRequest) -> Procedure:
     header = ResponseHeader(revision=api.status.revision)
     leases = iter(api.keys.keyspace(ETCD).leases)
     found: list[LeaseStatus] = []
@@ -71,7 +71,7 @@ def list_leases(api: Api, call: Call, request: LeaseLeasesRequest) -> Steps:
 class KeepAlive(Stream):
     """Renews a lease with each request, and answers in the same order."""
 
-    def __init__(self, api: Api, call: Call) -> None:
+    def __init__(self, api: EtcdService, call: Call) -> None:
         self._api = api
         self._call = call
         self._open: dict[int, None] = {}

@@ -8,8 +8,8 @@ end of one owner wakes one other.
 from collections.abc import Callable, Generator
 from typing import Any, Final
 
-from zkpy.etcd.api import Api
-from zkpy.etcd.calls import Call, News, Part, Step, Steps
+from zkpy.etcd.api import EtcdService
+from zkpy.etcd.calls import Call, News, Part, Procedure, Step
 from zkpy.etcd.leases import new_id
 from zkpy.state.keys.history import Change
 from zkpy.state.keys.refusals import UNAVAILABLE, Refusal
@@ -51,11 +51,13 @@ NOT_LEADER: Final = "election: not leader"
 NO_LEADER_KEY: Final = '"leader" field must be provided'
 
 
-def as_a_client(handler: Callable[[Api, Call, Any], Steps]) -> Callable[[Api, Call, Any], Steps]:
+def as_a_client(
+    handler: Callable[[EtcdService, Call, Any], Procedure],
+) -> Callable[[EtcdService, Call, Any], Procedure]:
     """Refuse with etcd's code: its server is its own client here, and passes on no others.  But
     clients repeat what was unavailable."""
 
-    def steps(api: Api, call: Call, request: Any) -> Steps:
+    def steps(api: EtcdService, call: Call, request: Any) -> Procedure:
         try:
             return (yield from handler(api, call, request))
         except Refusal as refusal:
@@ -67,7 +69,7 @@ def as_a_client(handler: Callable[[Api, Call, Any], Steps]) -> Callable[[Api, Ca
 
 
 @as_a_client
-def lock(api: Api, call: Call, request: LockRequest) -> Steps:
+def lock(api: EtcdService, call: Call, request: LockRequest) -> Procedure:
     key, created, header, before = yield from _enter(api, call, request.name, request.lease, b"")
     if before is None:
         return LockResponse(header=header, key=key)
@@ -85,7 +87,7 @@ def lock(api: Api, call: Call, request: LockRequest) -> Steps:
 
 
 @as_a_client
-def unlock(api: Api, call: Call, request: UnlockRequest) -> Steps:
+def unlock(api: EtcdService, call: Call, request: UnlockRequest) -> Procedure:
     delete = DeleteRangeRequest(key=request.key)
     api.permit(call, delete)
     answer = yield api.write(delete)
@@ -93,7 +95,7 @@ def unlock(api: Api, call: Call, request: UnlockRequest) -> Steps:
 
 
 @as_a_client
-def campaign(api: Api, call: Call, request: CampaignRequest) -> Steps:
+def campaign(api: EtcdService, call: Call, request: CampaignRequest) -> Procedure:
     key, created, header, before = yield from _enter(
         api, call, request.name, request.lease, request.value
     )
@@ -111,7 +113,7 @@ def campaign(api: Api, call: Call, request: CampaignRequest) -> Steps:
 
 
 @as_a_client
-def proclaim(api: Api, call: Call, request: ProclaimRequest) -> Steps:
+def proclaim(api: EtcdService, call: Call, request: ProclaimRequest) -> Procedure:
     leader = request.leader
     if leader is None:
         raise Refusal(UNKNOWN, NO_LEADER_KEY)
@@ -125,7 +127,7 @@ def proclaim(api: Api, call: Call, request: ProclaimRequest) -> Steps:
 
 
 @as_a_client
-def resign(api: Api, call: Call, request: ResignRequest) -> Steps:
+def resign(api: EtcdService, call: Call, request: ResignRequest) -> Procedure:
     leader = request.leader
     if leader is None:
         raise Refusal(UNKNOWN, NO_LEADER_KEY)
@@ -136,7 +138,7 @@ def resign(api: Api, call: Call, request: ResignRequest) -> Steps:
 
 
 @as_a_client
-def leader(api: Api, call: Call, request: LeaderRequest) -> Steps:
+def leader(api: EtcdService, call: Call, request: LeaderRequest) -> Procedure:
     api.permit(call, _oldest(request.name))
     found = yield api.read(_oldest(request.name))
     if not found.kvs:
@@ -145,7 +147,7 @@ def leader(api: Api, call: Call, request: LeaderRequest) -> Steps:
 
 
 @as_a_client
-def observe(api: Api, call: Call, request: LeaderRequest) -> Steps:
+def observe(api: EtcdService, call: Call, request: LeaderRequest) -> Procedure:
     """Each leader, and each value that it proclaims."""
     api.permit(call, _oldest(request.name))
     while True:
@@ -159,7 +161,7 @@ def observe(api: Api, call: Call, request: LeaderRequest) -> Steps:
             yield from _wait_for(api, prefix, end_of_prefix(prefix), revision + 1, deleted=False)
 
 
-def _follow(api: Api, call: Call, key: bytes, revision: int) -> Part:
+def _follow(api: EtcdService, call: Call, key: bytes, revision: int) -> Part:
     """Until the key is gone."""
     watch = api.watch(key, b"", revision)
     try:
@@ -173,7 +175,7 @@ def _follow(api: Api, call: Call, key: bytes, revision: int) -> Part:
         api.unwatch(watch)
 
 
-def _say(api: Api, call: Call, kv: bytes, revision: int) -> Part:
+def _say(api: EtcdService, call: Call, kv: bytes, revision: int) -> Part:
     response = LeaderResponse(header=ResponseHeader(revision=revision), kv=kv)
     api.sign(response)
     call.send(response)
@@ -181,7 +183,7 @@ def _say(api: Api, call: Call, kv: bytes, revision: int) -> Part:
         yield None
 
 
-def _enter(api: Api, call: Call, name: bytes, lease: int, value: bytes) -> Part:
+def _enter(api: EtcdService, call: Call, name: bytes, lease: int, value: bytes) -> Part:
     """Add the candidate's key, or find the one that it has.
 
     Returns the key, its first revision, the header, and the key before it, or None."""
@@ -211,7 +213,7 @@ def _enter(api: Api, call: Call, name: bytes, lease: int, value: bytes) -> Part:
     return key, created, header, None if key_of(owner) == key else key_of(owner)
 
 
-def _wait_for_turn(api: Api, name: bytes, created: int) -> Part:
+def _wait_for_turn(api: EtcdService, name: bytes, created: int) -> Part:
     """Until no candidate is left that came before."""
     while True:
         found = yield api.read(_last_before(name, created))
@@ -221,7 +223,7 @@ def _wait_for_turn(api: Api, name: bytes, created: int) -> Part:
         yield from _wait_for(api, key, b"", revision + 1, deleted=True)
 
 
-def _wait_for(api: Api, key: bytes, end: bytes, revision: int, deleted: bool) -> Part:
+def _wait_for(api: EtcdService, key: bytes, end: bytes, revision: int, deleted: bool) -> Part:
     """Until a key of the range is deleted, or put."""
     watch = api.watch(key, end, revision)
     try:
@@ -231,7 +233,7 @@ def _wait_for(api: Api, key: bytes, end: bytes, revision: int, deleted: bool) ->
         api.unwatch(watch)
 
 
-def _read(api: Api, watch: int) -> Generator[Step, Any, list[Change]]:
+def _read(api: EtcdService, watch: int) -> Generator[Step, Any, list[Change]]:
     """The next changes of a watch."""
     while True:
         news = api.read_watch(watch)

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from zkpy.etcd import auth, backup, cluster, kv, leases, locks
-from zkpy.etcd.api import Api, Handler
+from zkpy.etcd.api import EtcdService, Handler
 from zkpy.etcd.calls import Call, Stream
 from zkpy.etcd.watches import WatchStream
 from zkpy.wire import etcd, etcd_admin
@@ -27,7 +27,7 @@ class Method:
         request: type[Message],
         *routes: str,
         handler: Handler | None = None,
-        stream: Callable[[Api, Call], Stream] | None = None,
+        stream: Callable[[EtcdService, Call], Stream] | None = None,
     ) -> None:
         self.name = name
         self.path = f"/{name}".encode()

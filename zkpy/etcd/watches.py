@@ -8,7 +8,7 @@ from typing import Final
 
 from librt.strings import BytesWriter
 
-from zkpy.etcd.api import Api, ProgressTeller, WatchReader, size_of_event
+from zkpy.etcd.api import EtcdService, ProgressTeller, WatchReader, size_of_event
 from zkpy.etcd.calls import Call, Stream, Waiter
 from zkpy.replica.keys.requests import REQUEST_BYTES_MAX
 from zkpy.replica.keys.watches import WatchNews
@@ -68,7 +68,7 @@ class _Watch:
 
 
 class WatchStream(Stream, Waiter, WatchReader, ProgressTeller):
-    def __init__(self, api: Api, call: Call) -> None:
+    def __init__(self, api: EtcdService, call: Call) -> None:
         self._api = api
         self._call = call
         self._by_id: dict[int, _Watch] = {}

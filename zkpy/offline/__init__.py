@@ -10,5 +10,7 @@ migrate.py         waits until ZooKeeper has stopped, and takes over
 transfer.py        import from ZooKeeper, and export
 keys_file.py       the keys in an export
 
+zookeeper_files/  reads and writes Apache ZooKeeper's files
+
 Nothing here needs an event loop.  The commands are in `zkpy.cli`.
 """

@@ -21,15 +21,15 @@ from typing import Final
 
 import attrs
 
+from zkpy.base.effects import DiskBatch, Identity, Recovered, WriteIdentity
+from zkpy.base.errors import ConfigError, StorageError
+from zkpy.base.membership import Configuration
+from zkpy.base.zxid import show
 from zkpy.config import Config
-from zkpy.effects import DiskBatch, Identity, Recovered, WriteIdentity
-from zkpy.errors import ConfigError, StorageError
-from zkpy.membership import Configuration
 from zkpy.storage import OsFileSystem
 from zkpy.storage.fs import join, write_new
 from zkpy.zab.bootstrap import Claim
 from zkpy.zab.quorum import VoterSet
-from zkpy.zxid import show
 
 MARK: Final = "initialize"
 SEED: Final = "seed"

@@ -6,9 +6,9 @@ import time
 from collections.abc import Callable
 from typing import Final, TypeAlias
 
+from zkpy.base.effects import Recovered
+from zkpy.base.errors import ConfigError, MissingError
 from zkpy.config import Config
-from zkpy.effects import Recovered
-from zkpy.errors import ConfigError, MissingError
 from zkpy.replica.membership import founding_set
 from zkpy.storage import OsFileSystem, Storage, StorageOptions
 from zkpy.zab.quorum import Members, Voter, VoterSet

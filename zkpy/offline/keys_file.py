@@ -10,8 +10,8 @@ import struct
 from collections.abc import Iterator
 from typing import Final
 
-from zkpy.crc import crc32
-from zkpy.errors import CorruptionError
+from zkpy.base.crc import crc32
+from zkpy.base.errors import CorruptionError
 from zkpy.state.keys.keyspace import Keyspace
 from zkpy.state.keys.snapshot import KeysReader, KeysWriter
 

@@ -16,22 +16,22 @@ from typing import Final
 
 import attrs
 
+from zkpy.base.effects import Recovered
+from zkpy.base.errors import ConfigError, CorruptionError, StorageError
+from zkpy.base.zxid import show
 from zkpy.config import LOOPBACK, Config
 from zkpy.config.member_lines import is_wildcard
-from zkpy.effects import Recovered
-from zkpy.errors import ConfigError, CorruptionError, StorageError
 from zkpy.offline.bootstrap import MOVED, has_mark
 from zkpy.offline.data import SERVER_ID, OpenData
 from zkpy.offline.takeover import Takeover
+from zkpy.offline.zookeeper_files.convert import to_state
+from zkpy.offline.zookeeper_files.directory import Loaded, load
+from zkpy.offline.zookeeper_files.log import LogRewritten
+from zkpy.offline.zookeeper_files.shutdown import TIMEOUT_S, Answer, ServerState, ShutdownWatch, ask
 from zkpy.replica.membership import members_of
 from zkpy.storage import Storage
 from zkpy.storage.identity import IDENTITY_NAME
 from zkpy.zab.quorum import Members, Voter
-from zkpy.zookeeper.convert import to_state
-from zkpy.zookeeper.directory import Loaded, load
-from zkpy.zookeeper.log import LogRewritten
-from zkpy.zookeeper.shutdown import TIMEOUT_S, Answer, ServerState, ShutdownWatch, ask
-from zkpy.zxid import show
 
 log = logging.getLogger("zkpy.migrate")
 

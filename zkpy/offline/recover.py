@@ -18,8 +18,7 @@ from dataclasses import replace
 
 import attrs
 
-from zkpy.config import Config
-from zkpy.effects import (
+from zkpy.base.effects import (
     Append,
     DiskBatch,
     DiskStep,
@@ -30,8 +29,10 @@ from zkpy.effects import (
     WriteIdentity,
     chain_next,
 )
-from zkpy.errors import StorageError
-from zkpy.membership import Configuration
+from zkpy.base.errors import StorageError
+from zkpy.base.membership import Configuration
+from zkpy.base.zxid import show
+from zkpy.config import Config
 from zkpy.offline.bootstrap import mark_held
 from zkpy.offline.data import SERVER_ID, open_storage
 from zkpy.replica.membership import founding_set
@@ -39,7 +40,6 @@ from zkpy.storage import Storage
 from zkpy.storage.identity import IDENTITY_NAME
 from zkpy.zab.member import recovered_voters
 from zkpy.zab.quorum import VoterSet
-from zkpy.zxid import show
 
 
 @attrs.define(frozen=True)

@@ -6,9 +6,9 @@ Each refusal is one line for the operator, and has changed nothing.
 import logging
 import os
 
+from zkpy.base.effects import Identity, Recovered
+from zkpy.base.errors import ConfigError, MissingError, NotYetError, StorageError
 from zkpy.config import Config
-from zkpy.effects import Identity, Recovered
-from zkpy.errors import ConfigError, MissingError, NotYetError, StorageError
 from zkpy.offline.bootstrap import IMPORTING, has_mark, is_allowed
 from zkpy.offline.data import fit_volume
 from zkpy.offline.mounts import FSTAB, find_unmounted

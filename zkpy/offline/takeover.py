@@ -15,8 +15,7 @@ from typing import Final, Self
 
 import attrs
 
-from zkpy.config import Config
-from zkpy.effects import (
+from zkpy.base.effects import (
     CHAIN_START,
     Append,
     BeginGeneration,
@@ -31,19 +30,20 @@ from zkpy.effects import (
     WriteIdentity,
     chain_next,
 )
-from zkpy.errors import StorageError
+from zkpy.base.errors import StorageError
+from zkpy.base.zxid import show
+from zkpy.config import Config
 from zkpy.offline import bootstrap, keys_file
 from zkpy.offline.data import find_server_id, open_storage, propose_voters
+from zkpy.offline.zookeeper_files.convert import to_state
+from zkpy.offline.zookeeper_files.directory import Loaded
+from zkpy.offline.zookeeper_files.log import LogRewritten
+from zkpy.offline.zookeeper_files.records import LogHeader
+from zkpy.offline.zookeeper_files.translate import translate
 from zkpy.state.apply import ReplicatedState
 from zkpy.state.snapshot import SnapshotWriter
 from zkpy.storage import Storage
 from zkpy.wire import txn as txns
-from zkpy.zookeeper.convert import to_state
-from zkpy.zookeeper.directory import Loaded
-from zkpy.zookeeper.log import LogRewritten
-from zkpy.zookeeper.records import LogHeader
-from zkpy.zookeeper.translate import translate
-from zkpy.zxid import show
 
 GENERATION: Final = 1
 CHUNK_NODES: Final = 4096

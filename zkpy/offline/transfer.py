@@ -12,12 +12,17 @@ from typing import Final
 
 import attrs
 
+from zkpy.base.effects import EntryKind, Recovered
+from zkpy.base.errors import InUseError, StorageError
+from zkpy.base.zxid import epoch_of, show
 from zkpy.config import Config
-from zkpy.effects import EntryKind, Recovered
-from zkpy.errors import InUseError, StorageError
 from zkpy.offline import keys_file
 from zkpy.offline.recover import Data, open_data
 from zkpy.offline.takeover import Takeover
+from zkpy.offline.zookeeper_files.convert import from_state
+from zkpy.offline.zookeeper_files.directory import VERSION_DIR, Loaded
+from zkpy.offline.zookeeper_files.snapshot import write_snapshot
+from zkpy.offline.zookeeper_files.tree import Tree
 from zkpy.replica.snapshots import load_state
 from zkpy.state.apply import ReplicatedState
 from zkpy.state.keys.keyspaces import Keyspaces
@@ -25,11 +30,6 @@ from zkpy.storage import OsFileSystem
 from zkpy.storage.fs import TEMP_SUFFIX, join, make_dirs, parent, remove_tree, write_new
 from zkpy.storage.inspect import read_running
 from zkpy.wire import txn as txns
-from zkpy.zookeeper.convert import from_state
-from zkpy.zookeeper.directory import VERSION_DIR, Loaded
-from zkpy.zookeeper.snapshot import write_snapshot
-from zkpy.zookeeper.tree import Tree
-from zkpy.zxid import epoch_of, show
 
 LOST_ADVICE: Final = "they began here without zookeeperPasswords=true"
 LOOK_S: Final = 0.05

@@ -7,15 +7,14 @@ learner.py           the backend of followers and observers, and of members with
 read_only.py         the backend of a member that serves reads without a quorum
 elapsed.py           how much time has passed since a transaction, although wall clocks jump
 snapshots.py         snapshots of the state: made for the disk and for learners, and received
-long_txns.py         transactions that take long, applied in parts
 spent.py             frees large structures in parts
 time_slice.py        ends a row of requests or entries when it has taken its time
 membership.py        conversion between voter sets (zab) and configurations (clients)
 members_in_files.py  the members that the servers' files name, and the change that follows
 status.py            facts and counters for monitoring
 
-clients/  this server's clients: sessions, requests, reads, watches
-keys/     requests on keys, which come from clients of other protocols
-leader/   the backend of the leader: it turns writes into transactions, and ends sessions
-readers/  the replica of a reader process, and what the main process does for it
+zookeeper/  ZooKeeper's clients: sessions, requests, reads, watches
+keys/       requests on keys, which come from clients of other protocols
+leader/     the backend of the leader: it turns writes into transactions, and ends sessions
+readers/    the replica of a reader process, and what the main process does for it
 """

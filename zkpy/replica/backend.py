@@ -13,9 +13,9 @@ from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from typing import Any, Final
 
-from zkpy.effects import Entry
-from zkpy.replica.clients.links import ClientLink, ReaderLinks
+from zkpy.base.effects import Entry
 from zkpy.replica.keys.roles import KeysRole
+from zkpy.replica.zookeeper.links import ClientLink, ReaderLinks
 from zkpy.state.apply import ReplicatedState
 from zkpy.state.digest import Change
 from zkpy.wire import txn as txns

@@ -2,7 +2,7 @@
 
 from abc import ABC, abstractmethod
 
-from zkpy.replica.clients.connections import Clients
+from zkpy.replica.zookeeper.connections import Clients
 
 
 class ClientServer(ABC):

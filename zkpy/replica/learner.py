@@ -4,10 +4,10 @@ from collections.abc import Callable
 from typing import Any, Final, Protocol
 
 from zkpy.replica.backend import SESSION, PassiveBackend
-from zkpy.replica.clients.handshake import Handshakes
-from zkpy.replica.clients.links import ClientLink, LinkTable
-from zkpy.replica.clients.requests import Requests
 from zkpy.replica.members_in_files import ASK
+from zkpy.replica.zookeeper.handshake import Handshakes
+from zkpy.replica.zookeeper.links import ClientLink, LinkTable
+from zkpy.replica.zookeeper.requests import Requests
 from zkpy.wire import forwarding
 from zkpy.wire.forwarding import Identities
 from zkpy.wire.txn import TxnHeader

@@ -16,7 +16,7 @@ servers that all have the new list, and two quorums have a server in common.
 from collections.abc import Iterable
 from typing import Final
 
-from zkpy.membership import Configuration, parse_configuration
+from zkpy.base.membership import Configuration, parse_configuration
 from zkpy.replica.membership import members_of, text_of
 from zkpy.zab.quorum import Members, Voter, VoterSet
 

@@ -16,8 +16,8 @@ from dataclasses import dataclass, field
 
 import attrs
 
-from zkpy import membership
-from zkpy.membership import Configuration
+from zkpy.base import membership
+from zkpy.base.membership import Configuration
 from zkpy.state import paths
 from zkpy.wire import txn as txns
 from zkpy.wire.peer import Role

@@ -8,8 +8,8 @@ from hmac import compare_digest
 from typing import Final
 
 from zkpy.replica.backend import PassiveBackend
-from zkpy.replica.clients.links import ClientLink, LinkTable
-from zkpy.replica.clients.requests import Requests
+from zkpy.replica.zookeeper.links import ClientLink, LinkTable
+from zkpy.replica.zookeeper.requests import Requests
 from zkpy.state.apply import ReplicatedState
 from zkpy.wire.codes import ErrorCode, OpCode
 from zkpy.wire.forwarding import Identities

@@ -7,10 +7,10 @@ import random
 from collections.abc import Iterator
 from typing import Final
 
-from zkpy import zxid as zxids
-from zkpy.effects import Recovered, SnapshotBegin, SnapshotChunk, SnapshotEnd, SnapshotStep
-from zkpy.errors import CorruptionError
-from zkpy.limits import Limits
+from zkpy.base import zxid as zxids
+from zkpy.base.effects import Recovered, SnapshotBegin, SnapshotChunk, SnapshotEnd, SnapshotStep
+from zkpy.base.errors import CorruptionError
+from zkpy.base.limits import Limits
 from zkpy.state.apply import ReplicatedState
 from zkpy.state.snapshot import SnapshotReader, SnapshotWriter, load
 from zkpy.zab.window import Window

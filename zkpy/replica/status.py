@@ -10,19 +10,19 @@ from typing import Final
 
 import attrs
 
-from zkpy.membership import show
-from zkpy.replica.clients.counts import ResponseSizes, ServingCounts
-from zkpy.replica.clients.links import ClientLink
-from zkpy.replica.clients.watches import WatchTable
+from zkpy.base.membership import show
+from zkpy.base.summary import Summary
 from zkpy.replica.core import Replica
 from zkpy.replica.leader.backend import LeaderBackend
 from zkpy.replica.membership import configuration_of, text_of, version_of
+from zkpy.replica.zookeeper.counts import ResponseSizes, ServingCounts
+from zkpy.replica.zookeeper.links import ClientLink
+from zkpy.replica.zookeeper.watches import WatchTable
 from zkpy.state.acl import Identity, allowed
 from zkpy.state.keys.keyspace import Keyspace
 from zkpy.state.listing import Listing
 from zkpy.state.quota import Excess, Quota
 from zkpy.state.tree import DataTree
-from zkpy.summary import Summary
 from zkpy.wire.codes import EventType, Perm
 from zkpy.wire.peer import Role, Standing
 from zkpy.zab.counts import Counts, Timings

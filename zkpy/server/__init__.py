@@ -11,16 +11,17 @@ kerberos.py           clients that authenticate by Kerberos
 sockets.py            binds this server's ports, and makes addresses for sockets
 signals.py            signals that do not end it
 clock.py              time
-aside.py              work that may hang, in a thread
-loading.py            imports modules while it runs, in a thread
+blocking_calls.py     work that may hang, in a thread
+lazy_imports.py       imports modules while it runs, in a thread
 log_limits.py         limits log lines that clients and strangers cause
 log_writer.py         log lines, written in a thread
 
-serving/       the clients' port
+zookeeper/     the port of ZooKeeper's clients
+etcd/          the port of etcd's clients
 members/       the other members: votes, links, addresses, reconfiguration
 disk/          log batches, snapshots, free space
 certificates/  TLS: contexts, stores, certificates
 http/          HTTP ports: the admin server, metrics, the console
-catalog/       the catalog's ports, and health checks
+consul/        the ports of Consul's clients, and health checks
 readers/       reader processes
 """

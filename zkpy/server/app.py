@@ -30,11 +30,11 @@ from zkpy.admin import fourletter
 from zkpy.admin.commands import find_user
 from zkpy.admin.metrics import Metrics
 from zkpy.admin.view import ConnectionView, ServerView
-from zkpy.compiled import BUILD
+from zkpy.base.compiled import BUILD
+from zkpy.base.effects import Recovered
+from zkpy.base.errors import ConfigError, StorageError
 from zkpy.config import LOOPBACK, ClientAddress, Config
 from zkpy.config.member_lines import is_wildcard
-from zkpy.effects import Recovered
-from zkpy.errors import ConfigError, StorageError
 from zkpy.offline import bootstrap
 from zkpy.offline.data import OpenData, open_storage
 from zkpy.replica.core import Replica
@@ -57,10 +57,10 @@ from zkpy.server.driver import Core, Driver
 from zkpy.server.http.admin_ports import ETCD, HttpServer, Port, import_for_start
 from zkpy.server.members.connections import OtherMembers
 from zkpy.server.resources import acquire
-from zkpy.server.serving import descriptors
-from zkpy.server.serving.browsers import answer_browser
-from zkpy.server.serving.description import reset_connections, show_connection
-from zkpy.server.serving.tcp import TcpClients
+from zkpy.server.zookeeper import descriptors
+from zkpy.server.zookeeper.browsers import answer_browser
+from zkpy.server.zookeeper.connection_view import reset_connections, show_connection
+from zkpy.server.zookeeper.tcp import TcpClients
 from zkpy.storage.uring import KernelSync
 from zkpy.wire.other_protocols import HTTP
 from zkpy.zab.quorum import VoterSet
@@ -71,7 +71,7 @@ if TYPE_CHECKING:
     from zkpy.server.etcd.port import EtcdPort
     from zkpy.server.readers.acceptors import Acceptor
     from zkpy.server.readers.supervisor import Readers
-    from zkpy.server.serving.tls import TlsPorts
+    from zkpy.server.zookeeper.tls import TlsPorts
 
 log = logging.getLogger("zkpy.server")
 audit_log = logging.getLogger("zkpy.audit")
@@ -304,7 +304,7 @@ class Server:
         self._certificates = certificates
         self.tls_ports: TlsPorts | None = None
         if certificates is not None:  # most servers need no TLS, and less memory without it
-            from zkpy.server.serving import tls
+            from zkpy.server.zookeeper import tls
 
             self.tls_ports = tls.TlsPorts(self.clients, certificates)
 

@@ -16,22 +16,22 @@ from typing import TYPE_CHECKING, Final
 
 import attrs
 
+from zkpy.base.effects import Recovered
+from zkpy.base.errors import ConfigError
+from zkpy.base.limits import Limits
 from zkpy.config import ClientAddress, Config
 from zkpy.config.access import Access, KerberosLogin
 from zkpy.config.principals import Names
 from zkpy.config.text import decode_text
 from zkpy.config.tls import Tls
-from zkpy.effects import Recovered
-from zkpy.errors import ConfigError
-from zkpy.limits import Limits
 from zkpy.offline import bootstrap
 from zkpy.offline.data import find_server_id, fit_volume, propose_voters
-from zkpy.replica.clients.digest_md5 import SaslExchange, SaslUsers, secret_of
-from zkpy.replica.clients.identities import Authenticator
-from zkpy.replica.clients.local import LocalSessionRules
 from zkpy.replica.core import Replica, ReplicaOptions
 from zkpy.replica.leader.prepare import Rules
 from zkpy.replica.membership import VOTERS_MIN_STANDALONE, MembershipRules
+from zkpy.replica.zookeeper.digest_md5 import SaslExchange, SaslUsers, secret_of
+from zkpy.replica.zookeeper.identities import Authenticator
+from zkpy.replica.zookeeper.local import LocalSessionRules
 from zkpy.server.clock import monotonic_ms, monotonic_ns, wall_ms
 from zkpy.server.sockets import bind, refusal_of, wait_to_bind
 from zkpy.zab.bootstrap import Claim

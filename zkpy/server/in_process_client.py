@@ -31,8 +31,8 @@ from typing import Any, Final
 
 import attrs
 
-from zkpy.errors import ZkError
-from zkpy.limits import Limits
+from zkpy.base.errors import ZkError
+from zkpy.base.limits import Limits
 from zkpy.server.driver import Driver
 from zkpy.server.in_process_link import InProcessLink
 from zkpy.wire.client import ClientConnection, Event, Reply, Request, Role, State, WatchEvent

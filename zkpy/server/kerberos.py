@@ -21,9 +21,9 @@ import gssapi
 from gssapi import RequirementFlag as Flag
 from gssapi.raw.misc import GSSError
 
+from zkpy.base.errors import ConfigError
 from zkpy.config.principals import NoName
-from zkpy.errors import ConfigError
-from zkpy.replica.clients.digest_md5 import SaslError
+from zkpy.replica.zookeeper.digest_md5 import SaslError
 
 _NO_LAYER: Final = b"\x01\x00\x00\x00"
 """No protection of what follows, and no buffer for it."""

@@ -9,8 +9,8 @@ from functools import partial
 
 import attrs
 
+from zkpy.base.effects import Recovered
 from zkpy.config import Config
-from zkpy.effects import Recovered
 from zkpy.offline.data import OpenData, fit_volume, open_storage
 from zkpy.offline.startup_checks import check_data, refuse_unmounted
 from zkpy.server.boot import bind_clients

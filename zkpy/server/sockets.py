@@ -7,10 +7,10 @@ import threading
 from collections.abc import Callable, Iterable
 from typing import Any, Final, TypeVar
 
+from zkpy.base.errors import ConfigError, NotYetError
+from zkpy.base.hosts import ANY_IPV4, is_address
 from zkpy.config import ANY_ADDRESS, ClientAddress
 from zkpy.config.member_lines import is_wildcard
-from zkpy.errors import ConfigError, NotYetError
-from zkpy.hosts import ANY_IPV4, is_address
 
 log = logging.getLogger("zkpy.server")
 T = TypeVar("T")

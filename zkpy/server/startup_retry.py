@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable
 from typing import Final, TypeVar
 
-from zkpy.errors import Obstacle
+from zkpy.base.errors import Obstacle
 
 log = logging.getLogger("zkpy.server")
 T = TypeVar("T")

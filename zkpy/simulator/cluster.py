@@ -18,13 +18,13 @@ from typing import Any, Final
 
 import attrs
 
-from zkpy.effects import DiskBatch, DiskStep, Ready, Recovered, SnapshotStep
-from zkpy.errors import CorruptionError, StorageError
-from zkpy.replica.clients.identities import Authenticator, digest_id
-from zkpy.replica.clients.local import LocalSessionRules
+from zkpy.base.effects import DiskBatch, DiskStep, Ready, Recovered, SnapshotStep
+from zkpy.base.errors import CorruptionError, StorageError
 from zkpy.replica.core import Replica, ReplicaOptions
 from zkpy.replica.leader.prepare import Rules
 from zkpy.replica.membership import MembershipRules
+from zkpy.replica.zookeeper.identities import Authenticator, digest_id
+from zkpy.replica.zookeeper.local import LocalSessionRules
 from zkpy.simulator.memfs import MemFileSystem, PowerCut
 from zkpy.simulator.network import CLIENT, PEER, Conditions, Network, Socket
 from zkpy.simulator.setup import SUPERUSER, WALL_START_MS, Setup

@@ -23,6 +23,7 @@ from typing import Any, Final
 
 import attrs
 
+from zkpy.base.zxid import show
 from zkpy.simulator.model import CONFIG, Happening, Model, Outcome, normalized
 from zkpy.simulator.world import Violation
 from zkpy.wire import operations, records
@@ -39,7 +40,6 @@ from zkpy.wire.txn import (
     Txn,
     TxnHeader,
 )
-from zkpy.zxid import show
 
 UNKNOWN: Final = -1
 LOCAL: Final = 0

@@ -35,8 +35,8 @@ from typing import Any, Final
 
 import attrs
 
-from zkpy import zxid as zxids
-from zkpy.effects import (
+from zkpy.base import zxid as zxids
+from zkpy.base.effects import (
     CHAIN_START,
     Append,
     BeginGeneration,
@@ -50,6 +50,7 @@ from zkpy.effects import (
     WriteIdentity,
     chain_next,
 )
+from zkpy.base.zxid import show
 from zkpy.replica.members_in_files import ASK
 from zkpy.replica.membership import shown
 from zkpy.simulator.cluster import Member, SimulatedEnsemble, Watcher
@@ -60,7 +61,6 @@ from zkpy.wire import txn as txns
 from zkpy.wire.peer import Ack, AckEpoch, LeaderInfo, Ping, Role
 from zkpy.wire.txn import LEADER, CloseSessionTxn, CreateSessionTxn, MultiTxn, TxnHeader
 from zkpy.zab.quorum import Members, VoterSet
-from zkpy.zxid import show
 
 SESSION: Final = struct.Struct(">q")
 

@@ -22,8 +22,8 @@ from zkpy.replica.keys.requests import KeyRequests, LeaseTime
 from zkpy.simulator.cluster import Member
 from zkpy.simulator.histories import Commit
 from zkpy.simulator.world import MS, SECOND, Violation, World, exponential
-from zkpy.state.keys import etcd
-from zkpy.state.keys.consul import lease_of
+from zkpy.state.keys import etcd_rules
+from zkpy.state.keys.consul_rules import lease_of
 from zkpy.state.keys.keyspaces import (
     CONSUL,
     ETCD,
@@ -455,7 +455,7 @@ def _bytes(answer: Any) -> Any:
 
 def _check_reads(ops: list[Op], replay: _Replay) -> None:
     for op in ops:
-        expected = etcd.read(replay.keys.get(ETCD), op.request)
+        expected = etcd_rules.read(replay.keys.get(ETCD), op.request)
         if _bytes(expected) != _bytes(op.answer):
             raise Violation("K2", f"{op.request}: {op.answer}, not {expected}")
 
@@ -501,7 +501,7 @@ def _check_lease(commit: Commit, request: Write, renewed: dict[int, list[tuple[i
 
 
 def _check_watch(watch: Watch, history: list[tuple[int, bytes, bytes | None]]) -> None:
-    end = etcd.end_of(watch.key, watch.range_end)
+    end = etcd_rules.end_of(watch.key, watch.range_end)
     expected = [
         change
         for change in history

@@ -13,15 +13,15 @@ from contextlib import contextmanager
 from dataclasses import replace
 from typing import Any, Final
 
-from zkpy import zxid as zxids
-from zkpy.compiled import COMPILED
-from zkpy.effects import Append, Entry, Truncate
-from zkpy.errors import ZkError
-from zkpy.replica.clients.outstanding import Outstanding
-from zkpy.replica.clients.requests import Requests
+from zkpy.base import zxid as zxids
+from zkpy.base.compiled import COMPILED
+from zkpy.base.effects import Append, Entry, Truncate
+from zkpy.base.errors import ZkError
 from zkpy.replica.leader.backend import LeaderBackend
 from zkpy.replica.leader.prepare import Preparer
 from zkpy.replica.snapshots import OwnSnapshots
+from zkpy.replica.zookeeper.outstanding import Outstanding
+from zkpy.replica.zookeeper.requests import Requests
 from zkpy.state.lifetimes import Lifetimes
 from zkpy.wire.codes import ErrorCode, OpCode
 from zkpy.wire.peer import Ack

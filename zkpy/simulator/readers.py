@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any, Final
 
-from zkpy.effects import Ready, Recovered
+from zkpy.base.effects import Ready, Recovered
 from zkpy.replica.readers.moving import pack_client, unpack_client
 from zkpy.replica.readers.reader import (
     ALIVE,

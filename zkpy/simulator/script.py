@@ -41,6 +41,7 @@ from typing import Any, Final
 
 import attrs
 
+from zkpy.base.zxid import show
 from zkpy.simulator import histories
 from zkpy.simulator.cluster import DATA_DIR, Member, SimulatedEnsemble
 from zkpy.simulator.histories import Connection, Event, History, Op
@@ -55,7 +56,6 @@ from zkpy.wire import records
 from zkpy.wire.codes import CreateMode, ErrorCode, EventType, OpCode
 from zkpy.wire.records import OPEN_ACL
 from zkpy.zab.quorum import Members
-from zkpy.zxid import show
 
 PATIENCE: Final = 30 * SECOND
 RULE: Final = "----"

@@ -4,14 +4,14 @@ from typing import Final
 
 import attrs
 
-from zkpy.limits import Limits
-from zkpy.membership import Configuration, ServerSpec, parse_server
+from zkpy.base.limits import Limits
+from zkpy.base.membership import Configuration, ServerSpec, parse_server
+from zkpy.base.zxid import COUNTER_MAX
 from zkpy.replica.membership import founding_set
 from zkpy.simulator.world import MS
 from zkpy.zab.bootstrap import Claim
 from zkpy.zab.member import ZabOptions
 from zkpy.zab.quorum import Members, Voter, VoterSet
-from zkpy.zxid import COUNTER_MAX
 
 SUPERUSER: Final = b"super:test"
 """Has all permissions: the credential for an auth packet of scheme digest."""

@@ -17,6 +17,7 @@ from typing import Final
 
 import attrs
 
+from zkpy.base.zxid import show
 from zkpy.replica.time_slice import STEP_NS
 from zkpy.simulator import histories, keys
 from zkpy.simulator.cluster import Member, SimulatedEnsemble
@@ -44,7 +45,6 @@ from zkpy.state.keys.keyspaces import CONSUL
 from zkpy.wire import records
 from zkpy.wire.codes import CreateMode, OpCode
 from zkpy.wire.records import OPEN_ACL
-from zkpy.zxid import show
 
 RECONFIG_CHANCE: Final = 0.2
 WEIGHTS_CHANCE: Final = 0.25

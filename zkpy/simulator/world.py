@@ -14,7 +14,7 @@ from collections.abc import Callable
 from heapq import heappop, heappush
 from typing import Any, Final
 
-from zkpy.crc import crc32
+from zkpy.base.crc import crc32
 
 MS: Final = 1000
 """Microseconds per millisecond."""

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import Final
 
-from zkpy.errors import ZkError
+from zkpy.base.errors import ZkError
 from zkpy.state.x500 import is_name
 from zkpy.wire.codes import ErrorCode, Perm
 from zkpy.wire.records import ACL, OPEN_ACL

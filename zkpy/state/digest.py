@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Final
 
 from librt.strings import BytesWriter, write_i32_be, write_i64_be
 
-from zkpy.crc import crc32, crc32_behind
+from zkpy.base.crc import crc32, crc32_behind
 
 if TYPE_CHECKING:
     from mypy_extensions import i64

@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterator
 from typing import Final
 
-from zkpy.errors import ZkError
+from zkpy.base.errors import ZkError
 from zkpy.wire.codes import ErrorCode
 
 ROOT: Final = "/"

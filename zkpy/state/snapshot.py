@@ -33,7 +33,7 @@ from dataclasses import dataclass, field
 from itertools import accumulate, islice, pairwise
 from typing import Any, Final
 
-from zkpy.errors import CorruptionError
+from zkpy.base.errors import CorruptionError
 from zkpy.state import acl as acls_of
 from zkpy.state import paths
 from zkpy.state.acl import AclList

@@ -23,7 +23,7 @@ from typing import Final, Self
 
 import attrs
 
-from zkpy.errors import InUseError, StorageError
+from zkpy.base.errors import InUseError, StorageError
 from zkpy.storage.fs import (
     TEMP_SUFFIX,
     FileSystem,

@@ -33,7 +33,7 @@ from typing import Any, Final, Self, TypeVar
 
 import attrs
 
-from zkpy.effects import (
+from zkpy.base.effects import (
     CHAIN_START,
     Append,
     BeginGeneration,
@@ -50,7 +50,8 @@ from zkpy.effects import (
     Truncate,
     WriteIdentity,
 )
-from zkpy.errors import CorruptionError, FullError, StorageError
+from zkpy.base.errors import CorruptionError, FullError, StorageError
+from zkpy.base.zxid import NONE
 from zkpy.storage.datadir import CLOCK_NAME, DataDir
 from zkpy.storage.fs import FileSystem, is_full, join, read_whole, write_new
 from zkpy.storage.identity import IDENTITY_NAME, read_identity, write_identity
@@ -65,7 +66,6 @@ from zkpy.storage.snapshots import (
     verify_snapshot,
 )
 from zkpy.storage.txnlog import TxnLog, Write
-from zkpy.zxid import NONE
 
 _logger = logging.getLogger("zkpy.server")
 

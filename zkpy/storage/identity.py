@@ -10,9 +10,9 @@ All integers big-endian.  The length must be that of the file.
 import struct
 from typing import Final
 
-from zkpy.crc import crc32
-from zkpy.effects import Identity
-from zkpy.errors import CorruptionError, StorageError
+from zkpy.base.crc import crc32
+from zkpy.base.effects import Identity
+from zkpy.base.errors import CorruptionError, StorageError
 from zkpy.storage.fs import FileSystem, join, read_whole, write_new
 
 IDENTITY_NAME: Final = "identity"

@@ -10,8 +10,8 @@ from typing import Final
 
 import attrs
 
-from zkpy.effects import Entry, Recovered
-from zkpy.errors import CorruptionError, StorageError
+from zkpy.base.effects import Entry, Recovered
+from zkpy.base.errors import CorruptionError, StorageError
 from zkpy.storage import record
 from zkpy.storage.datadir import DataDir
 from zkpy.storage.disk import Storage

@@ -14,9 +14,9 @@ from typing import Final
 
 import attrs
 
-from zkpy.crc import crc32
-from zkpy.effects import Append
-from zkpy.errors import CorruptionError
+from zkpy.base.crc import crc32
+from zkpy.base.effects import Append
+from zkpy.base.errors import CorruptionError
 from zkpy.storage import record
 from zkpy.storage.fs import FileSystem, join, read_whole, write_new
 from zkpy.storage.record import SEGMENT_HEADER_BYTES, BatchHeader, SegmentHeader

@@ -13,8 +13,8 @@ from contextlib import closing
 
 import attrs
 
-from zkpy.effects import Entry
-from zkpy.errors import CorruptionError
+from zkpy.base.effects import Entry
+from zkpy.base.errors import CorruptionError
 from zkpy.storage import record
 from zkpy.storage.fs import FileSystem, join, read_whole
 from zkpy.storage.log_cut import carry_out_cut, plan_cut, read_cut

@@ -27,10 +27,10 @@ from typing import Final
 
 from librt.strings import BytesWriter, write_i64_be, write_u32_be
 
-from zkpy import zxid as zxids
-from zkpy.crc import crc32
-from zkpy.effects import Append, Entry, chain_next
-from zkpy.errors import CorruptionError, StorageError
+from zkpy.base import zxid as zxids
+from zkpy.base.crc import crc32
+from zkpy.base.effects import Append, Entry, chain_next
+from zkpy.base.errors import CorruptionError, StorageError
 
 SEGMENT_MAGIC: Final = b"zkL1"
 BATCH_MAGIC: Final = b"zkB1"

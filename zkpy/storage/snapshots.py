@@ -21,8 +21,8 @@ from typing import Final, Self
 
 import attrs
 
-from zkpy.crc import crc32
-from zkpy.errors import CorruptionError, StorageError
+from zkpy.base.crc import crc32
+from zkpy.base.errors import CorruptionError, StorageError
 from zkpy.storage.fs import TEMP_SUFFIX, File, FileSystem, join
 from zkpy.storage.segments import numbers_of
 

@@ -23,8 +23,8 @@ from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, closing
 from typing import Final, Self
 
-from zkpy.effects import Append
-from zkpy.errors import StorageError
+from zkpy.base.effects import Append
+from zkpy.base.errors import StorageError
 from zkpy.storage import record
 from zkpy.storage.fs import BLOCK_BYTES, TEMP_SUFFIX, File, FileSystem, is_full, join
 from zkpy.storage.log_cut import carry_out_cut, plan_cut, record_cut

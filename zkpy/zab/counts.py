@@ -7,7 +7,7 @@ timed: a stopwatch follows one entry until it has arrived, then the next one pro
 
 from dataclasses import dataclass, field
 
-from zkpy.summary import Samples, Summary
+from zkpy.base.summary import Samples, Summary
 
 
 @dataclass(eq=False, slots=True)

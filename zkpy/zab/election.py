@@ -27,7 +27,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any, Final
 
-from zkpy import zxid as zxids
+from zkpy.base import zxid as zxids
 from zkpy.wire.peer import NO_CLUSTER, NO_VOTE, Notification, Role, Standing
 from zkpy.zab.bootstrap import FORWARD, Beginner, Claim
 from zkpy.zab.member import Member

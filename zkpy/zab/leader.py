@@ -19,8 +19,8 @@ from collections.abc import Callable
 from enum import Enum
 from typing import Any, Final
 
-from zkpy import zxid as zxids
-from zkpy.effects import EntryKind
+from zkpy.base import zxid as zxids
+from zkpy.base.effects import EntryKind
 from zkpy.wire.peer import (
     NO_CLUSTER,
     Ack,

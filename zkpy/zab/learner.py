@@ -19,7 +19,7 @@ from collections.abc import Callable
 from enum import Enum
 from typing import Any, Final
 
-from zkpy import zxid as zxids
+from zkpy.base import zxid as zxids
 from zkpy.wire.errors import RemoteProtocolError
 from zkpy.wire.peer import (
     NO_CLUSTER,

@@ -10,8 +10,8 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final
 
-from zkpy import zxid as zxids
-from zkpy.effects import (
+from zkpy.base import zxid as zxids
+from zkpy.base.effects import (
     Append,
     BeginGeneration,
     DiskBatch,

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import Enum
 
-from zkpy import zxid as zxids
+from zkpy.base import zxid as zxids
 from zkpy.wire.peer import Mark
 from zkpy.zab.window import Window
 

@@ -21,8 +21,8 @@ from bisect import bisect_right
 from collections.abc import Iterable
 from typing import Final
 
-from zkpy import zxid as zxids
-from zkpy.effects import CHAIN_START, Entry, chain_next
+from zkpy.base import zxid as zxids
+from zkpy.base.effects import CHAIN_START, Entry, chain_next
 
 DROPPED_AT_ONCE: Final = 8192
 """To free so many entries takes 2 ms.  A learner that has caught up leaves up to 700,000."""

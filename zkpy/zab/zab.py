@@ -8,7 +8,8 @@ import random
 from dataclasses import dataclass, replace
 from typing import Final
 
-from zkpy.effects import DiskBatch, Entry, Identity
+from zkpy.base.effects import DiskBatch, Entry, Identity
+from zkpy.base.zxid import COUNTER_MAX
 from zkpy.wire.peer import Notification, ReplicaMessage, Role
 from zkpy.zab.counts import Counts
 from zkpy.zab.election import Election
@@ -19,7 +20,6 @@ from zkpy.zab.member import Member, SnapAdopted, SnapEvent, ZabOptions
 from zkpy.zab.quorum import Members
 from zkpy.zab.role import ActiveRole
 from zkpy.zab.window import ALL, Window
-from zkpy.zxid import COUNTER_MAX
 
 MOVES: Final[dict[tuple[Role, Role], str]] = {
     (Role.LOOKING, Role.LEADING): "elected",

@@ -5,7 +5,7 @@ import pytest
 from zkpy.replica.keys import checks, leader
 from zkpy.replica.keys import requests as module
 from zkpy.simulator.single_server import Solo
-from zkpy.state.keys import consul
+from zkpy.state.keys import consul_rules
 from zkpy.state.keys.keyspaces import CONSUL, ETCD
 from zkpy.state.keys.refusals import Refusal
 from zkpy.state.keys.row import key_of
@@ -212,16 +212,18 @@ def test_a_session_of_consul_ends_unless_it_is_renewed(world, keys):
     keys.write(ConsulRequest(operations=[open_it]), space=space)
     assert not keys.write(lock, space=space).errors
     get = ConsulRequest(operations=[Operation(verb=Verb.GET, key=b"a")])
-    watch = keys.keys.watch(*consul.watched(b"", True), 0, world.now, space)
+    watch = keys.keys.watch(*consul_rules.watched(b"", True), 0, world.now, space)
     for _ in range(3):
         world.advance(8000)
-        assert keys.wait(keys.keys.renew(consul.lease_of(session), world.now, space)).ttl == 10
+        assert (
+            keys.wait(keys.keys.renew(consul_rules.lease_of(session), world.now, space)).ttl == 10
+        )
     assert keys.read(get, space=space).entries[0].session == session
     assert not keys.keys.take_watches()
     world.advance(11_000)
     assert keys.read(get, space=space).entries[0].session == ""
     assert keys.keys.take_watches() == [watch]
-    assert keys.wait(keys.keys.renew(consul.lease_of(session), world.now, space)).ttl == 0
+    assert keys.wait(keys.keys.renew(consul_rules.lease_of(session), world.now, space)).ttl == 0
     assert "invalid session" in keys.write(lock, space=space).errors[0].what
 
 

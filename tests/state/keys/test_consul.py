@@ -6,7 +6,7 @@ from contextlib import suppress
 import pytest
 
 from tests.state.keys.test_keyspace import load
-from zkpy.state.keys import consul
+from zkpy.state.keys import consul_rules
 from zkpy.state.keys.keyspace import Keyspace
 from zkpy.state.keys.work import ALL, FEW, ROWS_A_PASS, Later, Work
 from zkpy.wire.consul import ConsulRequest, Operation, Verb
@@ -21,7 +21,7 @@ class Store:
     def do(self, *operations):
         request = ConsulRequest(operations=[Operation(**each) for each in operations])
         self.keys.begin()
-        return consul.apply(self.keys, request, self.time)
+        return consul_rules.apply(self.keys, request, self.time)
 
     def works(self, verb, key=b"", **fields):
         """Whether a single operation takes effect."""
@@ -32,7 +32,7 @@ class Store:
 
     def read(self, verb, key=b"", **fields):
         request = ConsulRequest(operations=[Operation(verb=verb, key=key, **fields)])
-        return consul.read(self.keys, request)
+        return consul_rules.read(self.keys, request)
 
     def get(self, key):
         found = self.read(Verb.GET, key).entries
@@ -86,7 +86,7 @@ def test_the_end_of_a_session_frees_its_keys_after_the_lock_delay(store, deletes
     for key in (b"a", b"b"):
         assert store.works(Verb.LOCK, key, session=ONE, value=b"v")
     before = store.keys.revision
-    consul.end_session(store.keys, consul.lease_of(ONE), store.time)
+    consul_rules.end_session(store.keys, consul_rules.lease_of(ONE), store.time)
     store.keys.end()
     assert store.keys.revision == before + 1
     left = store.read(Verb.GET_TREE).entries
@@ -122,7 +122,9 @@ def test_a_failed_transaction_changes_nothing(store):
     ]
     assert not answer.entries
     assert (store.keys.digest, store.keys.revision, store.keys.history_bytes) == before
-    assert store.get(b"held").session == ONE and list(store.keys.leases) == [consul.lease_of(ONE)]
+    assert store.get(b"held").session == ONE and list(store.keys.leases) == [
+        consul_rules.lease_of(ONE)
+    ]
     assert store.works(Verb.DESTROY_SESSION, session=ONE) and store.get(b"held") is None
 
 
@@ -177,7 +179,7 @@ def test_random_transactions_leave_a_sound_keyspace(store, seed):
     assert 500 < failed < 2500
     delays = store.keys.index.times
     store.keys.index = None
-    assert not consul._is_delayed(store.keys, b"new", store.time)
+    assert not consul_rules._is_delayed(store.keys, b"new", store.time)
     assert store.keys.index.times == delays
     loaded, _ = load(store.keys, 50)
     for name in ("digest", "revision", "row_bytes", "history_bytes"):

@@ -8,7 +8,7 @@ from itertools import product
 import pytest
 
 from tests.state.keys.model import Item, Model, inside, random_range, refusal_of
-from zkpy.state.keys import etcd, keyspace, plans, scanner, work
+from zkpy.state.keys import etcd_rules, keyspace, plans, scanner, work
 from zkpy.state.keys.keyspace import REMOVAL_WEIGHT, Keyspace
 from zkpy.state.keys.keyspaces import ETCD, Keyspaces, write
 from zkpy.state.keys.row import Fields, key_of, pack, without_value
@@ -83,7 +83,7 @@ def at_once(act, keys, request):
 
 def in_parts(act, keys, request):
     """As a member does with long requests: reads from a copy, while others change the keys."""
-    if act is etcd.read:
+    if act is etcd_rules.read:
         keys = keys.freeze()
     keys.work = Work()
     digest = keys.digest
@@ -125,7 +125,7 @@ class Pair:
         request.prev_kv, request.ignore_value = rng.random() < 0.5, rng.random() < 0.1
         request.ignore_lease = rng.random() < 0.1
         old = model.states[model.revision].get(request.key)
-        answer = refusal_of(self.carry_out, etcd.apply, self.keys, request)
+        answer = refusal_of(self.carry_out, etcd_rules.apply, self.keys, request)
         if old is None and (request.ignore_value or request.ignore_lease):
             assert answer == "etcdserver: key not found"
             return
@@ -150,7 +150,7 @@ class Pair:
             request.range_end = rng.choice(KEYS)
         items = model.states[model.revision]
         gone = [items[k] for k in sorted(items) if inside(k, request.key, request.range_end)]
-        answer = self.carry_out(etcd.apply, self.keys, request)
+        answer = self.carry_out(etcd_rules.apply, self.keys, request)
         items = self.next_state(bool(gone))
         for item in gone:
             del items[item.key]
@@ -162,7 +162,7 @@ class Pair:
         if model.leases and self.rng.random() < 0.5:
             lease = self.rng.choice(list(model.leases))
             del model.leases[lease]
-            self.carry_out(etcd.apply, self.keys, pb.LeaseRevokeRequest(ID=lease))
+            self.carry_out(etcd_rules.apply, self.keys, pb.LeaseRevokeRequest(ID=lease))
             before = model.states[model.revision]
             kept = {key: item for key, item in before.items() if item.lease != lease}
             if kept != before:
@@ -171,11 +171,11 @@ class Pair:
         else:
             lease = self.rng.randrange(1, 1 << 62)
             model.leases[lease] = 10
-            assert etcd.apply(self.keys, pb.LeaseGrantRequest(ID=lease, TTL=10)).TTL == 10
+            assert etcd_rules.apply(self.keys, pb.LeaseGrantRequest(ID=lease, TTL=10)).TTL == 10
 
     def read(self):
         model, request = self.model, random_range(self.rng, KEYS, self.model.revision)
-        answer = refusal_of(self.carry_out, etcd.read, self.keys, request)
+        answer = refusal_of(self.carry_out, etcd_rules.read, self.keys, request)
         if 0 < request.revision < model.compacted:
             assert answer == "etcdserver: mvcc: required revision has been compacted"
             return
@@ -187,7 +187,7 @@ class Pair:
         model = self.model
         revision = self.rng.randint(1, model.revision)
         answer = refusal_of(
-            self.carry_out, etcd.apply, self.keys, pb.CompactionRequest(revision=revision)
+            self.carry_out, etcd_rules.apply, self.keys, pb.CompactionRequest(revision=revision)
         )
         if revision > model.compacted:
             model.compacted = revision
@@ -267,19 +267,19 @@ def test_a_transaction_compares_before_it_changes():
         compare=[is_missing(b"a")],
         success=[put(b"a"), pb.RequestOp(request_txn=inner), get(b"a", range_end=b"\0")],
     )
-    answer = etcd.apply(keys, request)
+    answer = etcd_rules.apply(keys, request)
     assert answer.succeeded and answer.header.revision == keys.revision == 2
     assert answer.responses[1].response_txn.succeeded
     rows = answer.responses[2].response_range.kvs
     assert [(item.key, item.mod) for item in items_of(rows)] == [(b"a", 2), (b"b", 2)]
-    assert not etcd.apply(keys, request).succeeded and keys.revision == 2
+    assert not etcd_rules.apply(keys, request).succeeded and keys.revision == 2
 
 
 def test_a_compare_leaves_nothing_to_the_garbage_collector():
     """A server runs without it."""
     keys, compare = Keyspace(), is_missing(b"a")
-    etcd.apply(keys, pb.PutRequest(key=b"a"))
-    etcd.apply(keys, pb.TxnRequest(compare=[compare]))
+    etcd_rules.apply(keys, pb.PutRequest(key=b"a"))
+    etcd_rules.apply(keys, pb.TxnRequest(compare=[compare]))
     left = weakref.ref(compare)
     del compare
     assert left() is None
@@ -288,14 +288,14 @@ def test_a_compare_leaves_nothing_to_the_garbage_collector():
 @pytest.mark.parametrize("lease", [0, 7])
 def test_values_that_begin_alike_are_compared_as_wholes(lease):
     keys, values = Keyspace(), [b"", b"a", b"aa", b"aab", b"ab"]
-    etcd.apply(keys, pb.LeaseGrantRequest(ID=7))
+    etcd_rules.apply(keys, pb.LeaseGrantRequest(ID=7))
     for stored, given in product(values, values):
-        etcd.apply(keys, pb.PutRequest(key=b"k", value=stored, lease=lease))
+        etcd_rules.apply(keys, pb.PutRequest(key=b"k", value=stored, lease=lease))
         for result, holds in enumerate([stored == given, stored > given, stored < given]):
             compare = pb.Compare(
                 key=b"k", target=pb.CompareTarget.VALUE, value=given, result=result
             )
-            assert etcd.apply(keys, pb.TxnRequest(compare=[compare])).succeeded == holds
+            assert etcd_rules.apply(keys, pb.TxnRequest(compare=[compare])).succeeded == holds
 
 
 def test_a_refused_transaction_changes_nothing():
@@ -303,7 +303,7 @@ def test_a_refused_transaction_changes_nothing():
     for bad in (put(b"b", lease=5), put(b"b", ignore_value=True), get(b"b", revision=9)):
         inner = pb.RequestOp(request_txn=pb.TxnRequest(success=[bad]))
         assert "etcdserver" in refusal_of(
-            etcd.apply, keys, pb.TxnRequest(success=[put(b"a"), inner])
+            etcd_rules.apply, keys, pb.TxnRequest(success=[put(b"a"), inner])
         )
         assert keys.revision == 1 and not keys.changed and not keys.table.count
 
@@ -312,11 +312,11 @@ def test_a_logged_transaction_keeps_its_effect():
     """Members of another release apply it, too.  etcd would refuse this one."""
     keys = Keyspace()
     for value in (b"1", b"2"):
-        etcd.apply(keys, pb.PutRequest(key=b"k", value=value))
-    etcd.apply(keys, pb.CompactionRequest(revision=2))
+        etcd_rules.apply(keys, pb.PutRequest(key=b"k", value=value))
+    etcd_rules.apply(keys, pb.CompactionRequest(revision=2))
     present = pb.RangeRequest(key=b"k", revision=-1)
     request = pb.TxnRequest(success=[pb.RequestOp(request_range=present), put(b"new")])
-    assert etcd.apply(keys, request).succeeded
+    assert etcd_rules.apply(keys, request).succeeded
     assert keys.table.get(b"new") is not None
 
 
@@ -331,15 +331,17 @@ def test_a_logged_transaction_keeps_its_effect():
 )
 def test_a_missing_key_has_numbers_but_no_value(target, field, value):
     compare = pb.Compare(key=b"a", target=pb.CompareTarget[target], **{field: value})
-    assert etcd.apply(Keyspace(), pb.TxnRequest(compare=[compare])).succeeded is (target != "VALUE")
+    assert etcd_rules.apply(Keyspace(), pb.TxnRequest(compare=[compare])).succeeded is (
+        target != "VALUE"
+    )
 
 
 def test_the_index_of_earlier_keys_is_not_that_of_the_present_ones():
     """A client of Consul waits for the next change behind it."""
     keys, asked = Keyspace(), (b"a", b"b")
-    etcd.apply(keys, pb.PutRequest(key=b"a"))
+    etcd_rules.apply(keys, pb.PutRequest(key=b"a"))
     earlier = keys.freeze()
-    etcd.apply(keys, pb.PutRequest(key=b"a"))
+    etcd_rules.apply(keys, pb.PutRequest(key=b"a"))
     assert (keys.last_change(*asked), earlier.last_change(*asked)) == (3, 2)
 
 
@@ -371,7 +373,7 @@ def test_a_few_long_values_are_sorted_in_several_passes(order, limit):
     keys = Keyspace()
     values = {b"%02d" % each: bytes(400_000) + b"%d" % (each * 3 % 7) for each in range(20)}
     for key, value in values.items():
-        etcd.apply(keys, pb.PutRequest(key=key, value=value))
+        etcd_rules.apply(keys, pb.PutRequest(key=key, value=value))
     request = pb.RangeRequest(
         key=b"0", range_end=b"9", limit=limit, sort_order=order, sort_target=pb.SortTarget.VALUE
     )
@@ -380,7 +382,7 @@ def test_a_few_long_values_are_sorted_in_several_passes(order, limit):
         keys.work.begin(ROWS_A_PASS)
         passes += 1
         with suppress(Later):
-            found = etcd.read(keys, request)
+            found = etcd_rules.read(keys, request)
     wanted = sorted(values, key=values.get, reverse=order == pb.SortOrder.DESCEND)
     assert [key_of(row) for row in found.kvs] == wanted[: limit or None]
     assert found.more == bool(limit) and passes >= 10
@@ -396,7 +398,9 @@ def test_the_transactions_of_a_pass_share_its_room():
     spaces.apply(header, compare)
     with pytest.raises(Later):
         spaces.apply(header, compare)
-    spaces.room = count + 2 * etcd.CHECK_WEIGHT  # the steps of the first one have counted, too
+    spaces.room = (
+        count + 2 * etcd_rules.CHECK_WEIGHT
+    )  # the steps of the first one have counted, too
     spaces.apply(header, compare)
 
 
@@ -428,8 +432,8 @@ def test_rows_are_removed_however_far_apart_they_are(step):
 def test_long_values_of_a_compaction_are_freed_in_parts():
     keys = Keyspace()
     for _ in range(40):
-        etcd.apply(keys, pb.PutRequest(key=b"a", value=bytes(1_000_000)))
-    etcd.apply(keys, pb.CompactionRequest(revision=keys.revision))
+        etcd_rules.apply(keys, pb.PutRequest(key=b"a", value=bytes(1_000_000)))
+    etcd_rules.apply(keys, pb.CompactionRequest(revision=keys.revision))
     assert keys.free()
 
 

@@ -5,7 +5,7 @@ import struct
 import pytest
 
 from tests.state.keys.test_keyspace import load
-from zkpy.state.keys import etcd
+from zkpy.state.keys import etcd_rules
 from zkpy.state.keys.keyspace import Keyspace
 from zkpy.state.keys.lease import Lease, Leases
 from zkpy.state.keys.snapshot import KeysReader, KeysWriter
@@ -20,9 +20,9 @@ def ids(rng, count):
 def filled(leases):
     keys = Keyspace()
     for ttl, lease in enumerate(leases, 2):
-        etcd.apply(keys, LeaseGrantRequest(ID=lease, TTL=ttl))
+        etcd_rules.apply(keys, LeaseGrantRequest(ID=lease, TTL=ttl))
         if ttl % 3 == 0:
-            etcd.apply(keys, PutRequest(key=b"%d" % ttl, lease=lease))
+            etcd_rules.apply(keys, PutRequest(key=b"%d" % ttl, lease=lease))
     return keys
 
 
@@ -54,7 +54,7 @@ def test_a_snapshot_has_the_leases_of_its_beginning_in_one_chunk(rng):
     keys = filled(leases)
     before, digest, writer = content(keys), keys.digest, KeysWriter({1: keys})
     for lease in leases[:FEW]:
-        etcd.apply(keys, LeaseRevokeRequest(ID=lease))
+        etcd_rules.apply(keys, LeaseRevokeRequest(ID=lease))
     for _ in range(2):
         assert not writer.complete
         writer.advance(FEW)

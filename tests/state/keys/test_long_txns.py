@@ -8,13 +8,14 @@ from functools import partial
 from itertools import pairwise, product
 
 import pytest
+from zkpy.state.keys.plans import Plan
 
 from tests.state.keys.test_consul import ONE, TWO, Store, assert_unchanged, many_locks, visible
 from zkpy.replica.keys.watches import KeyWatches
-from zkpy.state.keys import etcd, leftovers
+from zkpy.state.keys import etcd_rules as etcd
+from zkpy.state.keys import leftovers
 from zkpy.state.keys.keyspace import Keyspace
 from zkpy.state.keys.keyspaces import ETCD, Keyspaces, write
-from zkpy.state.keys.plans import Plan
 from zkpy.state.keys.work import ALL, FEW, ROWS_A_PASS, Later, Work
 from zkpy.wire.consul import Verb
 from zkpy.wire.etcd import (

@@ -6,12 +6,12 @@ from typing import Final
 import attrs
 import click
 
-from zkpy import membership
+from zkpy.base import membership
+from zkpy.base.errors import ConfigError
 from zkpy.cli.formatting import quote_lines, show_stat
 from zkpy.cli.shell_commands.arguments import ANY_VERSION, STAT, WATCH, command, flag
 from zkpy.cli.shell_commands.context import Context
 from zkpy.config.text import read_text
-from zkpy.errors import ConfigError
 
 CONFIG: Final = "/zookeeper/config"
 LINE: Final = "N=HOST:QUORUM:ELECTION[:ROLE];CLIENT[,...]"

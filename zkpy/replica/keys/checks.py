@@ -4,7 +4,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from zkpy.state.keys.etcd import end_of
+from zkpy.state.keys.etcd_rules import end_of
 from zkpy.state.keys.keyspace import Keyspace
 from zkpy.state.keys.refusals import (
     DUPLICATE_KEY,

@@ -12,13 +12,10 @@ from hmac import compare_digest
 from itertools import islice
 from typing import Any, Final, cast
 
-from zkpy.effects import Entry, EntryKind
-from zkpy.limits import Limits
-from zkpy.membership import Configuration, parse_configuration
+from zkpy.base.effects import Entry, EntryKind
+from zkpy.base.limits import Limits
+from zkpy.base.membership import Configuration, parse_configuration
 from zkpy.replica.backend import SESSION, Backend
-from zkpy.replica.clients.counts import ServingCounts
-from zkpy.replica.clients.links import ClientLink
-from zkpy.replica.clients.requests import Requests
 from zkpy.replica.elapsed import ElapsedTime
 from zkpy.replica.keys.leader import LeaderKeys
 from zkpy.replica.keys.roles import FIRST_KEYS_NUMBER
@@ -35,6 +32,9 @@ from zkpy.replica.membership import (
     note_of,
     version_of,
 )
+from zkpy.replica.zookeeper.counts import ServingCounts
+from zkpy.replica.zookeeper.links import ClientLink
+from zkpy.replica.zookeeper.requests import Requests
 from zkpy.state import znode as zn
 from zkpy.state.apply import ReplicatedState
 from zkpy.state.digest import Change

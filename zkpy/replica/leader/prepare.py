@@ -16,9 +16,9 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Any, Final, NoReturn, Protocol
 
-from zkpy import membership
-from zkpy.errors import ZkError
-from zkpy.membership import Configuration
+from zkpy.base import membership
+from zkpy.base.errors import ZkError
+from zkpy.base.membership import Configuration
 from zkpy.replica.leader.expiry import SessionExpiry
 from zkpy.replica.leader.pending import NodeView, Pending
 from zkpy.replica.leader.quotas import QuotaGuard

@@ -5,7 +5,7 @@ Only the leader does this, and only if `enforceQuota` is on.
 
 from collections.abc import Callable
 
-from zkpy.errors import ZkError
+from zkpy.base.errors import ZkError
 from zkpy.state.quota import Excess, QuotaTable
 from zkpy.wire.codes import ErrorCode
 

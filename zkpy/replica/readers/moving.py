@@ -6,8 +6,8 @@ be lost.  A client can go while none of its requests is under way.
 
 from typing import Any, Final
 
-from zkpy.replica.clients.connections import Clients
-from zkpy.replica.clients.digest_md5 import RANDOM_BYTES, Exchange
+from zkpy.replica.zookeeper.connections import Clients
+from zkpy.replica.zookeeper.digest_md5 import RANDOM_BYTES, Exchange
 
 _LINK: Final = (
     *("address", "host", "session", "timeout_ms", "password", "identities", "identity_bytes"),

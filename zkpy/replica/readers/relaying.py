@@ -16,15 +16,15 @@ from collections.abc import Callable, Sequence
 from hmac import compare_digest
 from typing import Final
 
-from zkpy.effects import Entry
+from zkpy.base.effects import Entry
 from zkpy.replica.backend import SESSION, Backend, ReaderProcesses, Upstream
-from zkpy.replica.clients.links import ClientLink
-from zkpy.replica.clients.local import LocalSessions
-from zkpy.replica.clients.outstanding import Outstanding
 from zkpy.replica.core import Replica
 from zkpy.replica.keys.requests import Place
 from zkpy.replica.keys.roles import FIRST_KEYS_NUMBER, KeysRole
 from zkpy.replica.readers.reader import READER_BITS, Copy
+from zkpy.replica.zookeeper.links import ClientLink
+from zkpy.replica.zookeeper.local import LocalSessions
+from zkpy.replica.zookeeper.outstanding import Outstanding
 from zkpy.state.apply import ReplicatedState
 from zkpy.wire import forwarding
 from zkpy.wire.codes import ErrorCode, OpCode

@@ -20,8 +20,8 @@ from contextlib import contextmanager
 from datetime import UTC, datetime
 from typing import Final
 
+from zkpy.base.errors import ConfigError
 from zkpy.config.tls import MEMBERS, Store, Tls
-from zkpy.errors import ConfigError
 from zkpy.server.certificates.facts import validity_of
 from zkpy.server.certificates.stores import StoreFile
 

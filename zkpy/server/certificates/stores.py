@@ -19,9 +19,9 @@ from cryptography.hazmat.primitives.serialization import (
     pkcs12,
 )
 
+from zkpy.base.errors import ConfigError
 from zkpy.config.text import decode_text
 from zkpy.config.tls import Store, Tls
-from zkpy.errors import ConfigError
 from zkpy.server.certificates.keystore import Contents, Key, StoreError, is_jks, read_jks
 
 _CHILD: Final = f"""

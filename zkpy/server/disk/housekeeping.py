@@ -10,8 +10,8 @@ from collections.abc import Callable
 from typing import Final, Protocol
 
 from zkpy.admin.metrics import Metrics
+from zkpy.base.effects import SnapshotBegin, SnapshotStep
 from zkpy.config import Config
-from zkpy.effects import SnapshotBegin, SnapshotStep
 from zkpy.server.clock import monotonic_ns
 from zkpy.server.disk.space import Space
 from zkpy.server.disk.threads import Worker

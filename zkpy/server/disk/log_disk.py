@@ -20,8 +20,8 @@ from collections.abc import Callable
 from typing import Final, Protocol
 
 from zkpy.admin.metrics import Metrics
-from zkpy.effects import Append, DiskBatch
-from zkpy.errors import StorageError
+from zkpy.base.effects import Append, DiskBatch
+from zkpy.base.errors import StorageError
 from zkpy.server.clock import NS_PER_MS, monotonic_ns
 from zkpy.server.disk.threads import Worker
 from zkpy.storage.fs import is_full

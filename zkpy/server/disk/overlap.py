@@ -13,7 +13,7 @@ that.  With 10 % writes, it cuts the p99 by a quarter.
 
 from typing import Final
 
-from zkpy.effects import DiskBatch
+from zkpy.base.effects import DiskBatch
 
 NEVER: Final = 1 << 61  # mypyc keeps a larger number as an object
 FEWEST: Final = 20

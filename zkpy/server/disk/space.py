@@ -22,7 +22,7 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Final
 
-from zkpy.errors import StorageError
+from zkpy.base.errors import StorageError
 
 log = logging.getLogger("zkpy.server")
 

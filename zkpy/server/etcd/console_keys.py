@@ -6,8 +6,8 @@ from typing import Any, Final
 
 import attrs
 
-from zkpy.catalog.steps import Steps
 from zkpy.console.znode_purposes import ROWS_MAX, Cell, Purpose
+from zkpy.consul.steps import Steps
 from zkpy.etcd.users import ENABLED
 from zkpy.replica.status import Tables
 from zkpy.state.keys.keyspace import Keyspace

@@ -7,13 +7,13 @@ Dashboards, alerts and `etcdctl check datascale` look for them.  zkpy's own are 
 from typing import Final
 
 from zkpy.admin.prometheus import Family, Sample, process_families, show
-from zkpy.etcd.api import Api
+from zkpy.etcd.api import EtcdService
 from zkpy.etcd.cluster import VERSION
 
 _COUNTERS: Final = ("etcd_server_leader_changes_seen_total",)
 
 
-def render(api: Api) -> str:
+def render(api: EtcdService) -> str:
     status = api.status
     numbers = {
         "etcd_server_has_leader": status.leader != 0,

@@ -21,8 +21,8 @@ from typing import Any, Final
 
 import attrs
 
+from zkpy.base.hosts import is_address, is_loopback
 from zkpy.config import ServerSpec
-from zkpy.hosts import is_address, is_loopback
 from zkpy.server.sockets import Place, look_up, place, plain_host
 
 log = logging.getLogger("zkpy.server")

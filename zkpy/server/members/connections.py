@@ -14,10 +14,10 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Final, Protocol
 
+from zkpy.base.effects import Ready
+from zkpy.base.errors import ConfigError
 from zkpy.config import Config, ServerSpec
-from zkpy.effects import Ready
-from zkpy.errors import ConfigError
-from zkpy.server.aside import aside
+from zkpy.server.blocking_calls import aside
 from zkpy.server.driver import Driver
 from zkpy.server.members.addresses import Directory
 from zkpy.server.members.links import PeerLink, Peers

@@ -16,7 +16,7 @@ import logging
 import os
 import tempfile
 
-from zkpy import membership
+from zkpy.base import membership
 from zkpy.config import Config
 from zkpy.replica.membership import known_to, version_of
 from zkpy.zab.quorum import VoterSet

@@ -25,7 +25,7 @@ from collections.abc import Awaitable, Callable, Container, Iterable, Sequence
 from functools import partial
 from typing import Any, Final, Protocol, cast
 
-from zkpy.limits import Limits
+from zkpy.base.limits import Limits
 from zkpy.server.clock import monotonic_ms, monotonic_ns
 from zkpy.server.log_limits import Complaints
 from zkpy.server.members.addresses import Directory

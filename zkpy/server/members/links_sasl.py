@@ -14,7 +14,7 @@ from typing import Final, cast
 import attrs
 
 from zkpy.config.members_access import ENABLED, LEARNER, MembersAccess
-from zkpy.replica.clients.digest_md5 import SaslError
+from zkpy.replica.zookeeper.digest_md5 import SaslError
 from zkpy.server.members.addresses import Directory
 from zkpy.server.members.keyring import Keyring
 from zkpy.server.members.links import GREETING_S, STRANGERS_MAX, PeerLink, Peers

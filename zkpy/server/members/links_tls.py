@@ -22,8 +22,8 @@ from zkpy.server.certificates.contexts import Certificates
 from zkpy.server.certificates.facts import CertificateError, Host, host_of, hosts_of
 from zkpy.server.members.addresses import Directory
 from zkpy.server.members.links import GREETING_S, STRANGERS_MAX, PeerLink, Peers
-from zkpy.server.serving.tls_layer import TLS_HANDSHAKE, Sealed
 from zkpy.server.sockets import plain_host
+from zkpy.server.zookeeper.tls_layer import TLS_HANDSHAKE, Sealed
 from zkpy.wire.link import Side
 
 SHOWN_MAX: Final = 200

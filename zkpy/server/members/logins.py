@@ -8,7 +8,7 @@ import os
 from typing import Protocol
 
 from zkpy.config.members_access import MemberLogins, MembersAccess
-from zkpy.replica.clients.digest_md5 import RANDOM_BYTES, Exchange, Proof, secret_of
+from zkpy.replica.zookeeper.digest_md5 import RANDOM_BYTES, Exchange, Proof, secret_of
 from zkpy.server.members.addresses import Directory
 
 

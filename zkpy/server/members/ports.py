@@ -15,10 +15,10 @@ from typing import Final
 
 import attrs
 
+from zkpy.base.errors import ConfigError
+from zkpy.base.hosts import is_loopback
 from zkpy.config import ANY_ADDRESS, Config, PeerAddress, ServerSpec
 from zkpy.config.members_access import SERVER
-from zkpy.errors import ConfigError
-from zkpy.hosts import is_loopback
 from zkpy.server.members.addresses import Directory
 from zkpy.server.sockets import bind_everywhere, close_all, refusal_of, wait_to_bind
 

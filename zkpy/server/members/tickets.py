@@ -9,7 +9,7 @@ from functools import partial
 from zkpy.config.access import KerberosLogin
 from zkpy.config.members_access import MembersAccess
 from zkpy.config.principals import NoName
-from zkpy.server.aside import aside
+from zkpy.server.blocking_calls import aside
 from zkpy.server.kerberos import Keys, MemberExchange, Ticket
 from zkpy.server.members.addresses import Directory
 from zkpy.server.members.logins import Attempt, Check

@@ -11,8 +11,8 @@ from collections import deque
 from collections.abc import Callable
 from typing import Final
 
-from zkpy.server.serving.tcp import TcpClients
 from zkpy.server.sockets import keep_alive, plain_host
+from zkpy.server.zookeeper.tcp import TcpClients
 
 log = logging.getLogger("zkpy.server")
 

@@ -14,14 +14,14 @@ import attrs
 
 from zkpy.admin.metrics import Metrics
 from zkpy.admin.view import ConnectionView
-from zkpy.catalog.steps import use_up
-from zkpy.replica.clients.connections import Clients
-from zkpy.replica.clients.links import ClientLink
+from zkpy.base.summary import Samples, Summary
+from zkpy.consul.steps import use_up
 from zkpy.replica.core import Replica
 from zkpy.replica.status import Status, Tables, WatchCounts, status_of_link
+from zkpy.replica.zookeeper.connections import Clients
+from zkpy.replica.zookeeper.links import ClientLink
 from zkpy.server.clock import monotonic_ms, wall_ms
-from zkpy.server.serving.description import reset_connections, show_connection
-from zkpy.summary import Samples, Summary
+from zkpy.server.zookeeper.connection_view import reset_connections, show_connection
 from zkpy.wire.codes import EventType
 
 if TYPE_CHECKING:

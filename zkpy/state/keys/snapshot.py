@@ -21,7 +21,7 @@ from typing import Final
 
 from librt.strings import BytesWriter, write_i64_be
 
-from zkpy.crc import crc32
+from zkpy.base.crc import crc32
 from zkpy.state.keys.history import Change
 from zkpy.state.keys.keyspace import Keyspace
 from zkpy.state.keys.lease import Lease

@@ -1,0 +1,85 @@
+"""Consul's filter expressions."""
+
+import pytest
+
+from zkpy.consul.errors import Refusal
+from zkpy.consul.filters import compile_filter
+
+ENTRY = {
+    "Node": {"Node": "n1", "Meta": {}},
+    "Service": {
+        "Port": 80,
+        "Tags": ["v2", "a b"],
+        "Meta": {"zone": "x", "a.b": "1"},
+        "On": True,
+        "TaggedAddresses": {"lan": {"Address": "10.0.0.5", "Port": 80}},
+    },
+    "Checks": [{"Status": "passing"}, {"Status": "critical"}],
+}
+
+
+@pytest.mark.parametrize(
+    ("expression", "wanted"),
+    [
+        ("Service.Port == 80", True),
+        ("Service.Port != 80", False),
+        ('Node.Node == "n1"', True),
+        ("Node.Node==`n2`", False),
+        ("v2 in Service.Tags", True),
+        ('"a b" in Service.Tags', True),
+        ('"v3" not in Service.Tags', True),
+        ("Service.Tags contains v2", True),
+        ("Service.Tags not contains v2", False),
+        ("Service.Meta.zone == x", True),
+        ('Service.Meta["a.b"] == 1', True),
+        ("Service.Meta.a.b == 1", True),
+        ("Service.Meta.none == x", False),
+        ("zone in Service.Meta", True),
+        ("Node.Meta is empty", True),
+        ("Service.Tags is not empty", True),
+        ("Service.On == true", True),
+        ("Checks.Status == critical", True),
+        ("Checks.Status == warning", False),
+        ('Checks.Status != "critical"', True),
+        ('Checks.Status not matches "crit"', True),
+        ('Service.TaggedAddresses["lan"].Address == "10.0.0.5"', True),
+        ('Service.TaggedAddresses["wan"].Address == "10.0.0.5"', False),
+        ("Service.Meta.none != x", True),
+        ("Service.Meta.none is empty", True),
+        ('Node.Node matches "^n[0-9]$"', True),
+        ('Node.Node not matches "^n"', False),
+        ("not Service.Port == 80 or Node.Node == n1", True),
+        ("Service.Port == 80 and not (Node.Node == n1 or Service.Port == 1)", False),
+        ("Node.Node != ``", True),
+    ],
+)
+def test_an_expression_selects_entries(expression, wanted):
+    assert compile_filter(expression)(ENTRY) is wanted
+
+
+def test_no_regular_expression_takes_long():
+    for pattern in ("(a|a)*b", "(a+)+b", ".*.*.*.*b"):
+        test = compile_filter(f'Meta.x matches "{pattern}"')
+        assert not test({"Meta": {"x": "a" * 10_000}})
+
+
+@pytest.mark.parametrize(
+    "expression",
+    [
+        "not a valid expression((",
+        "Service.Port ==",
+        "Service.Port",
+        "Service.Port == 80 Service.Port == 81",
+        "(Service.Port == 80",
+        "Service.Port = 80",
+        'Node.Node matches "("',
+        r'Node.Node matches "(a)\\1"',
+        "not " * 100 + "Service.Port == 80",
+        "Service.Port == 80 and " * 1000,
+        '"open',
+        "==",
+    ],
+)
+def test_an_expression_with_an_error_is_refused(expression):
+    with pytest.raises(Refusal):
+        compile_filter(expression)

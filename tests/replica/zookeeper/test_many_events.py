@@ -1,0 +1,368 @@
+"""The events of a change with many watchers are sent in parts, each before a reply shows it."""
+
+import struct
+from itertools import pairwise
+
+import pytest
+from zkpy.replica.long_txns import TOLD
+
+from tests.replica.test_long_txns import create, wait
+from tests.replica.test_readers import Crew
+from zkpy.base.zxid import COUNTER_MAX
+from zkpy.replica.core import APPLY_CHANGES_MAX
+from zkpy.replica.keys.roles import ENDED
+from zkpy.replica.zookeeper.links import LINKS_PER_PASS
+from zkpy.simulator.single_server import Solo
+from zkpy.state.keys.keyspaces import ETCD
+from zkpy.wire import forwarding
+from zkpy.wire.client import Reply, Request, WatchEvent
+from zkpy.wire.codes import XID_PING, CreateMode, EventType, OpCode, WatchMode
+from zkpy.wire.etcd import PutRequest, RangeRequest
+from zkpy.wire.forwarding import LeaseTimes
+from zkpy.wire.operations import MultiRequest
+from zkpy.wire.reader import Kind
+from zkpy.wire.records import (
+    AddWatchRequest,
+    ExistsRequest,
+    GetChildrenRequest,
+    GetDataRequest,
+    SetDataRequest,
+    SetWatches,
+)
+
+AT_ONCE = 2
+COUNT = 20
+WRITE = OpCode.SET_DATA, SetDataRequest("/", b"new", -1)
+WATCH = OpCode.GET_DATA, GetDataRequest("/", True)
+LIST = OpCode.GET_CHILDREN, GetChildrenRequest("/", True)
+OTHER = OpCode.EXISTS, ExistsRequest("/zookeeper", False)
+CHANGED = EventType.NODE_DATA_CHANGED, "/"
+CHILDREN = EventType.NODE_CHILDREN_CHANGED, "/"
+
+
+@pytest.fixture
+def world():
+    return Solo(operations_at_once=AT_ONCE)
+
+
+def watching(world, request, count=COUNT):
+    watchers = [world.connect() for _ in range(count)]
+    for each in watchers:
+        each.ask(*request)
+        each.events.clear()
+    return watchers
+
+
+def until_first_event(world, watchers):
+    while not watchers[0].events:
+        world.step()
+    assert not watchers[-1].events
+
+
+@pytest.mark.parametrize(
+    "watch",
+    [
+        WATCH,
+        (OpCode.ADD_WATCH, AddWatchRequest("/", WatchMode.PERSISTENT)),
+        (OpCode.ADD_WATCH, AddWatchRequest("/", WatchMode.PERSISTENT_RECURSIVE)),
+    ],
+    ids=["once", "persistent", "recursive"],
+)
+def test_each_watcher_has_its_event_before_a_reply_with_that_zxid(world, client, watch):
+    watchers, bystander = watching(world, watch), world.connect()
+    zxid = world.replica.zxid + 1
+    client.send(*WRITE)
+    told = [0]
+    while not client.replies:
+        for each in watchers:
+            each.send(*OTHER)
+            each.send(OpCode.PING, xid=XID_PING)
+        assert wait(world, bystander, bystander.send(*OTHER)) == 1
+        told.append(sum(len(each.watch_events) for each in watchers))
+    world.run()
+    assert max(after - before for before, after in pairwise(told)) <= TOLD * AT_ONCE
+    assert world.replica.clients.watches.told[CHANGED[0]].count == 1
+    for each in watchers:
+        assert each.watch_events == [CHANGED]
+        assert type(next(one for one in each.events if one.zxid >= zxid)) is WatchEvent
+        assert len(each.replies) == 2 * (len(told) - 1)
+
+
+def test_a_watcher_that_is_told_reads_at_once_and_its_new_watch_stays():
+    """The second create is no news to it."""
+    world = Solo(operations_at_once=2 * AT_ONCE)  # the multi itself is short
+    client = world.connect()
+    watchers = watching(world, LIST)
+    multi = client.send(OpCode.MULTI, MultiRequest([create("/a"), create("/b")]))
+    until_first_event(world, watchers)
+    first = watchers[0]
+    assert wait(world, first, first.send(*LIST)) == 1
+    assert first.replies[0].body.children == ["zookeeper", "a", "b"] and not client.replies
+    wait(world, client, multi)
+    assert all(each.watch_events == [CHILDREN] for each in watchers)
+    client.create("/c")
+    assert first.watch_events == [CHILDREN] * 2
+
+
+def test_watchers_that_leave_half_way_disturb_no_other(world, client):
+    watchers = watching(world, WATCH)
+    written = client.send(*WRITE)
+    until_first_event(world, watchers)
+    for each in watchers[::2]:
+        world.replica.client_down(each.link, world.now)
+    wait(world, client, written)
+    assert all(each.watch_events == [CHANGED] for each in watchers[1::2])
+    watches = world.replica.clients.watches
+    assert watches.count == watches.pair_count == watches.path_count == 0
+
+
+def test_after_a_role_that_ends_half_way_the_others_get_their_events_when_they_return(
+    world, client
+):
+    watchers, other = watching(world, WATCH), world.connect()
+    again = SetWatches(world.replica.zxid, ["/"], [], [])
+    client.send(*WRITE)
+    until_first_event(world, watchers)
+    world.replica.zab._entries_max = (world.replica.zxid & COUNTER_MAX) + 1
+    other.send(*create("/last"))
+    world.advance(100)
+    assert all(each.closed for each in watchers) and not watchers[-1].events
+    back = world.connect()
+    assert not back.ask(OpCode.SET_WATCHES, again).error and back.watch_events == [CHANGED]
+
+
+def test_a_session_that_has_expired_is_not_answered_meanwhile(world):
+    owner = world.connect(timeout_ms=4000)
+    owner.create("/e", flags=CreateMode.EPHEMERAL)
+    watchers = watching(world, LIST)
+    while not watchers[0].events:
+        world.now += 100
+        world.replica.handle_timer(world.now)
+        world.step()
+    assert not watchers[-1].events and not owner.closed
+    owner.send(*OTHER)
+    world.advance(100)
+    assert owner.closed and len(owner.replies) == 1
+    assert all(each.watch_events == [CHILDREN] for each in watchers)
+
+
+def test_a_reader_process_sends_them_in_parts_too():
+    crew = Crew(operations_at_once=AT_ONCE)
+    writer, watchers = crew.readers[0].connect(), watching(crew.readers[1], WATCH)
+    writer.send(*WRITE)
+    crew.readers[0].step()
+    crew.run_main()
+    crew.readers[1].step()
+    assert watchers[0].events and not watchers[-1].events
+    watchers[-1].send(*WATCH)
+    for _ in range(COUNT):
+        crew.advance(1)
+    assert [type(each) for each in watchers[-1].events] == [WatchEvent, Reply]
+    assert all(each.watch_events == [CHANGED] for each in watchers)
+
+
+def test_the_events_of_many_writes_take_several_passes():
+    world = Solo()
+    watch = OpCode.ADD_WATCH, AddWatchRequest("/", WatchMode.PERSISTENT)
+    watchers, writer = watching(world, watch, 100), world.connect()
+    for _ in range(100):
+        writer.send(*WRITE)
+    told = [0]
+    while told[-1] < 100 * len(watchers):
+        world.step()
+        told.append(len(watchers[0].events) * len(watchers))
+    most = max(after - before for before, after in pairwise(told))
+    assert most <= 2 * (APPLY_CHANGES_MAX + len(watchers))
+
+
+def test_clients_that_have_waited_for_all_events_take_turns():
+    world = Solo(operations_at_once=100)
+    watch = OpCode.ADD_WATCH, AddWatchRequest("/", WatchMode.PERSISTENT)
+    watchers = watching(world, watch, 2 * LINKS_PER_PASS)
+    writer = world.connect()
+    written = writer.send(*WRITE)
+    until_first_event(world, watchers)
+    for each in watchers:
+        each.send(*OTHER)
+    wait(world, writer, written)
+    assert len(world.replica.clients.requests.resting) == LINKS_PER_PASS
+    world.run()
+    assert all([type(one) for one in each.events] == [WatchEvent, Reply] for each in watchers)
+
+
+def test_a_client_that_reads_amid_one_multi_has_the_events_of_the_next(world, client):
+    """It also reads between the last event and the reply."""
+    watcher = world.connect()
+    multi = OpCode.MULTI, MultiRequest([WRITE] * COUNT)
+    client.send(*multi)
+    while not client.replies:
+        watcher.send(*OTHER)
+        world.step()
+    watcher.ask(*WATCH)
+    wait(world, client, client.send(*multi))
+    world.run()
+    assert watcher.watch_events == [CHANGED]
+
+
+def test_a_reader_process_shows_the_writes_behind_a_change_with_many_events():
+    crew = Crew(operations_at_once=AT_ONCE)
+    writer, client = (seat.connect() for seat in crew.readers)
+    watching(crew.readers[1], WATCH)
+    writer.send(*WRITE)
+    writer.send(*create("/a"))
+    crew.readers[0].step()
+    crew.run_main()
+    crew.readers[0].step()
+    assert len(writer.replies) == 2
+    client.send(OpCode.EXISTS, ExistsRequest("/a", False))
+    for _ in range(COUNT):
+        crew.advance(1)
+    assert not client.replies[0].error
+
+
+def behind_many_events():
+    """The second reader has begun the events of a write, and has not applied the create of `/a`
+    behind it, which the first one has answered."""
+    crew = Crew(operations_at_once=AT_ONCE)
+    writer, seat = crew.readers[0].connect(), crew.readers[1]
+    watchers = watching(seat, WATCH)
+    writer.send(*WRITE)
+    created = writer.send(*create("/a"))
+    while len(writer.replies) < 2:
+        crew.readers[0].step()
+        crew.run_main()
+    seat.step()
+    assert watchers[0].events and not watchers[-1].events
+    return crew, watchers, writer.reply(created).zxid
+
+
+def catch_up(crew):
+    """`run` ends with a pass that has no output, though a reader may have more to do."""
+    while any(seat.replica.deadline() <= seat.now for seat in crew.readers):
+        crew.advance(0)
+
+
+def test_a_request_to_a_reader_process_waits_for_no_entry_that_came_after_it():
+    crew, watchers, _ = behind_many_events()
+    seat, writer = crew.readers[1], crew.main.connect()
+    asked = watchers[0].send(OpCode.EXISTS, ExistsRequest("/a", False))
+    for _ in range(2 * COUNT):
+        writer.ask(*WRITE)
+        writer.ask(*WRITE)
+        writer.ask(*WRITE)
+        crew.run_main()
+        seat.step()
+    assert seat.replica.state.zxid < crew.main.replica.zxid
+    assert not watchers[0].reply(asked).error
+
+
+@pytest.mark.parametrize("is_long", [False, True])
+def test_a_reader_process_serves_watchers_between_two_changes_with_many_events(is_long):
+    crew = Crew(1, operations_at_once=AT_ONCE)
+    (seat,), writer = crew.readers, crew.main.connect()
+    watchers = watching(seat, (OpCode.ADD_WATCH, AddWatchRequest("/", WatchMode.PERSISTENT)))
+    read = OpCode.GET_DATA, GetDataRequest("/", False)
+    asked = 0
+    for _ in range(2 * COUNT):
+        writer.ask(*WRITE)
+        crew.run_main()
+        seat.step()
+        request = (OpCode.MULTI_READ, MultiRequest([read] * COUNT)) if is_long else read
+        asked = asked or watchers[-1].send(*request)
+    assert seat.replica.state.zxid < crew.main.replica.zxid
+    assert [each.xid for each in watchers[-1].replies] == [asked]
+
+
+def behind_a_share():
+    """A reader that needs many passes for the entries that it has, and a client of it."""
+    crew = Crew(1, operations_at_once=AT_ONCE)
+    writer, client = crew.main.connect(), crew.readers[0].connect()
+    for _ in range(5 * COUNT):
+        writer.ask(*WRITE)
+    crew.run_main()
+    return crew, client
+
+
+def test_a_session_ends_though_its_client_leaves_before_a_reader_process_has_caught_up():
+    crew, client = behind_a_share()
+    client.send(OpCode.PING, xid=XID_PING)
+    client.send(OpCode.CLOSE_SESSION)
+    crew.readers[0].step()
+    crew.readers[0].replica.client_down(client.link, crew.main.now)
+    crew.run_main()
+    assert client.granted.session_id not in crew.main.replica.state.sessions
+
+
+def test_a_read_behind_a_refused_write_shows_the_backlog_of_a_reader_process():
+    crew, client = behind_a_share()
+    crew.relay._owners.clear()  # the main process refuses the write without an entry
+    sent = Request(1, *WRITE), Request(2, OpCode.EXISTS, ExistsRequest("/", False))
+    data = b"".join(map(client.connection.send, sent))
+    crew.readers[0].replica.receive_client(client.link, data, crew.main.now)
+    catch_up(crew)
+    assert client.reply(1).error and client.reply(2).zxid == crew.main.replica.zxid
+
+
+def test_a_client_that_comes_from_another_reader_process_waits_for_what_it_has_seen():
+    crew, watchers, zxid = behind_many_events()
+    crew.readers[1].run = lambda: None
+    client = crew.readers[1].connect(last_zxid_seen=zxid)
+    crew.readers[1].step()
+    assert not watchers[-1].events
+    catch_up(crew)
+    assert client.granted.session_id and not client.closed
+
+
+def test_a_reader_process_goes_on_with_its_backlog_in_the_next_role():
+    crew, watchers, zxid = behind_many_events()
+    replica, seat = crew.main.replica, crew.readers[1]
+    replica.clients.enter(replica.backend, True)
+    crew.run_main()
+    seat.step()
+    assert all(each.closed for each in watchers) and not watchers[-1].events
+    seat.run = lambda: None
+    client = seat.connect(last_zxid_seen=zxid)
+    assert seat.replica.state.zxid < zxid
+    catch_up(crew)
+    asked = client.send(OpCode.EXISTS, ExistsRequest("/a", False))
+    crew.run()
+    assert not client.reply(asked).error
+
+
+def test_a_reader_process_drops_the_answers_that_wait_when_its_role_ends():
+    """The next leader may never hear that this lease was to end."""
+    crew, _, _ = behind_many_events()
+    replica, seat = crew.main.replica, crew.readers[1]
+    ended = LeaseTimes(ETCD, struct.pack(">qq", 7, ENDED))
+    seat.replica.take(Kind.ANSWER, forwarding.encode(ended))
+    replica.clients.enter(replica.backend, True)
+    crew.run_main()
+    catch_up(crew)
+    assert seat.replica._backend.keys.time_left(ETCD, 7) is None
+
+
+def test_a_stale_read_of_keys_waits_for_the_backlog_of_a_reader_process():
+    crew, _, _ = behind_many_events()
+    one, two = (seat.replica.keys for seat in crew.readers)
+    one.write(PutRequest(key=b"a"), crew.main.now)
+    while not one.take_answers():
+        crew.readers[0].step()
+        crew.run_main()
+    two.read(RangeRequest(key=b"a", serializable=True), crew.main.now)
+    assert not two.take_answers()
+    catch_up(crew)
+    ((_, answer),) = two.take_answers()
+    assert answer.count == 1
+
+
+def test_a_reader_process_shows_a_long_multi_that_another_has_answered():
+    crew = Crew(operations_at_once=AT_ONCE)
+    writer, client = (seat.connect() for seat in crew.readers)
+    writer.send(OpCode.MULTI, MultiRequest([WRITE] * COUNT))
+    while not writer.replies:
+        crew.readers[0].step()
+        crew.run_main()
+    client.send(*WATCH)
+    for _ in range(4 * COUNT):
+        crew.advance(1)
+    assert client.replies[0].body.stat.version == COUNT

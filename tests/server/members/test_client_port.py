@@ -1,0 +1,55 @@
+"""A reconfig gives a running server another client port."""
+
+import socket
+from functools import partial
+
+import pytest
+
+from tests.server.processes import CHANGING, Servers, is_told
+from zkpy.testing.realserver import free_ports
+
+pytestmark = pytest.mark.served
+
+
+def test_a_new_client_port_takes_effect_without_a_restart(tmp_path):
+    servers = Servers(tmp_path, 1)
+    member, dynamic = servers.all[1], tmp_path / "members.cfg"
+    old, (new,) = member.client_port, free_ports(1)
+    dynamic.write_text(servers.line(1) + "\n")
+    member.write_files(f"{CHANGING}dynamicConfigFile={dynamic}\n")
+    try:
+        member.start()
+        member.until_serving()
+        client = servers.connect(1)
+        session = client.client_id
+        member.client_port = new
+        member.hosts = f"127.0.0.1:{new}"
+        client.reconfig(servers.line(1), None, None)
+        member.until(partial(is_told, f"listening for clients on 127.0.0.1:{new}"))
+        assert servers.connect(1).exists("/") is not None
+        assert client.exists("/") is not None and client.client_id == session
+        with pytest.raises(ConnectionRefusedError):
+            socket.create_connection(("127.0.0.1", old)).close()
+
+        member.until(lambda _: f":{new}" in dynamic.read_text())  # the start wrote the file, too
+        member.end()
+        member.start()  # zoo.cfg has the old port still
+        member.until_serving()
+        assert servers.connect(1).exists("/") is not None
+    finally:
+        servers.end()
+
+
+def test_a_new_client_port_that_zoo_cfg_does_not_have_brings_a_warning(tmp_path):
+    servers = Servers(tmp_path, 1)
+    member, (new,) = servers.all[1], free_ports(1)
+    old = member.client_port
+    member.write_files(f"{CHANGING}{servers.line(1)}\n")
+    try:
+        member.start()
+        member.until_serving()
+        member.client_port = new
+        servers.connect(1).reconfig(servers.line(1), None, None)
+        member.until(partial(is_told, f"still says client port {old}: change it"))
+    finally:
+        servers.end()

@@ -1,0 +1,16 @@
+"""Small modules that every layer may use.  None of them does I/O.
+
+compiled.py       whether the compiled core runs
+config_keys.py    declares a key of zoo.cfg at the field that it sets
+config_values.py  parsers for the values of zoo.cfg
+crc.py            the checksum of files and digests
+effects.py        the records by which the core asks for I/O
+errors.py         errors, by what must happen next
+hosts.py          host names and addresses
+limits.py         every limit and timeout of the core
+long_json.py      reads JSON in short steps
+membership.py     the members of an ensemble as text
+summary.py        statistics of many values
+web.py            HTTP requests and answers as data
+zxid.py           transaction ids
+"""

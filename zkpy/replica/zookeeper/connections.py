@@ -1,0 +1,315 @@
+"""The client connections of this server, from accept to close.
+
+Each part has one job, and its own state:
+
+    Authentication   the identities of a connection
+    Handshakes       from its first packet to its session
+    Requests         from its bytes to the replies, in order
+    Events           what it is told by its watches
+    LocalSessions    if they are enabled: sessions that only this server knows
+"""
+
+import random
+from typing import Final
+
+from zkpy.base.limits import Limits
+from zkpy.replica.backend import Backend, ReaderProcesses, Upstream
+from zkpy.replica.spent import free_some
+from zkpy.replica.time_slice import TimeSlice
+from zkpy.replica.zookeeper.audit import Audit
+from zkpy.replica.zookeeper.authentication import Authentication
+from zkpy.replica.zookeeper.events import WATCHES_AT_ONCE, Events
+from zkpy.replica.zookeeper.handshake import Handshakes
+from zkpy.replica.zookeeper.identities import Authenticator
+from zkpy.replica.zookeeper.links import Body, ClientLink, LinkTable
+from zkpy.replica.zookeeper.local import LocalSessionRules, LocalSessions
+from zkpy.replica.zookeeper.outstanding import Outstanding, Waiting
+from zkpy.replica.zookeeper.requests import Requests
+from zkpy.replica.zookeeper.watches import Firing
+from zkpy.state.apply import Applied, ReplicatedState
+from zkpy.state.digest import Change
+from zkpy.wire.codes import OpCode
+from zkpy.wire.forwarding import Identities
+from zkpy.wire.txn import LEADER, CloseSessionTxn, MultiTxn, Txn, TxnHeader
+
+_CREATE_SESSION: Final = int(OpCode.CREATE_SESSION)
+TIDY_MS: Final = 1000
+"""How long a long list of children is kept for other clients, and how long clients that do not read
+may hold up the large replies of others."""
+FREED_PER_PASS: Final = 4000
+"""Requests of an earlier role that one pass frees, in about 1 ms."""
+_LINK_WEIGHT: Final = 10
+"""A link counts as so many requests."""
+
+
+class Clients:
+    """All client connections of one member, under one backend at a time."""
+
+    def __init__(
+        self,
+        server_id: int,
+        incarnation: int,
+        state: ReplicatedState,
+        limits: Limits,
+        authenticator: Authenticator,
+        wall_ms: int,
+        rng: random.Random,
+        audit: Audit | None,
+        local_sessions: LocalSessionRules | None,
+        time_slice: TimeSlice,
+    ) -> None:
+        self._state = state
+        self.audit = audit
+        """None without an audit log."""
+        self.notices: list[str] = []
+        self.spent: list[object] = []
+        """Unused objects, which later passes free: see `zkpy.replica.spent`."""
+        self.links = links = LinkTable(limits.frame_bytes_max, self._forget)
+        self.failures, self.counts = links.failures, links.counts
+        self._authentication = Authentication(authenticator, limits, rng, links)
+        self._refusals = self._authentication.refusals
+        self._events = Events(links)
+        self.watches = self._events.watches
+        self.requests = requests = Requests(
+            Outstanding(server_id, incarnation),
+            limits,
+            links,
+            self._authentication,
+            self._events,
+            audit,
+            time_slice,
+        )
+        self.handshakes = Handshakes(server_id, wall_ms, limits, links, requests)
+        self.local: LocalSessions | None = None
+        """None if every session is replicated."""
+        if local_sessions is not None:
+            self.local = LocalSessions(
+                local_sessions, server_id, limits, rng, links, requests, self.notices, self.spent
+            )
+        self.relay: ReaderProcesses | None = None
+        """None without reader processes."""
+        self._tidy_at = 0
+        self._backend: Backend | None = None
+        self._former: list[ClientLink] = []
+        """Links of earlier roles, which later passes close and free."""
+
+    def add_readers(self, relay: ReaderProcesses, backend: Backend) -> None:
+        """From now on, reader processes serve clients, too."""
+        self.relay = self.links.reader_links = relay
+        handshakes = self.handshakes
+        relay.enter(self._state, backend, self._upstream, handshakes.serving, handshakes.read_only)
+
+    def adopt_state(self, state: ReplicatedState) -> None:
+        """Use this state from the next role on."""
+        self._state = state
+
+    def enter(self, backend: Backend, serving: bool, read_only: bool = False) -> None:
+        """Begin a role.  The connections of the one before get nothing of it; the next passes close
+        them, and forget their requests.
+
+        `serving`: all clients are served; `read_only`: only clients that accept reads alone.
+        """
+        if backend is self._backend:  # it goes on expiring their sessions
+            for link in self.links.by_session.values():
+                self._upstream.left(link)
+        self._backend = backend
+        self.spent.extend([self.links.by_id, self.links.by_session])
+        self._former.extend(self.links.drop_all())
+        if self.audit is not None:
+            self.audit.lose()
+        state = self._state
+        upstream: Upstream = backend
+        if self.local is not None:
+            self.local.enter(backend, state, serving)
+            upstream = self.local
+        self._events.enter(state)
+        self.requests.enter(state, upstream)
+        self.handshakes.enter(state, upstream, serving, read_only)
+        self._upstream: Upstream = upstream
+        if self.relay is not None:
+            self.relay.enter(state, backend, upstream, serving, read_only)
+
+    def _close_former(self) -> None:
+        """The newest first: a health check must not wait until thousands of sessions are closed."""
+        room = FREED_PER_PASS
+        while self._former and room > 0:
+            link = self._former.pop()
+            room -= _LINK_WEIGHT + len(link.queue) + len(link.held)
+            self.links.hang_up(link)
+            self.requests.forget(link)
+            self._events.forget(link)
+
+    # --- connections ---
+
+    def up(self, link_id: int, address: str, now: int, subject: str | None = None) -> None:
+        link = self.links.open(link_id, address, now)
+        self._authentication.welcome(link, subject)
+        self.handshakes.expect(link)
+
+    def adopt(self, link_id: int, identities: Identities) -> None:
+        link = self.links.by_id[link_id]
+        link.is_own, link.identities, link.must_authenticate = True, identities, False
+
+    def receive(self, link_id: int, data: bytes, now: int) -> bool:
+        """Handle bytes from a client; returns whether the link is now overloaded."""
+        link = self.links.by_id.get(link_id)
+        if link is None:  # it was closed in this pass
+            return False
+        link.heard_ms = now
+        if link.session:
+            self.requests.receive(link, data)
+        else:
+            self.handshakes.receive(link, data)
+        return self.requests.is_overloaded(link)
+
+    def overloaded(self, link_id: int, now: int) -> bool:
+        """Whether too many writes are outstanding, or too many requests of this link wait.
+
+        The server has not read from the link until now, so the session counts as heard from,
+        unless its client does not read either.
+        """
+        link = self.links.by_id.get(link_id)
+        if link is None:
+            return False
+        if not link.choked:
+            link.heard_ms = now
+        return self.requests.is_overloaded(link)
+
+    def down(self, link_id: int) -> None:
+        """Forget a closed connection.  Its session continues until it is closed or expires."""
+        link = self.links.by_id.get(link_id)
+        if link is not None:
+            self.watches.forget(link_id, WATCHES_AT_ONCE)  # this step has no other work
+            self.links.drop(link)
+
+    def _forget(self, link: ClientLink) -> None:
+        self.requests.forget(link)
+        self._events.forget(link)
+        if link.session:
+            self._upstream.left(link)
+        else:
+            self.handshakes.forget(link)
+
+    # --- time ---
+
+    @property
+    def has_work(self) -> bool:
+        """Whether `begin_pass` has something to do."""
+        left = len(self._former) + len(self._events.leaving) + len(self.handshakes.ahead)
+        return left + len(self.spent) > 0 or self.requests.has_work
+
+    def deadline(self) -> int | None:
+        """When `handle_timer` is due; 0: work waits for the next pass."""
+        if self.has_work:
+            return 0
+        handshakes = self.handshakes
+        due = handshakes.deadline() if handshakes.silent else None
+        if self.links.blocked and (due is None or self._tidy_at < due):
+            due = self._tidy_at
+        if self._refusals and (due is None or self._refusals[0][0] < due):
+            due = self._refusals[0][0]
+        if self.local is not None:
+            expiry = self.local.deadline()
+            if due is None or (expiry is not None and expiry < due):
+                due = expiry
+        return due
+
+    def handle_timer(self, now: int) -> None:
+        if now >= self._tidy_at:
+            self._tidy_at = now + TIDY_MS
+            self.requests.forget_lists()
+            self.links.forgive_unread()
+        self.handshakes.close_silent(now)
+        if self._refusals:
+            self._authentication.send_refusals(now)
+        if self.local is not None:
+            self.local.handle_timer(now)
+
+    def begin_pass(self) -> None:
+        """Continue work that earlier passes left."""
+        if self._former:
+            self._close_former()
+        if self.spent:
+            free_some(self.spent)
+        if self._events.leaving:
+            self._events.forget_more()
+        if self.handshakes.ahead:
+            self.handshakes.go_on()
+        self.requests.begin_pass()
+        if self.requests.long_reads.waiting:
+            self.requests.read_more()
+
+    # --- applied transactions ---
+
+    def applied(self, zxid: int, header: TxnHeader, applied: Applied) -> int:
+        """Send the events, then the reply, then the reads that waited for exactly this state.
+        Returns the number of events."""
+        count = 0
+        if self.watches.count:
+            firings = self.watches.trigger(applied.changes)
+            if firings:
+                count = len(firings)
+                self._events.notify(firings, zxid, applied.lost_acls or {})
+        self._answer(zxid, header, applied, None)
+        return count
+
+    def tell(self, zxid: int, applied: Applied, firings: list[Firing]) -> None:
+        """Send some events of a long transaction."""
+        self._events.notify(firings, zxid, applied.lost_acls or {})
+
+    def _answer(
+        self, zxid: int, header: TxnHeader, applied: Applied, made: Body | None
+    ) -> Waiting | None:
+        requests = self.requests
+        if self.audit is not None:
+            self.audit.applied(requests.outstanding, header, applied)
+        waiting = requests.outstanding.match(header)
+        if waiting is None:
+            pass
+        elif waiting.request.opcode == _CREATE_SESSION:
+            self.handshakes.opened(waiting, applied)
+        else:
+            requests.applied(waiting, applied, zxid, made)
+        if requests.confirmed:
+            requests.finish_syncs()
+        return waiting
+
+    def follow_session(self, header: TxnHeader, txn: Txn, changes: list[Change]) -> None:
+        """Note it if a transaction has ended its session, or deleted some ephemerals for that."""
+        if type(txn) is CloseSessionTxn:
+            self.session_closed(header.session, changes)
+        elif self.audit is not None and header.origin == LEADER and type(txn) is MultiTxn:
+            self.audit.session_closed(header.session, changes)
+
+    def session_closed(self, session: int, changes: list[Change]) -> None:
+        """Close the connection of a closed session.  A reply to closeSession is sent already."""
+        if self.audit is not None:
+            self.audit.session_closed(session, changes)
+        if self.local is not None:
+            self.local.closed(session)
+        if self.relay is not None:
+            self.relay.session_closed(session)
+        link = self.links.by_session.get(session)
+        if link is not None:
+            self.links.close(link)
+
+    # --- for the operator ---
+
+    @property
+    def local_sessions(self) -> int:
+        """How many there are; 0 while no client is served, though clients may resume them later."""
+        served = self.handshakes.serving or self.handshakes.read_only
+        return len(self.local) if self.local is not None and served else 0
+
+    def take_failures(self) -> list[str]:
+        """The errors of clients since the last call."""
+        failed = self.failures.copy()
+        self.failures.clear()
+        return failed
+
+    def reset_counts(self) -> None:
+        """Reset all counters except those of packets, which each connection counts too."""
+        self.counts.reset()
+        self.links.sizes.reset()
+        for told in self.watches.told.values():
+            told.reset()

@@ -1,0 +1,86 @@
+"""Counters of a member's clients and sessions, for monitoring.
+
+No behaviour depends on them.
+"""
+
+from dataclasses import dataclass, field
+from typing import Final
+
+from zkpy.base.summary import Summary
+
+
+@dataclass(eq=False, slots=True)
+class ServingCounts:
+    connection_requests: int = 0
+    """Handshakes that passed the throttle, whatever their result."""
+    connections_throttled: int = 0
+    """Handshakes refused by the throttle."""
+    token_deficit: Summary = field(default_factory=Summary)
+    """Tokens missing from a full bucket at each handshake; 0 without a limit."""
+    connections_resumed: int = 0
+    """Handshakes of clients that resumed a session."""
+    connections_without_service: int = 0
+    """Handshakes refused because this server served no clients, or reads only."""
+    handshakes_expired: int = 0
+    """Connections closed because there was no handshake in time."""
+    auths_failed: int = 0
+    """Auth packets and SASL exchanges that were refused."""
+    sessions_expired: int = 0
+    """Sessions that this member expired: as the leader, and its local sessions."""
+    claims: int = 0
+    """As the leader: sessions that clients resumed on other members."""
+    ops_throttled: int = 0
+    """Requests of this server's clients answered with ThrottledOp."""
+    digest_mismatches: int = 0
+    quota_refusals: dict[str, int] = field(default_factory=dict)
+    """As the leader: first element of a path -> writes there that a quota refused."""
+    watch_bytes: int = 0
+    """Bytes of watch events, counted as in `ResponseSizes`."""
+
+    def reset(self) -> None:
+        self.connection_requests = self.connections_throttled = 0
+        self.token_deficit.reset()
+        self.connections_resumed = self.connections_without_service = 0
+        self.handshakes_expired = self.sessions_expired = self.claims = 0
+        self.quota_refusals.clear()
+        self.auths_failed = self.ops_throttled = self.digest_mismatches = self.watch_bytes = 0
+
+
+FRAME_HEAD: Final = 4
+"""Bytes of the size field before a frame."""
+
+
+@dataclass(eq=False, slots=True)
+class ResponseSizes:
+    """Bytes of replies and events, without their size fields and without handshakes."""
+
+    total: int = 0
+    last: int = -1
+    """-1 before the first."""
+    least: int = -1
+    greatest: int = -1
+
+    def add(self, frames: list[bytes], first: int) -> None:
+        """Count what is written to one connection in one pass, from the element `first` on."""
+        size, total = self.last, self.total
+        least, greatest = self.least, self.greatest
+        for at in range(first, len(frames)):
+            size = len(frames[at]) - FRAME_HEAD
+            total += size
+            if size > greatest:
+                greatest = size
+            if size < least or least < 0:
+                least = size
+        self.last, self.total = size, total
+        self.least, self.greatest = least, greatest
+
+    def add_one(self, size: int) -> None:
+        """Count one frame by its size."""
+        self.total += size
+        self.last = size
+        self.greatest = max(self.greatest, size)
+        self.least = size if self.least < 0 else min(self.least, size)
+
+    def reset(self) -> None:
+        self.total = 0
+        self.last = self.least = self.greatest = -1

@@ -1,0 +1,553 @@
+"""Takes the requests of connections: what is answered at once, and what waits.
+
+Reads are answered from this server's state.  Writes and syncs go to the present role, `Upstream`,
+and come back as applied transactions, or by `refused`, `closed` and `synced`.  A read behind a
+write of its connection waits in the connection's queue until that write is answered (C2).
+
+Some requests are barriers: later ones of the connection are not even examined before they are
+answered.  Those wait in `held`, like requests beyond the connection's share of a pass.
+"""
+
+from collections import deque
+from collections.abc import Callable
+from itertools import islice
+from typing import Final
+
+from librt.strings import read_i32_be
+
+from zkpy.base.errors import ZkError
+from zkpy.base.limits import Limits
+from zkpy.replica.backend import Upstream
+from zkpy.replica.keys.requests import KeyRequests
+from zkpy.replica.keys.roles import FIRST_KEYS_NUMBER
+from zkpy.replica.time_slice import TimeSlice
+from zkpy.replica.zookeeper.audit import Audit
+from zkpy.replica.zookeeper.authentication import Authentication
+from zkpy.replica.zookeeper.events import WATCHES_AT_ONCE, Events
+from zkpy.replica.zookeeper.links import LARGE_BYTES, LINKS_PER_PASS, Body, ClientLink, LinkTable
+from zkpy.replica.zookeeper.long_reads import LongReads
+from zkpy.replica.zookeeper.optable import OPS, Op, Work, write_reply
+from zkpy.replica.zookeeper.outstanding import Outstanding, Waiting
+from zkpy.replica.zookeeper.reads import Reads, take_watches
+from zkpy.state.apply import Applied, ReplicatedState
+from zkpy.wire import forwarding
+from zkpy.wire.client import Event, Request, encode_reply
+from zkpy.wire.codes import XID_PING, ErrorCode, OpCode
+from zkpy.wire.errors import RemoteProtocolError
+from zkpy.wire.operations import LongRequest
+from zkpy.wire.records import SetWatches, SetWatches2, SyncRequest
+from zkpy.wire.txn import NO_NUMBER, TxnHeader
+
+# Plain names for the hot path: reading an enum's member takes as long as a whole check.
+_WRITE: Final = Work.WRITE
+_RECONFIG: Final = int(OpCode.RECONFIG)
+_PING: Final = int(OpCode.PING)
+_SESSION_MOVED: Final = int(ErrorCode.SESSION_MOVED)
+_BURST: Final = 16
+"""Requests that arrive together and are served without measuring their replies or their time."""
+_BURST_BYTES: Final = 8 * 1024
+"""Their size at most: they may be multis."""
+REQUESTS_AT_ONCE: Final = 500
+"""Requests of one connection that are served in one pass, or that wait for one write.  They take 1
+to 3 ms; a single read from a socket may bring 10,000."""
+WRITE_BYTES_PER_PASS: Final = 1024 * 1024
+"""When another write like the last one would exceed so many bytes, further ones wait for the next
+pass.  A follower copies each byte five times on its way to the leader."""
+_BARRIERS: Final = (int(OpCode.AUTH), int(OpCode.SASL))
+"""Requests that change the identities of a connection.  They wait for the connection's outstanding
+writes, and later requests wait for them, so that each is checked by the identities of its time."""
+_LONG_READS: Final = tuple(opcode for opcode, op in OPS.items() if op.work is Work.LONG_READ)
+_LONG: Final = (int(OpCode.SET_WATCHES), int(OpCode.SET_WATCHES2), *_LONG_READS)
+"""Requests that may take several passes; later requests of the connection wait for them."""
+_WAIT: Final = 1 << 32
+"""The opcode of `hold_back`'s requests, which no client can send.  Their xid is a zxid."""
+
+
+class Requests:
+    """The requests of all connections, from their bytes to their replies."""
+
+    def __init__(
+        self,
+        outstanding: Outstanding,
+        limits: Limits,
+        links: LinkTable,
+        authentication: Authentication,
+        events: Events,
+        audit: Audit | None,
+        time_slice: TimeSlice,
+    ) -> None:
+        # Copied, since each request reads them, and `limits` is not compiled.
+        self._waiting_max = limits.outstanding_per_connection_max
+        self._outstanding_max = limits.outstanding_max
+        self._share_bytes_max = limits.share_bytes_max
+        self._bytes_max = limits.outstanding_bytes_max
+        """While outstanding writes have more bytes than this, new requests wait."""
+        self._gate_bytes = self._bytes_max
+        """The same; 0 when this pass has taken enough writes; -1 while a transaction is applied in
+        parts: each request is looked at."""
+        self._taken_bytes = 0
+        """Those of the writes since `begin_pass`."""
+        self.long_reads = LongReads(
+            2 * limits.operations_at_once, links, self._reply, self._after_long_read
+        )
+        self._links = links
+        self._authentication = authentication
+        self._events = events
+        self._audit = audit
+        self._time_slice = time_slice
+        self.outstanding = outstanding
+        self.keys: KeyRequests | None = None
+        """Requests on keys, whose answers arrive here, too."""
+        self.resting: dict[int, ClientLink] = {}
+        """Connections with held requests for the next pass that may serve them."""
+
+    def enter(self, state: ReplicatedState, upstream: Upstream) -> None:
+        """Begin a role, when all connections of the one before are closed."""
+        self._state = state
+        self._reads = Reads(state, self._events.watches)
+        self.long_reads.enter(state, self._reads)
+        self.coming = 0
+        """A zxid that is being applied here or waits for that, and that clients may have seen
+        elsewhere."""
+        self._next_read_zxid = 0
+        """The next long read begins when this is applied."""
+        self._upstream = upstream
+        self.outstanding = Outstanding(
+            self.outstanding.server, self.outstanding.incarnation, self.outstanding.last_number
+        )
+        self.confirmed: deque[tuple[int, int]] = deque()
+        """(barrier, number) of syncs, which end when the barrier is applied here."""
+        self._finishing = False
+        self.resting = {}
+
+    def forget(self, link: ClientLink) -> None:
+        self.resting.pop(link.id, None)
+        self.long_reads.forget(link)
+        self.outstanding.forget(link)
+        link.held.clear()
+
+    def forget_lists(self) -> None:
+        """Free the memory of long lists of children, which are kept for other clients."""
+        self._reads.forget_lists()
+
+    # --- in
+
+    def receive(self, link: ClientLink, data: bytes) -> None:
+        """Handle bytes of a connection that has a session."""
+        connection = link.connection
+        events = connection.receive_data(data)
+        count = len(events)
+        link.received += count
+        if count > _BURST or (count > 1 and len(data) > _BURST_BYTES):
+            link.hold(events)  # type: ignore[arg-type]  # after the handshake, all are requests
+            self._time_slice.start()
+            self._resume(link)
+            if link.held:  # no ping waits with them (C2)
+                link.held = deque([one for one in link.held if not self._answers_ping(link, one)])
+        else:
+            self._take_each(link, events)
+        if count:
+            last = events[-1]
+            assert type(last) is Request
+            link.last_opcode, link.last_xid = last.opcode, last.xid
+        if connection.error is not None and not link.closed:
+            self._links.refuse(link, connection.error)
+
+    def _take_each(self, link: ClientLink, events: list[Event]) -> None:
+        for event in events:
+            assert type(event) is Request
+            if link.held or link.barred:
+                if not self._answers_ping(link, event):
+                    link.hold([event])
+            elif self.outstanding.bytes > self._gate_bytes and not self._may_pass(link, event):
+                if not self._answers_ping(link, event):
+                    link.hold([event])
+                    self.resting[link.id] = link
+            else:
+                self._on_request(link, event)
+            if link.closed:
+                return
+
+    def is_overloaded(self, link: ClientLink) -> bool:
+        """Whether too many writes are outstanding, or too many requests of this link wait.  A
+        client could send long requests faster than they are decoded, so one of those is enough."""
+        return (
+            len(link.queue) + len(link.held) > self._waiting_max
+            or len(self.outstanding) > self._outstanding_max
+            or self.outstanding.bytes > self._bytes_max
+            or (len(link.held) > 1 and any(type(each.body) is LongRequest for each in link.held))
+        )
+
+    def _resume(self, link: ClientLink) -> None:
+        """Serve held requests, up to a barrier or this link's share of the pass.
+
+        A few kilobytes of requests can ask for gigabytes of replies; with the share, other clients
+        wait only for a part of them.  The work is a loop without recursion: where syncs or
+        reconfigs are refused at once, a barrier ends while it is being set, and the next one may
+        be held behind it.
+        """
+        if not link.resuming:
+            link.resuming = True
+            self._serve_held(link)
+            link.resuming = False
+
+    def _serve_held(self, link: ClientLink) -> None:
+        held, out, size, count = link.held, link.out, 0, 0
+        while held and not link.barred and not link.closed and link.id not in self.resting:
+            is_gated = self.outstanding.bytes > self._gate_bytes
+            if self._has_enough(link) or (is_gated and not self._may_pass(link, held[0])):
+                self.resting[link.id] = link
+                return
+            request = held.popleft()
+            self._on_request(link, request)
+            size += read_i32_be(out[-1], 0) if out else 0
+            count += 1
+            is_late = self._time_slice.is_up(1, request.size) and len(held) > 0
+            if is_late or size > self._share_bytes_max or count >= REQUESTS_AT_ONCE:
+                self.resting[link.id] = link
+                return
+
+    def _has_enough(self, link: ClientLink) -> bool:
+        """Whether the link's held requests wait for its earlier writes.  More writes would overload
+        the server, which then stops reading from other clients, too."""
+        return bool(link.queue) and len(self.outstanding) >= self._outstanding_max
+
+    # --- while a transaction is applied in parts (see `zkpy.replica.long_txns`)
+
+    def _may_pass(self, link: ClientLink, request: Request) -> bool:
+        if self.outstanding.bytes > self._bytes_max:
+            return False
+        op = OPS.get(request.opcode)
+        return op is None or op.work is not _WRITE
+
+    @property
+    def has_work(self) -> bool:
+        """Whether the next pass can serve held requests or long reads."""
+        if self.long_reads.waiting:
+            return True
+        if not self.resting or self.outstanding.bytes > self._bytes_max:
+            return False
+        return any(not link.choked and not self._has_enough(link) for link in self.resting.values())
+
+    def begin_pass(self) -> None:
+        self._taken_bytes = 0
+        if not self._gate_bytes:
+            self._gate_bytes = self._bytes_max
+        if self.resting:
+            self._serve_resting()
+
+    def _serve_resting(self) -> None:
+        """Serve held requests, in a new pass, of clients that read their replies.  Thousands may
+        have waited for a long transaction: they take turns."""
+        if self.outstanding.bytes > self._bytes_max:
+            return
+        resting = list(islice(self.resting.values(), LINKS_PER_PASS))
+        had_room: list[int] = []
+        self._time_slice.start()
+        for link in resting:
+            if self._time_slice.is_up(0, 0):
+                break
+            self.resting.pop(link.id, None)
+            is_open = self._gate_bytes != 0 and self.outstanding.bytes <= self._bytes_max
+            if is_open and len(self.outstanding) < self._outstanding_max:
+                had_room.append(link.id)
+            if link.choked:
+                self.resting[link.id] = link
+            else:
+                self._resume(link)
+        for link_id in had_room:  # they come last next time, or two clients could keep all places
+            if link_id in self.resting:
+                self.resting[link_id] = self.resting.pop(link_id)
+
+    # --- while entries wait that clients may have seen elsewhere
+
+    def expect(self, zxid: int) -> None:
+        self.coming = max(self.coming, zxid)
+
+    def hold_back(self, link: ClientLink) -> None:
+        """The requests that the connection sends from now on wait for `coming`, except pings and
+        writes.  They do not wait for later entries, of which there may always be more."""
+        if not self._shows(self.coming):
+            link.hold([Request(self.coming, _WAIT, None)])
+            self.resting[link.id] = link
+
+    def _shows(self, zxid: int) -> bool:
+        """Whether no read can miss that entry.  Those of a half-applied multi's paths wait."""
+        return zxid <= self._state.zxid
+
+    def _wait(self, link: ClientLink, request: Request) -> None:
+        """A write goes on, or it would be lost if its client left: its answer comes behind those
+        entries, and later reads wait for that.  Later bytes bring a wait of their own."""
+        opcode = link.held[0].opcode if link.held else _WAIT
+        is_write = opcode in OPS and OPS[opcode].work is _WRITE
+        if opcode != _WAIT and not is_write and not self._shows(request.xid):
+            self._put_off(link, request)
+
+    # --- long reads
+
+    @property
+    def is_reading(self) -> bool:
+        """Whether a long read has begun, so that entries should wait."""
+        return self.long_reads.begun is not None
+
+    def _read_long(self, link: ClientLink, request: Request) -> None:
+        self.long_reads.take(link, request)
+
+    def read_more(self) -> None:
+        """Go on with long reads, in a new pass."""
+        if self._state.zxid >= self._next_read_zxid:
+            self.long_reads.read_more()
+
+    def _after_long_read(self, link: ClientLink) -> None:
+        self._next_read_zxid = self.coming
+        if link.choked and link.held:  # each of them may be another long read
+            self.resting[link.id] = link
+        self._go_on(link)
+
+    # --- one request
+
+    def _on_request(self, link: ClientLink, request: Request) -> None:
+        if link.must_authenticate and request.opcode not in _BARRIERS and request.opcode != _WAIT:
+            self._authentication.refuse(link, request)
+            return
+        op, body = OPS.get(request.opcode), request.body
+        if type(body) is LongRequest:
+            self._decode_more(link, request, body)
+        elif op is not None and op.read is not None and not link.queue:
+            self._answer_read(link, request, op)
+        elif op is not None and op.work is _WRITE:
+            self.write(link, request)
+        elif link.queue and request.opcode != OpCode.SYNC and request.opcode != _WAIT:
+            if self._answers_ping(link, request):
+                return
+            self.outstanding.admit_read(link, request)
+            link.barred = (
+                op is None
+                or request.opcode in _BARRIERS
+                or request.opcode in _LONG
+                or len(link.queue) >= REQUESTS_AT_ONCE  # reads behind a write are answered at once
+            )
+        else:
+            self._serve_local(link, request)
+
+    def _decode_more(self, link: ClientLink, request: Request, body: LongRequest) -> None:
+        try:
+            request.body = body.decode_more() or body
+        except RemoteProtocolError as error:
+            self._links.refuse(link, f"{error} ({OpCode(request.opcode).name} request)")
+            return
+        self._put_off(link, request)
+
+    def _put_off(self, link: ClientLink, request: Request) -> None:
+        """Go on with a request in the next pass."""
+        link.hold_first(request)
+        self.resting[link.id] = link
+
+    def _answers_ping(self, link: ClientLink, request: Request) -> bool:
+        """Answer a ping before the requests that wait; returns whether the request is one.
+
+        Behind a write that a slow disk or a missing quorum holds up, its client would take this
+        server for dead.  Clients do not count the answers to pings among the others."""
+        is_ping = request.opcode == _PING and not link.must_authenticate
+        if is_ping:
+            self._ping(link, request)
+        return is_ping
+
+    def _answer_read(self, link: ClientLink, request: Request, op: Op) -> None:
+        assert op.read is not None
+        try:
+            body = op.read(self._reads, link, request.body)
+        except ZkError as refusal:
+            self._links.emit(link, encode_reply(request.xid, self._state.zxid, refusal.code))
+            return
+        self._reply(link, request, self._state.zxid, body)
+
+    def _reply(self, link: ClientLink, request: Request, zxid: int, body: Body) -> None:
+        if isinstance(body, bytes) and len(body) < LARGE_BYTES:
+            self._links.emit(link, encode_reply(request.xid, zxid, 0, body))
+        else:
+            self._links.emit_large(link, encode_reply(request.xid, zxid, 0), body)
+
+    def write(self, link: ClientLink, request: Request) -> None:
+        outstanding = self.outstanding
+        number = outstanding.admit_write(link, request)
+        self._taken_bytes += request.size
+        if self._taken_bytes + request.size > WRITE_BYTES_PER_PASS and self._gate_bytes > 0:
+            self._gate_bytes = 0
+        if self._audit is not None:
+            self._audit.begin(number, link, request)
+        header = TxnHeader(
+            link.session, request.xid, outstanding.server, outstanding.incarnation, number, 0
+        )
+        # A reconfig may have to wait at the leader, and later requests must not overtake it.
+        link.barred = request.opcode == _RECONFIG
+        self._upstream.submit(header, request.opcode, request.body, link.identities)
+
+    def _go_on(self, link: ClientLink) -> None:
+        """The head of the queue is answered: answer the requests that only waited for it.
+
+        No request is queued behind a barrier, so the barrier ends when the queue is empty.
+        """
+        self._serve_waiting(link)
+        if link.barred and not link.queue:
+            link.barred = False
+            self._resume(link)
+
+    def _serve_waiting(self, link: ClientLink) -> None:
+        queue, count = link.queue, 0
+        while count < len(queue) and queue[count].number == NO_NUMBER:
+            count += 1
+        served = queue[:count]
+        del queue[:count]
+        for waiting in served:
+            if link.closed:
+                return
+            request = waiting.request
+            op = OPS.get(request.opcode)
+            if waiting.refusal:
+                reply = encode_reply(request.xid, self._state.zxid, waiting.refusal)
+                self._links.emit(link, reply)
+            elif op is not None and op.read is not None:
+                self._answer_read(link, request, op)
+            else:
+                self._serve_local(link, request)
+
+    # --- requests that need no log, and are no plain reads
+
+    def _serve_local(self, link: ClientLink, request: Request) -> None:
+        _LOCAL.get(request.opcode, Requests._unknown)(self, link, request)
+
+    def _unknown(self, link: ClientLink, request: Request) -> None:
+        """Answer UNIMPLEMENTED with zxid -1, then close the connection, as ZooKeeper does."""
+        self._links.emit(link, encode_reply(request.xid, -1, ErrorCode.UNIMPLEMENTED))
+        self._links.close(link)
+
+    def _ping(self, link: ClientLink, request: Request) -> None:
+        """While events of the last zxid have still to be sent, answer with one before it: after a
+        lost connection, some clients ask only for changes since the answer to their last ping."""
+        zxid = self._state.zxid
+        self._links.emit(link, encode_reply(XID_PING, zxid, 0))
+
+    def _authenticate(self, link: ClientLink, request: Request) -> None:
+        self._authentication.take(link, request)
+
+    def _close(self, link: ClientLink, request: Request) -> None:
+        """Answer closeSession for a session that ended without a transaction."""
+        self._links.emit(link, encode_reply(request.xid, self._state.zxid, 0))
+        self._links.close(link)
+
+    def _set_watches(self, link: ClientLink, request: Request) -> None:
+        """Set the watches of a reconnected client, which may have a hundred thousand.
+
+        Later passes handle the rest: each path is compared with the tree for itself."""
+        body = request.body
+        assert isinstance(body, SetWatches | SetWatches2)
+        some, has_more = take_watches(body, WATCHES_AT_ONCE)
+        self._events.notify(self._reads.set_watches(link, some), -1, {})
+        if has_more:
+            self._put_off(link, request)
+        else:
+            self._links.emit(link, encode_reply(request.xid, self._state.zxid, 0))
+
+    def _sync(self, link: ClientLink, request: Request) -> None:
+        """Answer when all earlier proposals are applied here.
+
+        Later requests of the client are held back, and not even forwarded: a read behind the sync
+        is answered after it, and must not then show a later write of its own connection (C2); nor
+        may that write, applied meanwhile, be answered with a lower zxid than the read (C3).
+        """
+        number = self.outstanding.admit_write(link, request)
+        link.barred = True
+        self._upstream.sync(number)
+
+    # --- answers of the present role
+
+    def synced(self, number: int, barrier: int) -> None:
+        """A quorum has confirmed the leader: the sync is done when `barrier` is applied here."""
+        self.confirmed.append((barrier, number))
+        self.finish_syncs()
+
+    def finish_syncs(self) -> None:
+        """A loop without recursion, because the next sync may be held behind this one."""
+        if self._finishing:
+            return
+        self._finishing = True
+        confirmed = self.confirmed
+        while confirmed and confirmed[0][0] <= self._state.zxid:
+            barrier, number = confirmed.popleft()
+            waiting = self.outstanding.take(number)
+            if waiting is not None:
+                self._answer_sync(waiting)
+            else:
+                self._answer_elsewhere(number, forwarding.Synced(number, barrier))
+        self._finishing = False
+
+    def _answer_sync(self, waiting: Waiting) -> None:
+        """With the present zxid, not the barrier: a ping may have shown a later one (C3)."""
+        link, body = waiting.link, waiting.request.body
+        assert isinstance(link, ClientLink) and link.queue[0] is waiting
+        assert isinstance(body, SyncRequest)
+        link.queue.pop(0)
+        reply = encode_reply(waiting.request.xid, self._state.zxid, 0, body.encode())
+        self._links.emit(link, reply)
+        self._go_on(link)
+
+    def closed(self, number: int) -> None:
+        """The session with that closeSession is closed without a transaction."""
+        self._settle(number, 0)
+
+    def refused(self, number: int, code: int) -> None:
+        """The write or sync with that number is refused without a log entry."""
+        if self._audit is not None:
+            self._audit.refused(number)
+        self._settle(number, code or int(ErrorCode.SYSTEM_ERROR))
+
+    def _settle(self, number: int, refusal: int) -> None:
+        """Answer the request in its turn: earlier ones may still be outstanding."""
+        waiting = self.outstanding.take(number)
+        if waiting is None:  # its connection is gone, or elsewhere
+            self._answer_elsewhere(number, forwarding.Refused(number, refusal))
+            return
+        link = waiting.link
+        assert isinstance(link, ClientLink)
+        waiting.number = NO_NUMBER
+        waiting.refusal = refusal
+        self._links.counts.ops_throttled += refusal == ErrorCode.THROTTLED_OP
+        self._go_on(link)
+
+    def _answer_elsewhere(self, number: int, message: forwarding.Message) -> None:
+        """Pass on an answer for which no connection of this process waits."""
+        if number > FIRST_KEYS_NUMBER and self.keys is not None and self.keys.owns(number):
+            self.keys.answer(number, message)
+        elif self._links.reader_links is not None:
+            self._links.reader_links.answer(number, message)
+
+    def applied(self, waiting: Waiting, applied: Applied, zxid: int, made: Body | None) -> None:
+        """Answer a write, then the reads that waited for exactly this state.  `made`: the body of
+        the reply, if it was made in parts."""
+        link, request, queue = waiting.link, waiting.request, waiting.link.queue
+        assert isinstance(link, ClientLink) and queue[0] is waiting
+        queue.pop(0)
+        link.wrote = True
+        if not applied.error:
+            body = made or write_reply(request.opcode, request.body, applied)
+            self._reply(link, request, zxid, body)
+        elif applied.error != _SESSION_MOVED:
+            self._links.emit(link, encode_reply(request.xid, zxid, applied.error))
+        else:
+            self._links.close(link)  # without a reply: the client may be served elsewhere
+        if queue or link.held or link.barred:
+            self._go_on(link)
+
+
+_LOCAL: Final[dict[int, Callable[[Requests, ClientLink, Request], None]]] = {
+    OpCode.PING: Requests._ping,
+    OpCode.AUTH: Requests._authenticate,
+    OpCode.SASL: Requests._authenticate,
+    OpCode.CLOSE_SESSION: Requests._close,
+    OpCode.SET_WATCHES: Requests._set_watches,
+    OpCode.SET_WATCHES2: Requests._set_watches,
+    OpCode.SYNC: Requests._sync,
+    _WAIT: Requests._wait,
+    **dict.fromkeys(_LONG_READS, Requests._read_long),
+}

@@ -1,0 +1,292 @@
+"""The watches of this server's connections.
+
+Watches are not replicated: each server has those of its own clients.  There are two tables, as
+in ZooKeeper, because a path can be watched for its data and for its children; recursive watches
+have a third one, because they cover a subtree.
+
+| change  | data table  | child table | parent's child table | recursive, path or above |
+|---------|-------------|-------------|----------------------|--------------------------|
+| create  | Created     |             | ChildrenChanged      | Created                  |
+| setData | DataChanged |             |                      | DataChanged              |
+| delete  | Deleted     | Deleted     | ChildrenChanged      | Deleted                  |
+
+A connection gets one event for each cell, however many watches match.  A one-shot watch is removed
+when it fires; a persistent or recursive one stays.
+"""
+
+from collections.abc import Iterator
+from enum import IntEnum
+from itertools import chain, islice
+from typing import Final
+
+from zkpy.base.summary import Summary
+from zkpy.state import paths
+from zkpy.state import znode as zn
+from zkpy.state.digest import Change
+from zkpy.state.table import PART, Table
+from zkpy.wire.codes import EventType, WatcherType
+
+Firing = tuple[int, EventType, str]
+"""(connection, event, path).  The caller checks whether the connection may read the path."""
+
+
+ALL: Final = 1 << 62
+_FEW_PATHS: Final = 32
+"""`spare` looks at the watches of a connection if it has them on so many paths at most."""
+
+
+class Kind(IntEnum):
+    """The tables."""
+
+    DATA = 0
+    CHILD = 1
+    PERSISTENT_DATA = 2
+    PERSISTENT_CHILD = 3
+    RECURSIVE = 4
+
+
+_WATCHER_KINDS: dict[int, tuple[Kind, ...]] = {
+    WatcherType.CHILDREN: (Kind.CHILD,),
+    WatcherType.DATA: (Kind.DATA,),
+    WatcherType.ANY: tuple(Kind),
+    WatcherType.PERSISTENT: (Kind.PERSISTENT_DATA, Kind.PERSISTENT_CHILD),
+    WatcherType.PERSISTENT_RECURSIVE: (Kind.RECURSIVE,),
+}
+
+_KINDS_OF = tuple(
+    tuple(kind for kind in Kind if bits >> kind & 1) for bits in range(1 << len(Kind))
+)
+"""By the bits of several kinds."""
+_DATA_TABLE = (Kind.DATA, Kind.PERSISTENT_DATA)
+_CHILD_TABLE = (Kind.CHILD, Kind.PERSISTENT_CHILD)
+_BOTH_TABLES = (*_DATA_TABLE, *_CHILD_TABLE)
+_EVENTS = (
+    EventType.NODE_CREATED,
+    EventType.NODE_DELETED,
+    EventType.NODE_DATA_CHANGED,
+    EventType.NODE_CHILDREN_CHANGED,
+)
+_Fires = tuple[tuple[tuple[Kind, ...], EventType], ...]
+_CREATED: _Fires = ((_DATA_TABLE, EventType.NODE_CREATED),)
+_DELETED: _Fires = ((_BOTH_TABLES, EventType.NODE_DELETED),)
+_CHANGED: _Fires = ((_DATA_TABLE, EventType.NODE_DATA_CHANGED),)
+_CHILDREN: _Fires = ((_CHILD_TABLE, EventType.NODE_CHILDREN_CHANGED),)
+
+
+def _what_fires(before: bytes | None, after: bytes | None) -> _Fires:
+    """The row of the table above; the parent has a change of its own behind its child's."""
+    if before is None:
+        return _CREATED
+    if after is None:
+        return _DELETED
+    if zn.data_changed(before, after):
+        return _CHANGED
+    if zn.children_changed(before, after):
+        return _CHILDREN
+    return ()  # a new ACL, for example, fires nothing
+
+
+class WatchTable:
+    """path -> connections, for each kind of watch."""
+
+    def __init__(self) -> None:
+        self._tables: tuple[Table[dict[int, None]], ...] = tuple(Table() for _ in Kind)
+        self._paths: dict[int, dict[str, int] | Table[int]] = {}
+        """connection -> path -> the kinds of its watches there, a bit for each.  A connection gets
+        a table when it has many: that takes the memory of three small dictionaries."""
+        self.count = 0
+        """How many watches there are in all tables."""
+        self.path_count = 0
+        """How many paths have a watch of any kind."""
+        self.pair_count = 0
+        """How many pairs there are of a connection and a path that it watches."""
+        self.told: dict[EventType, Summary] = {event: Summary() for event in _EVENTS}
+        """How many connections got each event; events without a watch are left out."""
+        self._spared: dict[int, None] = {}
+        """See `spare`."""
+
+    def add(self, kind: Kind, path: str, connection: int) -> None:
+        watchers = self._tables[kind].get(path)
+        if watchers is None:
+            if not self._is_watched(path):
+                self.path_count += 1
+            watchers = self._tables[kind][path] = {}
+        elif connection in watchers:
+            return
+        watchers[connection] = None
+        self.count += 1
+        held = self._paths.get(connection)
+        if held is None:
+            held = self._paths[connection] = {}
+        elif isinstance(held, dict) and len(held) >= PART:
+            held = self._paths[connection] = Table(held.items())
+        kinds = held.get(path) or 0
+        if not kinds:
+            self.pair_count += 1
+        held[path] = kinds | 1 << kind
+
+    def _is_watched(self, path: str) -> bool:
+        data, child, persistent, persistent_child, recursive = self._tables
+        return (
+            path in data
+            or path in child
+            or path in persistent
+            or path in persistent_child
+            or path in recursive
+        )
+
+    def add_persistent(self, path: str, connection: int) -> None:
+        self.add(Kind.PERSISTENT_DATA, path, connection)
+        self.add(Kind.PERSISTENT_CHILD, path, connection)
+
+    def remove(self, watcher_type: int, path: str, connection: int) -> bool:
+        """Remove the watches of that type; False if there was none."""
+        kinds = [kind for kind in _WATCHER_KINDS[watcher_type] if self._has(kind, path, connection)]
+        for kind in kinds:
+            self._drop(kind, path, connection)
+        return bool(kinds)
+
+    def contains(self, watcher_type: int, path: str, connection: int) -> bool:
+        return any(self._has(kind, path, connection) for kind in _WATCHER_KINDS[watcher_type])
+
+    def forget(self, connection: int, count: int = ALL) -> bool:
+        """Remove the watches of a closed connection, on at most `count` paths; returns whether none
+        is left."""
+        held = self._paths.get(connection)
+        if held is None:
+            return True
+        for path, kinds in list(islice(held.items(), count)):
+            for kind in _KINDS_OF[kinds]:
+                self._drop(kind, path, connection)
+        return connection not in self._paths
+
+    def paths_watched(self) -> Iterator[tuple[Kind, str, dict[int, None]]]:
+        """All watches, for tests."""
+        for kind in Kind:
+            for path, watchers in self._tables[kind].items():
+                yield kind, path, watchers
+
+    def watched_paths(self) -> Iterator[str]:
+        """Each watched path once.  The table may change during the iteration."""
+        for kind in Kind:
+            before = self._tables[:kind]
+            for path in self._tables[kind].visit():
+                if not before or not any(path in table for table in before):
+                    yield path
+
+    def watchers(self, path: str) -> list[int]:
+        """The connections that watch the path, each once."""
+        tables = [table[path] for table in self._tables if path in table]
+        if len(tables) == 1:
+            return list(tables[0])
+        return list(dict.fromkeys(chain.from_iterable(tables)))
+
+    def connections(self) -> list[int]:
+        """The connections that have a watch."""
+        return list(self._paths)
+
+    def paths_of(self, connection: int) -> Iterator[str]:
+        """The paths that a connection watches.
+
+        The table may change during the iteration; paths not watched any more are left out."""
+        held = self._paths.get(connection, {})
+        for path in list(held) if isinstance(held, dict) else held.visit():
+            if path in held:
+                yield path
+
+    def held_by(self, connection: int) -> dict[str, int]:
+        """path -> the kinds of a connection's watches there, for `restore`."""
+        return dict(self._paths.get(connection, {}).items())
+
+    def restore(self, connection: int, held: dict[str, int]) -> None:
+        for path, kinds in held.items():
+            for kind in _KINDS_OF[kinds]:
+                self.add(kind, path, connection)
+
+    def count_paths(self, connection: int) -> int:
+        """How many paths a connection watches."""
+        return len(self._paths.get(connection, ()))
+
+    @property
+    def connection_count(self) -> int:
+        return len(self._paths)
+
+    def trigger(self, changes: list[Change]) -> list[Firing]:
+        """The events for these changes, in their order; one-shot watches that fire are removed."""
+        firings: list[Firing] = []
+        if self.count:
+            for path, before, after in changes:
+                for kinds, event in _what_fires(before, after):
+                    self._fire(firings, kinds, path, event)
+        return firings
+
+    def _fire(
+        self, firings: list[Firing], kinds: tuple[Kind, ...], path: str, event: EventType
+    ) -> None:
+        told = self._find(kinds, path, event)
+        if told:
+            for kind in kinds:
+                if kind <= Kind.CHILD and path in self._tables[kind]:
+                    self._clear(kind, path)
+            for connection in told:
+                firings.append((connection, event, path))
+            self.told[event].add(len(told))
+
+    def _find(self, kinds: tuple[Kind, ...], path: str, event: EventType) -> dict[int, None]:
+        """The connections that get this event, each once."""
+        told: dict[int, None] = {}
+        for watchers in self._watchers_of(kinds, path, event):
+            told.update(watchers)
+        return told
+
+    def _watchers_of(
+        self, kinds: tuple[Kind, ...], path: str, event: EventType
+    ) -> list[dict[int, None]]:
+        """Those with a watch of these kinds on `path`, and with a recursive one on it or above."""
+        found: list[dict[int, None]] = []
+        for kind in kinds:
+            watchers = self._tables[kind].get(path)
+            if watchers:
+                found.append(watchers)
+        recursive = self._tables[Kind.RECURSIVE]
+        while recursive and event is not EventType.NODE_CHILDREN_CHANGED:
+            watchers = recursive.get(path)
+            if watchers:
+                found.append(watchers)
+            if path == "/":
+                break
+            path = paths.parent(path)
+        return found
+
+    # --- changes with many events: see `zkpy.replica.long_txns`
+
+    def _clear(self, kind: Kind, path: str) -> None:
+        for connection in self._tables[kind].pop(path) or {}:
+            self.count -= 1
+            self._unlist(connection, kind, path)
+        if not self._is_watched(path):
+            self.path_count -= 1
+
+    def _has(self, kind: Kind, path: str, connection: int) -> bool:
+        return connection in (self._tables[kind].get(path) or {})
+
+    def _drop(self, kind: Kind, path: str, connection: int) -> None:
+        watchers = self._tables[kind][path]
+        del watchers[connection]
+        if not watchers:
+            del self._tables[kind][path]
+            if not self._is_watched(path):
+                self.path_count -= 1
+        self.count -= 1
+        self._unlist(connection, kind, path)
+
+    def _unlist(self, connection: int, kind: Kind, path: str) -> None:
+        held = self._paths[connection]
+        left = held[path] & ~(1 << kind)
+        if left:
+            held[path] = left
+            return
+        del held[path]
+        self.pair_count -= 1
+        if not held:
+            del self._paths[connection]
