@@ -1,4 +1,4 @@
-# A server in a container: docs/operations/containers.md.  `docker build -f Containerfile -t zkpy .`
+# A server in a container: docs/guides/operations/containers.md.  `docker build -f Containerfile -t zkpy .`
 FROM debian:bookworm-slim AS build
 RUN apt-get update && apt-get install -y --no-install-recommends gcc libc6-dev python3-dev python3-venv
 COPY setup.py setup.cfg pyproject.toml README.md LICENSE /src/

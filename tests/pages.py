@@ -17,7 +17,7 @@ class Example:
     lines of zoo.cfg (`properties`), or else commands (`sh`)."""
 
     page: str
-    """Relative to the project, such as `docs/tls.md`."""
+    """Relative to the project, such as `docs/guides/operations/tls.md`."""
     line: int
     language: str
     text: str

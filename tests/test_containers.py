@@ -1,4 +1,4 @@
-"""The steps of the Containerfile in a plain Debian, and the files of docs/operations/containers.md.
+"""The steps of the Containerfile in a plain Debian, and the files of the page on containers.
 
 Debian's mmdebstrap makes the system, which needs root.  There is no C compiler in it: tests of the
 installation compile the core."""
@@ -29,12 +29,12 @@ def read_steps():
 
 
 def read_compose():
-    return yaml.safe_load(example("docs/operations/containers.md", "hostname: zk1"))
+    return yaml.safe_load(example("docs/guides/operations/containers.md", "hostname: zk1"))
 
 
 def read_kubernetes():
     """Kind -> object."""
-    text = example("docs/operations/containers.md", "kind: StatefulSet")
+    text = example("docs/guides/operations/containers.md", "kind: StatefulSet")
     return {each["kind"]: each for each in yaml.safe_load_all(text)}
 
 
@@ -101,7 +101,7 @@ def test_the_steps_of_the_containerfile_make_a_server(tmp_path):
         "echo 1 |": "echo 1 >/one;",
         "/dev/stdin": "/one",
     }
-    system.run(example("docs/operations/service.md", "useradd", settle))
+    system.run(example("docs/guides/operations/service.md", "useradd", settle))
     assert (system.root / "var/lib/zkpy/myid").read_text() == "1\n"
 
 

@@ -14,7 +14,7 @@ PAGES = [path for path in project_files() if path.suffix == ".md"]
 CODE = [path for path in project_files() if path.suffix in (".py", ".sh", "")]
 LINK = re.compile(r"\]\((?!https?:)([^)#]*)(?:#([^)]*))?\)")
 FILE_NAMED = re.compile(r"`([\w./]+\.py)`")
-PAGE_NAMED = re.compile(r"\bdocs/[\w/]+\.md\b")
+PAGE_NAMED = re.compile(r"\bdocs/[\w/-]+\.md\b")
 RULE_NAMED = re.compile(r"\b(?:rules? |Violation\(\")([ACD][0-9]+)((?:(?:, | and )[ACD][0-9]+)*)")
 RULE_TOLD = re.compile(r"^- \*\*([CK][0-9]+)\*\* ", re.MULTILINE)
 

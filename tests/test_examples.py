@@ -28,35 +28,35 @@ RUN_ELSEWHERE = {
     "README.md: scripts/serve": "tests/test_packaging.py",
     "README.md: pip install .": "tests/test_packaging.py",
     "README.md: KazooClient": "tests/recipes/test_docs.py",
-    "docs/recipes/": "tests/recipes/test_docs.py",
-    "docs/calls.md: opentelemetry-instrument": "tests/programs/test_calls.py",
-    "docs/calls.md: import": "tests/recipes/calls/test_docs.py",
-    "docs/etcd.md: snapshot save": "tests/programs/test_etcd.py",
-    "docs/moving.md: --dry-run": "tests/cli/test_transfer.py",
-    "docs/moving.md: zkpy migrate": "tests/moving/run.py",
-    "docs/moving.md: --keep-sessions": "tests/moving/run.py",
-    "docs/operations/authentication.md: apt-get install": "tests/kerberos/install.py",
-    "docs/operations/authentication.md: Krb5LoginModule": "tests/kerberos/test_clients.py",
-    "docs/operations/authentication.md: QuorumServer": "tests/server/members/test_member_logins.py",
-    "docs/operations/ensemble.md: zkpy ensemble": "tests/cli/test_ensemble.py",
-    "docs/operations/members.md: --dry-run": "tests/cli/test_reconfig.py",
-    "docs/reliability.md: zkpy simulate": "tests/cli/test_simulate.py",
-    "docs/services.md: zkpy register": "tests/cli/test_register.py",
+    "docs/guides/recipes/": "tests/recipes/test_docs.py",
+    "docs/guides/programs/calls.md: opentelemetry-instrument": "tests/programs/test_calls.py",
+    "docs/guides/programs/calls.md: import": "tests/recipes/calls/test_docs.py",
+    "docs/reference/etcd.md: snapshot save": "tests/programs/test_etcd.py",
+    "docs/guides/moving/zookeeper.md: --dry-run": "tests/cli/test_transfer.py",
+    "docs/guides/moving/zookeeper.md: zkpy migrate": "tests/moving/run.py",
+    "docs/guides/moving/zookeeper.md: --keep-sessions": "tests/moving/run.py",
+    "docs/guides/operations/authentication.md: apt-get install": "tests/kerberos/install.py",
+    "docs/guides/operations/authentication.md: Krb5LoginModule": "tests/kerberos/test_clients.py",
+    "authentication.md: QuorumServer": "tests/server/members/test_member_logins.py",
+    "docs/guides/operations/ensemble.md: zkpy ensemble": "tests/cli/test_ensemble.py",
+    "docs/guides/operations/members.md: --dry-run": "tests/cli/test_reconfig.py",
+    "docs/explanations/reliability.md: zkpy simulate": "tests/cli/test_simulate.py",
+    "docs/guides/programs/services.md: zkpy register": "tests/cli/test_register.py",
     "README.md: zkpy run": "tests/cli/test_run.py",
-    "docs/testing.md: zkpy run": "tests/cli/test_run.py",
-    "docs/testing.md: ": "tests/test_packaging.py",
+    "docs/guides/programs/testing.md: zkpy run": "tests/cli/test_run.py",
+    "docs/guides/programs/testing.md: ": "tests/test_packaging.py",
     ": zkpy serve -D": "tests/test_examples.py",
 }
 """Page and part of an example -> the test that runs it, or does the same."""
 NOT_RUN = {
-    "docs/integrations.md: consul-template": "no registry of CI has this program",
-    "docs/integrations.md: {{- range": "no registry of CI has consul-template",
-    "docs/integrations.md: etcd3:": "tests/programs/test_patroni.py has the whole file",
-    "docs/operations/containers.md: docker": "CI has no engine for containers",
-    "docs/operations/service.md: [Unit]": "CI has no systemd",
-    "docs/services.md: [Service]": "CI has no systemd",
-    "docs/performance.md: scripts/bench": "it measures for minutes",
-    "docs/testing.md: runs-on": "GitHub runs it",
+    "docs/guides/programs/integrations.md: consul-template": "no registry of CI has this program",
+    "docs/guides/programs/integrations.md: {{- range": "no registry of CI has consul-template",
+    "integrations.md: etcd3:": "tests/programs/test_patroni.py has the whole file",
+    "docs/guides/operations/containers.md: docker": "CI has no engine for containers",
+    "docs/guides/operations/service.md: [Unit]": "CI has no systemd",
+    "docs/guides/programs/services.md: [Service]": "CI has no systemd",
+    "docs/explanations/performance.md: scripts/bench": "it measures for minutes",
+    "docs/guides/programs/testing.md: runs-on": "GitHub runs it",
 }
 SHOWN = ("text", "mermaid")
 """Languages of what is shown, not typed."""
@@ -188,17 +188,17 @@ def machine(tmp_path_factory):
         )
         assert done.returncode == 0, f"{text}\n{done.stdout}"
 
-    run(example("docs/tls.md", "openssl req"))
-    run(example("docs/tls.md", "install -o"))
-    users = example("docs/operations/authentication.md", "user_jane")
+    run(example("docs/guides/operations/tls.md", "openssl req"))
+    run(example("docs/guides/operations/tls.md", "install -o"))
+    users = example("docs/guides/operations/authentication.md", "user_jane")
     (home / "etc" / "jaas.conf").write_text(users)
     settings = (
         "snapCount=10\nadmin.enableServer=true\nadmin.serverPort=8080\n",
         "etcdPort=2379\ncatalogPort=8500\ncatalogDnsPort=8600\n",
-        example("docs/tls.md", "secureClientPort=2281"),
-        example("docs/operations/authentication.md", "authProvider.1"),
-        example("docs/operations/health.md", "metricsProvider"),
-        example("docs/operations/members.md", "superDigest"),
+        example("docs/guides/operations/tls.md", "secureClientPort=2281"),
+        example("docs/guides/operations/authentication.md", "authProvider.1"),
+        example("docs/guides/operations/health.md", "metricsProvider"),
+        example("docs/guides/operations/members.md", "superDigest"),
     )
     more = put_in_place("".join(settings))
     with RealServer(home, more=more, port=ports[2181]) as server:

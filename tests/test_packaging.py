@@ -143,7 +143,7 @@ def test_server_runs_the_program_of_the_readme(installed, tmp_path):
 
 
 def test_examples_of_the_testing_page_pass_under_tox(checkout, tmp_path):
-    page = (ROOT / "docs" / "testing.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs/guides/programs/testing.md").read_text(encoding="utf-8")
     files = dict(NAMED_FILE.findall(page))
     for name, text in files.items():
         (tmp_path / name).write_text(text.replace("/src/zkpy", str(checkout)))

@@ -1,4 +1,4 @@
-"""The commands of docs/tls.md make certificates that strict clients accept."""
+"""The commands of docs/guides/operations/tls.md make certificates that strict clients accept."""
 
 import socket
 import ssl
@@ -14,7 +14,7 @@ from tests.pages import example
 def made(tmp_path_factory):
     """What the page's first block of commands leaves."""
     directory = tmp_path_factory.mktemp("tls")
-    block = example("docs/tls.md", "openssl req")
+    block = example("docs/guides/operations/tls.md", "openssl req")
     subprocess.run(["sh", "-e"], input=block, text=True, cwd=directory, check=True, timeout=60)
     return directory
 

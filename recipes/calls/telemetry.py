@@ -8,7 +8,8 @@ Each attempt is a span, with the instance (`zkpy.calls.instance`) and why it was
 earlier name), `server.address`, `server.port`, the method, the status and `error.type`.
 
 The instrumentation of httpx would add the same again, so it is off during an attempt. Those of
-requests and aiohttp see the call from outside: docs/calls.md says how to exclude services there.
+requests and aiohttp see the call from outside: docs/guides/programs/calls.md says how to exclude
+services there.
 """
 
 from contextvars import Token

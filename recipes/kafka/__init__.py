@@ -11,7 +11,7 @@ with Kafka's brokers, tools and consumers.  Kafka's log and its replication are 
     producer           ClusterView, choose
     consumer           Consumer; in group, the data and decisions of its group
 
-docs/recipes/kafka.md lists the guarantees and their limits.  Besides:
+docs/guides/recipes/kafka.md lists the guarantees and their limits.  Besides:
 
 - Each change makes all consumers of a group recompute the assignment.  `calm_s` combines several
   changes.

@@ -7,7 +7,7 @@
         guard.set("/reports/last", report.name)    # refused unless the lock is still held
 
 Each contender has an ephemeral sequential node (`names.py`), and waits for the one before it
-(`turn.py`).  docs/recipes/locks.md lists the guarantees and their limits.
+(`turn.py`).  docs/guides/recipes/locks.md lists the guarantees and their limits.
 """
 
 from collections.abc import Mapping

@@ -35,7 +35,7 @@ WITHOUT_SAMPLES = (
     "node_children_watch_count node_created_watch_count node_deleted_watch_count "
     "observer_sync_time unavailable_time"
 ).split()
-"""Summaries of which only count and sum are kept; docs/metrics.md says so."""
+"""Summaries of which only count and sum are kept; docs/reference/metrics.md says so."""
 
 
 def registered():

@@ -12,9 +12,12 @@ from zkpy.config import files, ignored, parse, read_properties
 from zkpy.config.given import MEMBER
 
 DOCS = Path(__file__).parents[2] / "docs"
-CONFIGURATION = (DOCS / "configuration.md").read_text(encoding="utf-8")
+CONFIGURATION = (DOCS / "reference/configuration.md").read_text(encoding="utf-8")
 EFFECT, NO_EFFECT = CONFIGURATION.partition("## Keys that have no effect")[::2]
-OTHERS = [(DOCS / name).read_text("utf-8") for name in ("tls.md", "etcd.md", "services/consul.md")]
+OTHERS = [
+    (DOCS / name).read_text("utf-8")
+    for name in ("guides/operations/tls.md", "reference/etcd.md", "reference/consul.md")
+]
 _KEYS = r"(`[^`]+`(?:, `[^`]+`)*)"
 ROWS = (
     re.compile(rf"^\| {_KEYS} \| (.+?) \| .*\|$", re.MULTILINE),

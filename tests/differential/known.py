@@ -1,7 +1,7 @@
 """Intended differences, each matched as narrowly as possible, with its reason.
 
-`docs/differences.md` describes them for users.  A difference that leaves different state on the
-two servers needs a `mend`; without one, the generator must avoid it (see its rules).
+`docs/reference/differences.md` describes them for users.  A difference that leaves different state
+on the two servers needs a `mend`; without one, the generator must avoid it (see its rules).
 
 zkpy also does what ZooKeeper does where its documentation is silent:
 

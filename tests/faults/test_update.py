@@ -78,7 +78,7 @@ def find_offered(source, modules):
 @pytest.mark.parametrize("older", find_older_releases()[:1], indirect=True)
 def test_programs_of_the_older_release_find_what_they_name(older):
     """Parameters keep their names and places, and new ones are optional."""
-    pages = (older / "docs" / "recipes").glob("*.md")
+    pages = (older / "docs").rglob("recipes/*.md")
     documented = "".join(page.read_text(encoding="utf-8") for page in pages)
     modules = sorted(set(re.findall(r"^from (recipes\.\w+) import", documented, re.MULTILINE)))
     assert len(modules) >= 10

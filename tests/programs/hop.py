@@ -1,8 +1,8 @@
 """One program in a chain of calls: `python hop.py SERVERS PORT NAME [CLIENT NEXT]`.
 
 It registers as the service NAME. Each request to it makes it call the service NEXT, and ends with
-the names of all services behind it. It has nothing of OpenTelemetry but what docs/calls.md shows,
-and the instrumentation of its own server.
+the names of all services behind it. It has nothing of OpenTelemetry but what
+docs/guides/programs/calls.md shows, and the instrumentation of its own server.
 """
 
 import contextlib

@@ -21,7 +21,7 @@ def test_haproxy_balances_over_the_instances_that_dns_names(tmp_path, catalog, c
     (port,) = free_ports(1)
     config = tmp_path / "haproxy.cfg"
     changes = {":8090": f"{HOST}:{port}", "8600": str(catalog.dns_port)}
-    lines = example("docs/integrations.md", "resolvers zkpy", changes)
+    lines = example("docs/guides/programs/integrations.md", "resolvers zkpy", changes)
     config.write_text(DEFAULTS + lines)
 
     def answers():

@@ -2,7 +2,8 @@
 
     scripts/test -e programs -- tests/programs/test_nginx.py -s
 
-also prints what docs/integrations.md tells: how many requests failed, and when nginx had followed.
+also prints what docs/guides/programs/integrations.md tells: how many requests failed, and when
+nginx had followed.
 """
 
 from contextlib import ExitStack
@@ -16,8 +17,8 @@ from zkpy.testing.realserver import HOST, free_ports
 
 pytestmark = [pytest.mark.slow, pytest.mark.served]
 CONFIG = "daemon off; pid nginx.pid; events {} http { access_log off; %s }"
-BY_SRV = example("docs/integrations.md", "server service.consul")
-BY_ADDRESS = example("docs/integrations.md", "set $orders")
+BY_SRV = example("docs/guides/programs/integrations.md", "server service.consul")
+BY_ADDRESS = example("docs/guides/programs/integrations.md", "set $orders")
 
 
 @pytest.mark.parametrize(

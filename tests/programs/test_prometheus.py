@@ -18,7 +18,7 @@ QUICKLY = """\
 
 def test_prometheus_scrapes_services_until_they_deregister(tmp_path, catalog, client):
     changes = {"localhost:8500": catalog.address, "localhost:8080": catalog.address}
-    lines = example("docs/integrations.md", "scrape_configs", changes)
+    lines = example("docs/guides/programs/integrations.md", "scrape_configs", changes)
     with (
         site(tmp_path, "one") as instance,
         prometheus(tmp_path, lines + QUICKLY) as server,

@@ -23,7 +23,7 @@ def test_traefik_routes_to_the_instances_that_are_registered(tmp_path, catalog, 
     (port,) = free_ports(1)
     config = tmp_path / "traefik.yml"
     changes = {"localhost:8500": catalog.address}
-    lines = example("docs/integrations.md", "consulCatalog", changes)
+    lines = example("docs/guides/programs/integrations.md", "consulCatalog", changes)
     config.write_text(CONFIG.format(host=HOST, port=port) + lines)
 
     def answers():

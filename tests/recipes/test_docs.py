@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
-PAGES = ROOT / "docs" / "recipes"
+PAGES = ROOT / "docs/guides/recipes"
 EXAMPLE = re.compile(r"^```python\n(.*?)^```$", re.DOTALL | re.MULTILINE)
 HOSTS = "zk1:2181,zk2:2181,zk3:2181"
 """The ensemble of an example that connects by itself."""

@@ -427,7 +427,7 @@ def test_too_large_value_of_kazoo_does_not_block_the_others(connect, root, caplo
 
 def test_kazoos_queues_lose_and_repeat_items(connect, proxy, root):
     """The reason why this package has its own queue: one item lost, one put twice
-    (docs/recipes/queue.md lists all effects)."""
+    (docs/guides/recipes/queue.md lists all effects)."""
     client = connect(proxy.hosts)
     plain = KazoosQueue(client, f"{root}/plain")
     plain.put(b"x")

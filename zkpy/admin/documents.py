@@ -4,7 +4,7 @@ In: a `ServerView`.  Out: the document in pieces of bytes.  Long tables (watches
 connections) are read and encoded while the pieces are asked for, so that a server with a
 million watches serves its clients in between.
 
-Where the answers differ from ZooKeeper's, besides what docs/administration.md says:
+Where the answers differ from ZooKeeper's, besides what docs/reference/administration.md says:
 
     configuration          data_dir without version-2; the backlog in force, not -1
     dump                   times in ms of the wall clock, not since boot

@@ -52,9 +52,9 @@ OTHER_HOST: Final = (
 )
 UNBUILT: Final = {
     ("snapshot", "snap"): "zkpy does not have this command: `zkpy export` backs up a running "
-    "server, see docs/operations/backup.md",
+    "server, see docs/guides/operations/backup.md",
     ("restore", "rest"): "zkpy does not have this command: `zkpy import` restores a backup while "
-    "the server is stopped, see docs/operations/backup.md",
+    "the server is stopped, see docs/guides/operations/backup.md",
     ("set_trace_mask", "stmk"): "zkpy has no trace log, and so no mask to set",
     ("observer_connection_stat_reset", "orst"): "zkpy has no figures of observers' connections",
 }

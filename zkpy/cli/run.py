@@ -34,8 +34,9 @@ def run(log: str | None, command: tuple[str, ...]) -> None:
     """Run COMMAND with a server on a free port, and exit with its code.
 
     The server's address is in the environment: ZOOKEEPER_HOSTS=127.0.0.1:PORT, ETCDCTL_ENDPOINTS
-    for etcd's clients, CONSUL_HTTP_ADDR for Consul's, and other names that docs/testing.md lists.
-    Its data is deleted in the end. Suites that use kazoo.testing need no Java.
+    for etcd's clients, CONSUL_HTTP_ADDR for Consul's, and other names that
+    docs/guides/programs/testing.md lists. Its data is deleted in the end. Suites that use
+    kazoo.testing need no Java.
     """
     if log is not None and not os.access(os.path.dirname(log) or ".", os.W_OK):
         refuse(f"--log {log}: cannot write there")

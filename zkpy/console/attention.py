@@ -230,7 +230,8 @@ def _protection(facts: Facts) -> Iterator[Notice]:
         yield Notice(
             NOTE,
             "This server does not make other members authenticate.",
-            "Keep their ports behind a firewall, or set sslQuorum=true: see docs/tls.md.",
+            "Keep their ports behind a firewall, or set sslQuorum=true: "
+            "see docs/guides/operations/tls.md.",
         )
 
 

@@ -1,5 +1,5 @@
-"""Test tools that ship with zkpy: real servers for the tests of other programs (docs/testing.md),
-and the simulator of whole ensembles.
+"""Test tools that ship with zkpy: real servers for the tests of other programs
+(docs/guides/programs/testing.md), and the simulator of whole ensembles.
 
     from zkpy.testing import Server
 

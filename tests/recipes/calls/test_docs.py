@@ -1,4 +1,4 @@
-"""The examples of docs/calls.md, run from top to bottom against real instances."""
+"""The examples of docs/guides/programs/calls.md, run from top to bottom against real instances."""
 
 import contextlib
 import json
@@ -32,7 +32,7 @@ def test_examples_of_the_page_run(connect, root, greeter):
     client = connect()
     client.ensure_path(root)
     client.chroot = root
-    page = ROOT / "docs" / "calls.md"
+    page = ROOT / "docs/guides/programs/calls.md"
     with sites("a", "b") as found, contextlib.ExitStack() as stack:
         grpc_instance = ServiceInstance("greeter", "127.0.0.1", greeter)
         for each in [grpc_instance, *[each.instance for each in found]]:

@@ -1,9 +1,9 @@
-"""The example in docs/recipes/kafka.md runs unchanged but for the address."""
+"""The example in docs/guides/recipes/kafka.md runs unchanged but for the address."""
 
 import re
 from pathlib import Path
 
-PAGE = Path(__file__).resolve().parents[3] / "docs" / "recipes" / "kafka.md"
+PAGE = Path(__file__).resolve().parents[3] / "docs/guides/recipes/kafka.md"
 
 
 def test_example_runs(place):

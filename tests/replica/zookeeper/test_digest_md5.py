@@ -123,7 +123,7 @@ REFUSED = {
     "nobody's secret": (respond(begin()[1], "", ""), "unknown user"),
     "another authzid": (respond(begin()[1], authzid="super"), "another user"),
     "an empty authzid": (respond(begin()[1], authzid=""), "another user"),
-    # ZooKeeper 3.9.5 makes of this one the user super: see docs/differences.md.
+    # ZooKeeper 3.9.5 makes of this one the user super: see docs/reference/differences.md.
     "another authzid of a principal": (
         respond(begin()[1], "bob@EXAMPLE.ORG", authzid="super"),
         "another user",

@@ -155,7 +155,7 @@ def replace(servers, admin, traffic):
 
 
 def test_a_server_without_a_server_line_grows_to_three(servers):
-    """The steps of docs/operations/members.md, for data that began with clientPort alone."""
+    """The steps of docs/guides/operations/members.md, for data that began with clientPort alone."""
     first = servers.all[1]
     first.write_files("")
     (first.data / "myid").unlink()

@@ -528,7 +528,7 @@ def find_route(query: Query) -> tuple[Route, str]:
 
 _ABSENT: Final = {
     "acl": "access is governed by ZooKeeper's ACLs and digest users",
-    "agent": "there are no agents: see the list of requests in docs/services/consul.md",
+    "agent": "there are no agents: see the list of requests in docs/reference/consul.md",
     "config": "there is no service mesh",
     "connect": "there is no service mesh",
     "coordinate": "there is no gossip, and so no coordinates",
@@ -536,14 +536,14 @@ _ABSENT: Final = {
     "event": "there is no gossip, and so no events",
     "operator": "use zkpy's own commands",
     "query": "there are no prepared queries",
-    "snapshot": "back up the data directory: see docs/operations/backup.md",
+    "snapshot": "back up the data directory: see docs/guides/operations/backup.md",
 }
 
 
 def missing(path: str) -> Refusal:
     why = _ABSENT.get(path.partition("/")[0])
     if why is None:
-        return Refusal(404, "no such page: see docs/services/consul.md")
+        return Refusal(404, "no such page: see docs/reference/consul.md")
     # Many clients read 404 as "there is no such entry".
     return Refusal(501, f"zkpy does not have /v1/{path[:100]}: {why}")
 
