@@ -28,41 +28,56 @@ def buffer(low: int) -> Callable[[str], int | Corrected]:
 @attrs.define(frozen=True)
 class Limits:
     tick_ms: int = key("tickTime", config_values.ms, "2000")
-    """ZooKeeper's unit of time.  A zoo.cfg that does not set it means 3000."""
+    """The unit of time, in milliseconds, from which session timeouts, `initLimit` and `syncLimit`
+    are calculated. A server that runs without a zoo.cfg uses 2000."""
     init_ticks: int = key("initLimit", config_values.whole(0, unit="ticks"), "10")
+    """The time, in ticks, that a follower has to connect to a new leader and synchronise with it.
+    An ensemble needs at least 1."""
     sync_ticks: int = key("syncLimit", config_values.whole(0, unit="ticks"), "5")
+    """The time, in ticks, after which the leader and a follower give up a silent connection between
+    them. An ensemble needs at least 1."""
     session_timeout_min_ms: int = 4000
     session_timeout_max_ms: int = 40000
     frame_bytes_max: int = key("jute.maxbuffer", buffer(1), "1048575", option=True)
-    """A longer request closes its connection."""
+    """The largest request of a ZooKeeper client, in bytes, and so the limit for the data of a
+    znode. A larger request closes the connection, but not the session. The maximum is 48 MiB."""
     entry_bytes_max: int = 0xFFFFF + 0xFFFFF
     """A transaction above this is refused (`jute.maxbuffer` plus `jute.maxbuffer.extrasize`)."""
     connections_per_address_max: int = key("maxClientCnxns", config_values.bound, "60")
-    """0 means no limit, here and in the next line."""
+    """The number of connections that ZooKeeper's clients may have from one address. 0 means no
+    limit."""
     connections_max: int = key("maxCnxns", config_values.bound, "0")
+    """The number of connections that ZooKeeper's clients may have to this server in total. 0 means
+    no limit."""
     handshake_ms: int = key("nio.sessionlessCnxnTimeout", config_values.ms, "10000")
-    """How long a connection may go without a ConnectRequest."""
+    """The time, in milliseconds, in which a new connection must complete its handshake, including
+    that of TLS. After that, the server closes it."""
     tls_handshakes_max: int = key(
         "netty.server.outstandingHandshake.limit",
         config_values.bound,
         "250",
         also="outstandingHandshake.limit",
     )
-    """TLS handshakes at a time; 0 means no limit."""
+    """The number of TLS handshakes that may be in progress at once. The server closes further new
+    connections. 0 means no limit."""
     tls_detection_ms: int = key("ssl.handshakeDetectionTimeoutMillis", config_values.ms, "5000")
-    """How long a connection may send nothing on a port that accepts both TLS and plain
-    connections."""
+    """The time, in milliseconds, for which a new connection may be silent on a port that accepts
+    both TLS and plain connections."""
     connect_tokens_max: int = key(
         "connection_throttle_tokens", config_values.count, "0", also="connectionMaxTokens"
     )
-    """Sessions that may connect at once; 0 means no limit."""
+    """Limits the rate at which ZooKeeper's clients connect. Each handshake takes a token from a
+    bucket of this size, and is refused when the bucket is empty. 0 means no limit."""
     connect_fill_ms: int = key(
         "connection_throttle_fill_time", config_values.ms, "1", also="connectionTokenFillTime"
     )
+    """The interval, in milliseconds, at which the server adds tokens to the bucket of
+    `connection_throttle_tokens`."""
     connect_fill_count: int = key(
         "connection_throttle_fill_count", config_values.tokens, "1", also="connectionTokenFillCount"
     )
-    """Tokens added each `connect_fill_ms`."""
+    """The number of tokens that the server adds to the bucket of `connection_throttle_tokens` in
+    each interval."""
     identities_max: int = 128
     """Identities of one connection; each ACL check compares all of them."""
     identity_bytes_max: int = 16 * 1024
@@ -72,7 +87,8 @@ class Limits:
     outstanding_max: int = key(
         "globalOutstandingLimit", config_values.raised(1, "requests"), "1000"
     )
-    """Writes in flight at which clients have to wait."""
+    """The number of writes that may be in progress at once. Beyond it, the server pauses reading
+    from clients, and drops no request. The minimum is 1."""
     outstanding_bytes_max: int = 8 * 1024 * 1024
     """Size of all writes in flight together; further writes wait."""
     share_bytes_max: int = 1024 * 1024
@@ -84,24 +100,30 @@ class Limits:
     container_check_ms: int = key(
         "znode.container.checkIntervalMs", config_values.ms, "60000", option=True
     )
-    """Time between two searches for empty containers."""
+    """The interval, in milliseconds, at which the leader looks for empty container znodes and
+    expired TTL znodes, and deletes them."""
     container_removals_max: int = key(
         "znode.container.maxPerMinute", config_values.whole(1), "10000", option=True
     )
-    """Containers and TTL znodes removed per search."""
+    """The number of empty container znodes and expired TTL znodes that the leader deletes in one
+    check."""
     container_never_used_ms: int = key(
         "znode.container.maxNeverUsedIntervalMs", config_values.bound, "0", option=True
     )
-    """Age at which a container that never had children is removed; 0: never."""
+    """The age, in milliseconds, at which the leader deletes a container znode that has never had a
+    child. With 0, such a znode stays."""
     ephemerals_at_once: int = 500
     """A session with more of them ends in several transactions (`replica.leader.session_ends`)."""
     operations_at_once: int = 1000
     """A multi with more of them is checked and applied in parts, with other clients served in
     between: about 5 ms for each part.  Where clients watch, half as many are applied so."""
     snap_entries: int = key("snapCount", config_values.raised(2, "transactions"), "100000")
-    """Entries between snapshots (each server draws a number from half of it on)."""
+    """The server takes a snapshot after at most this number of transactions. Each member picks a
+    random number between half of it and all of it, so that members do not take snapshots at the
+    same time. The minimum is 2."""
     snap_bytes: int = key("snapSizeLimitInKb", config_values.snapshot_size, "262144")
-    """Log bytes between snapshots, which a start has to read again."""
+    """The server also takes a snapshot when the log has grown by this number of kilobytes, which
+    bounds the time of a restart. 0 means no limit. ZooKeeper's default is 4 GB."""
     snapshot_slice_nodes: int = 400
     """Znodes encoded in one pass while a snapshot is made."""
     batch_ms: int = 4

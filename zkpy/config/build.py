@@ -113,11 +113,19 @@ class _Shared:
     """Keys that set a limit together with others."""
 
     session_min_ms: int = key("minSessionTimeout", whole(-1, unit="milliseconds"), "-1")
+    """The shortest session timeout, in milliseconds, that the server grants a ZooKeeper client. -1
+    means 2 ticks."""
     session_max_ms: int = key("maxSessionTimeout", whole(-1, unit="milliseconds"), "-1")
+    """The longest session timeout, in milliseconds, that the server grants a ZooKeeper client. -1
+    means 20 ticks."""
     extra_bytes: int | None = key("jute.maxbuffer.extrasize", buffer(0))
+    """The number of bytes by which a write may exceed `jute.maxbuffer` once the server has added
+    its own fields. Without this key, the margin equals `jute.maxbuffer`."""
     requests_max: int = key(
         "request_throttle_max_requests", bound, "0", also="requestThrottleLimit"
     )
+    """A second limit on the writes in progress. The smaller of this key and
+    `globalOutstandingLimit` applies. 0 means no second limit."""
 
 
 def _read_limits(config: Config) -> Limits:

@@ -54,41 +54,65 @@ def count_cores() -> int:
 @attrs.define(frozen=True)
 class Config:
     data_dir: str = key("dataDir", parse_directory, unset="")
+    """The directory in which the server stores its data. This key is required. zkpy has its own
+    format and refuses a directory with ZooKeeper's data. See docs/guides/moving/zookeeper.md."""
     log_dir: str = key("dataLogDir", parse_directory, unset="")
-    """The data directory, if that is not set."""
+    """A separate directory for the transaction log, usually on a disk of its own. Without this key,
+    the log is in `dataDir`."""
     client: ClientAddress | None = listen("clientPort", "clientPortAddress")
-    """None if clients are served over TLS alone."""
+    """The port and the address on which the server listens for ZooKeeper's clients. Without an
+    address, it listens on all addresses. The port is required, unless `secureClientPort` is set or
+    the server's own `server.N` line ends with a client port."""
     limits: Limits = attrs.field(factory=Limits)
     secure: ClientAddress | None = listen("secureClientPort", "secureClientPortAddress")
-    """For connections over TLS."""
+    """The port and the address on which the server listens for ZooKeeper's clients over TLS.
+    Without an address, it listens on all addresses. See docs/guides/operations/tls.md."""
     tls: Tls | None = None
     """TLS for clients."""
     port_unification: bool = key("client.portUnification", config_values.system_property, "false")
-    """`clientPort` accepts TLS, too."""
+    """If true, `clientPort` accepts TLS connections as well as plain ones."""
     listen_backlog: int = key("clientPortListenBacklog", config_values.backlog, "1024")
+    """The number of new connections that the kernel queues until the server accepts them."""
     tcp_keepalive: bool = key("clientTcpKeepAlive", config_values.system_property, "false")
+    """If true, the server switches TCP keepalive on for the connections of ZooKeeper's clients."""
     readers: int = key("readers", parse_readers, "0")
-    """Processes that answer reads; 0: the server is one process."""
+    """The number of extra processes that answer reads, from 0 to 63. `auto` starts one for each
+    core, and none on a machine with one core. With 0, the server is a single process. See
+    docs/guides/operations/readers.md."""
     four_letter_words: tuple[str, ...] = key("4lw.commands.whitelist", config_values.words, "srvr")
-    """The words that the server answers; `*` for all."""
+    """The four-letter words that the server answers, separated by commas. `*` allows all words, and
+    `srvr` is always allowed. See docs/reference/administration.md."""
     access: Access = attrs.field(factory=Access)
     admin: Admin = attrs.field(factory=Admin)
     catalog: Catalog = attrs.field(factory=Catalog)
     etcd: Etcd = attrs.field(factory=Etcd)
 
     data_dir_autocreate: bool = key("datadir.autocreate", config_values.system_property, "true")
+    """If true, the server creates `dataDir` and `dataLogDir` when they are missing. If false, it
+    refuses to start without them, which protects against a wrong path or a disk that is not
+    mounted."""
     segment_bytes: int = key("preAllocSize", config_values.raised(64, "kilobytes", 1024), "65536")
-    """The size of a log file."""
+    """The size of each file of the transaction log, in kilobytes. The minimum is 64."""
     sync_warning_ms: int = key(
         "fsync.warningthresholdms", config_values.at_least(1, "milliseconds"), "1000"
     )
-    """A slower sync brings a warning."""
+    """The server logs a warning when a write to the transaction log takes longer than this number
+    of milliseconds."""
     autopurge: bool = key("autopurge.purgeInterval", config_values.purge_interval, "1")
+    """With a positive value, the server deletes old snapshots and log files after each snapshot.
+    The number itself does not matter, whereas ZooKeeper reads it as hours. With 0 or less, the
+    server keeps all files."""
     snapshots_retained: int = key("autopurge.snapRetainCount", config_values.raised(3), "3")
+    """The number of snapshots that the server keeps, together with the log since the oldest of
+    them. The minimum is 3."""
     audit: bool = key("audit.enable", config_values.protection, "false")
-    """The server logs the changes that clients ask for, with their identities."""
+    """If true, the server logs each change that a client requests, with the client's identity. See
+    docs/guides/operations/audit.md."""
     extended_types: bool = key("extendedTypesEnabled", config_values.system_property, "false")
+    """If true, clients may create znodes with a time to live (TTL)."""
     enforce_quota: bool = key("enforceQuota", config_values.system_property, "false")
+    """If true, the server refuses a write that would exceed a hard quota of its znode. If false, it
+    only logs a warning."""
 
     server_id: int | None = None
     """From `myid`; None without that file, which only a server alone can do without."""
@@ -96,7 +120,8 @@ class Config:
     """The members as the files name them; those in the log win (`zkpy.server.members.connections`).
     Empty for a server alone."""
     observer: bool = key("peerType", parse_role, "participant")
-    """The role in the server's own line wins."""
+    """The role of this server: `participant` (a voter) or `observer`. If the server's own
+    `server.N` line names another role, that line wins."""
     members_tls: Tls | None = None
     """TLS between members."""
     members_access: MembersAccess = attrs.field(factory=MembersAccess)
@@ -104,32 +129,53 @@ class Config:
     """For the admin server and the catalog; None if they take plain HTTP alone."""
     metrics_tls: Tls | None = None
     ssl_quorum: bool = key("sslQuorum", config_values.flag, "false")
-    """Links with other members begin with TLS."""
+    """If true, members connect to each other over TLS and check each other's certificates. See
+    docs/guides/operations/tls.md."""
     members_unified: bool = key("portUnification", config_values.flag, "false")
-    """Links without TLS are accepted, too, while an ensemble changes over."""
+    """If true, this member accepts connections and votes from other members both with and without
+    protection. Set it only while you switch a running ensemble to TLS."""
     election_key_file: str | None = key("electionKeyFile", config_values.string)
-    """Keys that sign the members' election datagrams."""
+    """A file with a secret of at least 16 bytes, the same on all members. Members sign their votes
+    with it and ignore unsigned votes. Votes travel over UDP, which TLS does not cover. See
+    docs/guides/operations/tls.md."""
     election_algorithm: int = key("electionAlg", config_values.election, "3")
+    """The election algorithm. The server accepts only 3, as ZooKeeper does."""
     quorum_on_all_addresses: bool = key("quorumListenOnAllIPs", config_values.flag, "false")
-    """Listen on all addresses; the host in this server's line is only for the other members."""
+    """If true, the server listens for other members on all its addresses. Set it when the host in
+    its own `server.N` line is not an address of the machine, as behind NAT or in a container."""
     ensemble_autocreate: bool = key("db.autocreate", config_values.system_property, "true")
-    """Whether servers without data may form a new ensemble."""
+    """Decides when servers without data create a new ensemble. If the key is not set, they wait
+    until all voters are present, so an absent server's data cannot be overlooked. With `true`, a
+    majority of empty servers is enough, as in ZooKeeper. With `false`, empty servers only join an
+    existing ensemble, unless you run `zkpy init` on a majority of them. See
+    docs/guides/operations/ensemble.md."""
     reconfig_enabled: bool = key("reconfigEnabled", config_values.flag, "false")
-    """The members may change, and their addresses come from the log."""
+    """If true, `zkpy reconfig` changes the members while the ensemble runs, and editing the
+    `server.N` lines no longer changes them. See docs/guides/operations/members.md."""
     standalone_enabled: bool = key("standaloneEnabled", config_values.flag, "true")
-    """A reconfig always leaves at least two voters."""
+    """If true, the server refuses a reconfiguration that would leave fewer than two voters. Set it
+    to false to allow an ensemble with one voter."""
     dynamic_file: str | None = key("dynamicConfigFile", config_values.string)
-    """The server keeps it up to date."""
+    """A file that holds the `server.N` lines in place of zoo.cfg. The server updates the file when
+    the members change, so it must be allowed to write there. See
+    docs/guides/operations/members.md."""
     read_only_mode: bool = key(
         "readonlymode.enabled", config_values.system_property, "false", option=True
     )
+    """If true, a member that has lost its quorum still answers reads, possibly with old data, for
+    clients that ask for read-only mode."""
     leader_serves: bool = key("leaderServes", config_values.switch("no", off=True), "yes")
-    """Whether a leader accepts clients."""
+    """With `no`, the leader accepts no ZooKeeper clients as long as the ensemble has another
+    voter."""
     local_sessions: bool = key("localSessionsEnabled", config_values.flag, "false")
-    """Sessions in an ensemble begin as local ones."""
+    """If true, a new session is known only to the member that opened it. Such a session is cheap,
+    but cannot move to another member or own ephemeral znodes. See
+    docs/guides/operations/readers.md."""
     local_sessions_upgrading: bool = key(
         "localSessionsUpgradingEnabled", config_values.flag, "false"
     )
+    """If true, a local session becomes a global one when its client creates an ephemeral znode. If
+    false, that request fails with EphemeralOnLocalSession."""
 
     given: Given = attrs.field(factory=Given, eq=False, repr=False)
     """Where each value comes from."""

@@ -17,10 +17,12 @@ LOOPBACK: Final = "127.0.0.1"
 @attrs.frozen
 class Etcd:
     address: ClientAddress | None = listen("etcdPort", "etcdAddress", "", LOOPBACK)
-    """On loopback unless told otherwise, since anyone may write there before users exist; with TLS
-    on all addresses.  None without the port."""
+    """The port and the address on which the server listens for etcd's clients, with gRPC and JSON.
+    Without a port, etcd's API is off. The default address admits only this machine, because any
+    client may write until you switch etcd's users on. With `etcdTls`, the default is all addresses.
+    See docs/reference/etcd.md."""
     tls: bool = key("etcdTls", config_values.flag, "false")
-    """The port takes TLS only, with the certificates for clients (`ssl.`)."""
+    """If true, `etcdPort` accepts only TLS, with the certificates that the keys `ssl.*` name."""
 
 
 def read_etcd(given: Given) -> Etcd:

@@ -30,34 +30,49 @@ class Admin:
     address: ClientAddress | None = listen(
         "admin.serverPort", "admin.serverAddress", str(ADMIN_PORT), LOOPBACK
     )
-    """On loopback unless told otherwise, since it has no passwords.  ZooKeeper's listens on all
-    addresses.  None without an admin server."""
+    """The port and the address of the admin server, which serves the web console, the admin
+    commands and `/metrics`. Unlike ZooKeeper's, it listens only on loopback by default. If you set
+    no port and 8080 is taken, zkpy starts without the admin server. See
+    docs/reference/administration.md."""
     enabled: bool = key("admin.enableServer", config_values.switch("false", off=True), "true")
+    """If false, the server opens no admin port, and so has no web console."""
     path: str = key("admin.commandURL", config_values.url_path, "/commands")
-    """Without a slash at its end."""
+    """The path below which the admin server answers its commands. `/metrics` is reserved."""
     idle_ms: int = key("admin.idleTimeout", config_values.ms, "30000")
-    """For all ports for HTTP."""
+    """The time, in milliseconds, that a client of the admin server or of the port for metrics has
+    to send a request and to read the answer."""
     console: bool = key("admin.enableConsole", config_values.switch("false", off=True), "true")
-    """The web console at `/`."""
+    """If false, the admin server answers its commands and `/metrics`, but does not serve the web
+    console. See docs/guides/operations/console.md."""
     only_https: bool = key("admin.forceHttps", config_values.protection, "false")
+    """If true, the admin server accepts only HTTPS. It uses the key store for members
+    (`ssl.quorum.keyStore.*`) if there is one, and otherwise the one for clients
+    (`ssl.keyStore.*`)."""
     takes_https: bool = key("admin.portUnification", config_values.flag, "false")
-    """Beside plain HTTP."""
+    """If true, the admin server accepts both HTTP and HTTPS on its port."""
     needs_certificate: bool = key("admin.needClientAuth", config_values.protection, "false")
+    """If true, a client that reaches the admin server over HTTPS must show a certificate of an
+    authority in the trust store."""
     metrics: ClientAddress | None = listen(
         "metricsProvider.httpPort", "metricsProvider.httpHost", "7000", ANY_IPV4
     )
-    """A port of its own for `/metrics`, which Prometheus reads."""
+    """The port and the address of a separate listener that serves only `/metrics`. The server opens
+    it only if `metricsProvider.className` names the provider for Prometheus."""
     secure_metrics: ClientAddress | None = listen(
         "metricsProvider.httpsPort", "metricsProvider.httpHost", "", ANY_IPV4
     )
-    """The same over TLS.  It may be the same port; then `metrics` is None."""
+    """A port that serves `/metrics` over HTTPS, with the stores `metricsProvider.ssl.*`. If you set
+    only this port, there is none for plain HTTP. If it equals `metricsProvider.httpPort`, that port
+    accepts both."""
     metrics_unified: bool = False
     """That port takes plain HTTP, too."""
     metrics_class: str = key("metricsProvider.className", config_values.string, unset="")
+    """With `org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider`, the server opens a
+    separate port for Prometheus. Other classes have no effect. See docs/reference/metrics.md."""
     metrics_of_jvm: bool = key(
         "metricsProvider.exportJvmInfo", config_values.system_property, unset=True
     )
-    """Metrics of the process are always there."""
+    """Accepted for ZooKeeper's sake. The metrics of the process are exported with either value."""
 
 
 def read_admin(given: Given) -> Admin:
@@ -111,22 +126,27 @@ class Catalog:
     """Where Consul's clients find services."""
 
     address: ClientAddress | None = listen("catalogPort", "catalogAddress", "", LOOPBACK)
-    """On loopback unless told otherwise, since anonymous clients may register services.  None
-    without a catalog."""
+    """The port and the address on which the server listens for Consul's clients. Without a port,
+    Consul's API is off. The default address admits only this machine, because anonymous clients may
+    register services. See docs/reference/consul.md."""
     dns: ClientAddress | None = listen("catalogDnsPort", "catalogAddress", "", LOOPBACK)
-    """Where resolvers ask for services."""
+    """The port on which the server answers DNS queries for services, over UDP and TCP, at
+    `catalogAddress`. It needs `catalogPort`. See docs/reference/dns.md."""
     only_https: bool = key("catalogHttps", config_values.flag, "false")
-    """Its HTTP port takes only TLS."""
+    """If true, `catalogPort` accepts only HTTPS, with the same certificate as the admin server."""
     path: str = key("catalogPath", config_values.znode, "/services")
-    """The znode above all services."""
+    """The znode below which the instances of all services are stored."""
     networks: tuple[str, ...] = key("catalogCheckNetworks", config_values.networks, unset=())
-    """What HTTP and TCP checks may call, besides the client that registers them."""
+    """The networks that HTTP and TCP health checks may call, such as `10.0.0.0/8,fd00::/8`. Without
+    this key, a check may call only the machine that registered it."""
     datacenter: str = key("catalogDatacenter", config_values.datacenter, "dc1")
-    """The name of this ensemble's data centre."""
+    """The name of this ensemble's data centre in Consul's API and in DNS."""
     datacenters: Mapping[str, tuple[ClientAddress, ...]] = key(
         "catalogDatacenters", config_values.datacenters, unset=MappingProxyType({})
     )
-    """Other data centres, and the catalog's ports of their members."""
+    """The other data centres, each with the addresses of its members' `catalogPort`, such as
+    `dc2=zk4:8500|zk5:8500,dc3=zk7:8500`. The server forwards requests for those data centres to
+    them."""
 
 
 def read_catalog(given: Given) -> Catalog:

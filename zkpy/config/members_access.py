@@ -35,23 +35,27 @@ class MemberLogins:
 @attrs.frozen
 class MembersAccess:
     enabled: bool = key(ENABLED, config_values.flag, "false")
-    """Members that connect to this one can authenticate."""
+    """If true, this member accepts logins of other members, by password or Kerberos. See
+    docs/guides/operations/authentication.md."""
     authenticates: bool = key(LEARNER, config_values.flag, "false")
-    """This server authenticates where it connects to others, and they must do so, too."""
+    """If true, this member logs in when it connects to another member, and requires the other
+    member to prove its identity too. It needs `quorum.auth.enableSasl`."""
     requires: bool = key(SERVER, config_values.flag, "false")
-    """Members that do not authenticate are refused."""
+    """If true, this member refuses other members that do not log in. It needs
+    `quorum.auth.learnerRequireSasl`."""
     server_section: str = key(
         "quorum.auth.server.saslLoginContext", config_values.string, "QuorumServer"
     )
-    """The section of the JAAS file for members that connect to this one."""
+    """The section of the JAAS file with the logins that this member accepts from others."""
     learner_section: str = key(
         "quorum.auth.learner.saslLoginContext", config_values.string, "QuorumLearner"
     )
-    """The section with this server's own login."""
+    """The section of the JAAS file with this member's own login."""
     service: str = key(
         "quorum.auth.kerberos.servicePrincipal", config_values.string, "zkquorum/localhost"
     )
-    """The principal of the other members; `_HOST` stands for the host of each."""
+    """The Kerberos principal of the other members. `_HOST` stands for the host in each member's
+    `server.N` line."""
     logins: MemberLogins | None = None
 
 

@@ -77,11 +77,16 @@ class Store:
     """A file with a key, or with trusted certificates."""
 
     path: str = key(".location", config_values.string, unset="")
+    """The file of the store. A key store holds the server's private key and certificate, followed
+    by the certificates of its issuers. A trust store holds the authorities whose certificates the
+    server accepts, and is required whenever the server asks for a certificate."""
     kind: str = key(".type", parse_kind, unset="")
-    """JKS, PEM or PKCS12."""
+    """The format of the store: `PEM`, `JKS` or `PKCS12`. Without this key, the ending of the file's
+    name decides: `.pem`, `.jks` or `.p12`."""
     password: str | None = key(".password", parse_password)
+    """The password of the store, or of an encrypted key in a PEM file."""
     password_path: str | None = key(".passwordPath", config_values.string)
-    """A file with the password; it wins over `password`."""
+    """A file that holds the password of the store. It wins over a password in zoo.cfg."""
     prefix: str = ""
     """`ssl.keyStore`, for example."""
 
@@ -98,15 +103,27 @@ class Tls:
     """None if the server asks no client for a certificate."""
     given: Given = attrs.field(eq=False, repr=False)
     client_auth: str = key(".clientAuth", parse_client_auth, unset="need")
+    """Whether a client must show a certificate: `need` requires one and is the default, `want`
+    makes it optional, and `none` asks for no certificate."""
     protocol: tuple[str, ...] = key(".protocol", parse_protocol, unset=PROTOCOLS)
+    """The version of TLS: `TLSv1.2`, `TLSv1.3`, or `TLS` for both, which is the default."""
     enabled_protocols: tuple[str, ...] = key(".enabledProtocols", parse_protocols, unset=())
+    """The allowed versions of TLS as a list, such as `TLSv1.2,TLSv1.3`. This key wins over the one
+    that ends in `.protocol`."""
     ciphers: tuple[str, ...] = key(".ciphersuites", config_values.names, unset=())
-    """Java's names; empty: OpenSSL's choice."""
+    """The allowed cipher suites, by their names in Java and separated by commas. For TLS 1.3, list
+    all three suites or none. Without this key, OpenSSL chooses."""
     crl: bool = key(".crl", config_values.protection, unset=False)
-    """Whether certificates are checked against the revocation lists in the trust store."""
+    """If true, the server checks certificates against the revocation lists in its trust store,
+    which must be a PEM file. zkpy downloads no lists, and an outdated list locks out every
+    certificate. The default is false."""
     ocsp: bool = key(".ocsp", parse_ocsp, unset=False)
+    """zkpy does not support OCSP, and refuses to start if this key is true. Use a revocation list
+    instead."""
     reload: bool = key("client.certReload", config_values.system_property, unset=False)
-    """Whether the stores are read again when their files change."""
+    """If true, the server checks the stores for clients every five seconds, and uses changed files
+    for new connections. It keeps the old certificates if the new files cannot be used. The default
+    is false."""
     hostnames: bool = True
     """Whether a member's certificate must name a host of its line."""
 
@@ -124,8 +141,13 @@ class MembersTls(Tls):
     """TLS between members."""
 
     client_auth: str = key(".clientAuth", parse_need, unset="need")
+    """Members always show each other their certificates, so the server accepts only `need`."""
     reload: bool = key("sslQuorumReloadCertFiles", config_values.flag, unset=False)
+    """If true, the server reloads the stores for members when their files change, as
+    `client.certReload` does for clients. The default is false."""
     hostnames: bool = key(".hostnameVerification", config_values.protection, unset=True)
+    """If true, which is the default, a member's certificate must name the host in its `server.N`
+    line. If false, any certificate of a trusted authority is accepted."""
 
 
 @section(METRICS)
@@ -139,7 +161,11 @@ class MetricsTls(Tls):
     ocsp: bool = False
     reload: bool = True
     needs_certificate: bool = key(".need.client.auth", config_values.protection, unset=True)
+    """If true, which is the default, a client of `metricsProvider.httpsPort` must show a
+    certificate."""
     wants_certificate: bool = key(".want.client.auth", config_values.system_property, unset=True)
+    """If true, which is the default, the port for metrics asks for a certificate even where none is
+    required, provided that it has a trust store."""
 
 
 _KINDS: Final[dict[str, tuple[type[Tls], str]]] = {
