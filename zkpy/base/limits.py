@@ -43,6 +43,13 @@ class Limits:
     znode. A larger request closes the connection, but not the session. The maximum is 48 MiB."""
     entry_bytes_max: int = 0xFFFFF + 0xFFFFF
     """A transaction above this is refused (`jute.maxbuffer` plus `jute.maxbuffer.extrasize`)."""
+    etcd_operations_max: int = key("etcdMaxTxnOps", config_values.whole(1, 100_000), "128")
+    """The most operations, or compares, in a transaction of etcd's API, as etcd's `--max-txn-ops`.
+    A member serves no other client while it applies a transaction."""
+    etcd_request_bytes_max: int = key(
+        "etcdMaxRequestBytes", config_values.whole(1024, 32 * 1024 * 1024, "bytes"), "1572864"
+    )
+    """The size of the largest write through etcd's API, as etcd's `--max-request-bytes`."""
     connections_per_address_max: int = key("maxClientCnxns", config_values.bound, "60")
     """The number of connections that ZooKeeper's clients may have from one address. 0 means no
     limit."""

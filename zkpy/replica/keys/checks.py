@@ -31,7 +31,7 @@ from zkpy.wire.etcd import (
 )
 
 OPERATIONS_MAX: Final = 128
-"""Operations, or compares, of a transaction; those of one within it count, too.  As in etcd."""
+"""The default limit on operations, or compares, of a transaction, including nested ones."""
 
 COMPARED_MAX: Final = 200_000
 """Keys that the compares of a transaction look at.  With more, each member would do nothing else
@@ -45,7 +45,9 @@ BOUNDS_A_ROW: Final = 1000
 BOUNDS_FREED: Final = 1000
 
 
-def check(request: object, keys: Keyspace | None = None) -> None:
+def check(
+    request: object, keys: Keyspace | None = None, operations_max: int = OPERATIONS_MAX
+) -> None:
     """Raise the Refusal that etcd would give before it looks at any key; with `keys`, also if
     compares look at too many of them.  Each request comes here, and this is not compiled."""
     if type(request) is RangeRequest:
@@ -53,7 +55,7 @@ def check(request: object, keys: Keyspace | None = None) -> None:
     elif type(request) is PutRequest:
         _check_put(request)
     elif type(request) is TxnRequest:
-        for _ in check_in_parts(request):
+        for _ in check_in_parts(request, operations_max):
             continue
         if keys is not None and count_compared(keys, request) > COMPARED_MAX:
             raise Refusal(*TOO_MANY_COMPARED)
@@ -63,9 +65,9 @@ def check(request: object, keys: Keyspace | None = None) -> None:
         raise Refusal(*TOO_MANY_OPERATIONS)
 
 
-def check_in_parts(request: TxnRequest) -> Iterator[int]:
+def check_in_parts(request: TxnRequest, operations_max: int) -> Iterator[int]:
     """`check`; yields for how many rows each piece of the work counts."""
-    yield from _check_txn(request, OPERATIONS_MAX)
+    yield from _check_txn(request, operations_max)
     for branch in (request.success, request.failure):
         if len(branch) > 1 or (branch and branch[0].request_txn is not None):
             writes = _Writes()
