@@ -101,7 +101,7 @@ MAY_IMPORT = {
     }
     | {"zkpy.wire", "zkpy.state", "zkpy.zab", "zkpy.replica.snapshots", "zkpy.replica.membership"}
     | {"zkpy.storage", "zkpy.offline.zookeeper_files", "zkpy.base.crc"},
-    "zkpy.server": ALL_BUT_TOP | {"zkpy.offline", "asyncio_dgram", "h11", "uvloop"},
+    "zkpy.server": ALL_BUT_TOP | {"zkpy.offline", "asyncio_dgram", "h11", "httptools", "uvloop"},
     "zkpy.consul.catalog.dns": {"dns", "zkpy.consul", "zkpy.base.hosts"},
     "zkpy.consul.filters": {"re2", "zkpy.consul"},
     "zkpy.server.kerberos": {"zkpy.config", "zkpy.base.errors", "zkpy.replica", "gssapi"},

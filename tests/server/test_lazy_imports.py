@@ -43,7 +43,7 @@ def test_first_requests_import_nothing_on_the_loop(tmp_path):
             assert connection.getresponse().status == 200
             connection.close()
         later = server.log.read_text().removeprefix(at_rest)
-    for name in ("h11", "zkpy.server.http.console", "zkpy.server.etcd.port"):
+    for name in ("httptools", "zkpy.server.http.console", "zkpy.server.etcd.port"):
         assert f"import {name} aside" in later
     assert "on the loop" not in later
 

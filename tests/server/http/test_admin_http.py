@@ -150,7 +150,7 @@ async def test_head_answers_as_get_without_a_body():
     [
         (b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03\r\n\r\n", b"400"),
         (b"GET / HTTP/1.1\r\n\r\n", b"400"),
-        (b"GET  /  HTTP/1.1\r\nHost: a\r\n\r\n", b"400"),
+        (b"GET /a b HTTP/1.1\r\nHost: a\r\n\r\n", b"400"),
         (b"GET / HTTP/1.1\r\nHost: localhost\r\nX: " + b"y" * 20_000, b"431"),
         (b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 9\r\nContent-Length: 8\r\n\r\n", b"400"),
         (
@@ -390,7 +390,7 @@ async def test_connections_leave_no_cyclic_garbage():
                 await ask()
             gc.collect()
             kinds = {type(each).__module__ for each in gc.garbage}
-            ours = [each for each in kinds if each.startswith(("zkpy", "h11"))]
+            ours = [each for each in kinds if each.startswith(("zkpy", "httptools"))]
         finally:
             gc.set_debug(0)
             gc.garbage.clear()
@@ -508,6 +508,9 @@ class FakeLoop:
         self._loop = asyncio.new_event_loop()
         self._loop.close()
 
+    def time(self):
+        return self.now_s
+
     def call_later(self, delay, act, *args):
         timer = asyncio.TimerHandle(self.now_s + delay, act, args, self._loop)
         heapq.heappush(self._timers, (timer.when(), next(_NUMBERS), timer))
@@ -567,6 +570,9 @@ class FakeTransport:
     def resume_reading(self):
         assert not self.reading and not self.is_closing()
         self.reading = True
+
+    def can_write_eof(self):
+        return True
 
     def write_eof(self):
         pass
@@ -797,7 +803,7 @@ def test_without_h11_there_is_no_http(monkeypatch, caplog):
 def test_h11_is_imported_with_the_first_request():
     code = (
         "import sys, zkpy.server.app\n"
-        "late = ('h11', 'json', 'zkpy.admin.web', 'zkpy.admin.prometheus', 'zkpy.consul')\n"
+        "late = ('httptools', 'json', 'zkpy.admin.web', 'zkpy.admin.prometheus', 'zkpy.consul')\n"
         "print([name for name in late if name in sys.modules])"
     )
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)

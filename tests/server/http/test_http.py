@@ -3,7 +3,8 @@
 import asyncio
 import gc
 from collections.abc import Awaitable, Callable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, closing
+from http.client import HTTPConnection
 
 import pytest
 
@@ -11,7 +12,8 @@ from tests.server.fakes import until
 from tests.server.http.test_admin_http import head, read_answer
 from zkpy.base.web import TEXT, Request, Response, say
 from zkpy.server.http import connections as http
-from zkpy.server.http.connections import ChangeSignal, Connection, Hub
+from zkpy.server.http.connections import Connection, Hub
+from zkpy.server.http.long_polls import ChangeSignal
 from zkpy.server.http.step_runner import AT_ONCE_MAX
 
 Answer = Callable[[Request], Response | Awaitable[Response]]
@@ -51,7 +53,7 @@ class Port:
 async def serving(site, idle_s=0, kept_s=0):
     loop = asyncio.get_running_loop()
     hub = Hub(loop, 30)
-    room = hub.room("test", site.connections_max, kept_s)
+    room = hub.room("test", site.connections_max, kept_s, is_prompt=True)
     server = await loop.create_server(lambda: Connection(hub, room, site), "127.0.0.1", 0)
     port = Port(hub, server.sockets[0].getsockname()[1], idle_s)
     try:
@@ -129,6 +131,36 @@ async def test_a_body_beyond_the_sites_bound_is_refused(more):
         reader, _ = await port.ask(head("/", "PUT", more) + chunk * 2)
         assert (await read_answer(reader))[0] == 413
         assert await reader.read() == b""
+
+
+async def test_a_client_that_sends_all_of_a_huge_body_first_gets_the_reason():
+    def put(number):
+        with closing(HTTPConnection("127.0.0.1", number, timeout=30)) as connection:
+            connection.request("PUT", "/", bytes(40_000_000))
+            answer = connection.getresponse()
+            return answer.status, answer.read()
+
+    async with serving(Site(repeat)) as port:
+        status, text = await asyncio.to_thread(put, port.number)
+    assert (status, text) == (413, b"Request body too large: it may have 100000 bytes\n")
+
+
+@pytest.mark.parametrize(
+    "sent",
+    [
+        b"PUT /a HTTP/1.1\nHost: localhost\nContent-Length: 5\n\nhello",
+        head("/a", "PUT", "Connection: Upgrade\r\nUpgrade: h2c\r\nContent-Length: 5\r\n")
+        + b"hello",
+        head("/a", "PUT", "Connection: Upgrade\r\nUpgrade: h2c\r\nTransfer-Encoding: chunked\r\n")
+        + b"5;note=x\r\nhello\r\n0\r\nTrailer: y\r\n\r\n",
+    ],
+    ids=["lines that end with LF", "Java's offer of HTTP/2", "the offer with chunks"],
+)
+async def test_unusual_requests_keep_their_body(sent):
+    async with serving(Site(repeat)) as port:
+        reader, _ = await port.ask(sent * 2)
+        for _ in range(2):
+            assert await read_answer(reader) == (200, "PUT /a hello\n")
 
 
 async def test_all_bodies_together_are_bounded(monkeypatch):
@@ -337,4 +369,4 @@ async def test_late_answers_leave_no_cyclic_garbage(impatient):
         finally:
             gc.set_debug(0)
             gc.garbage.clear()
-        assert not [each for each in kinds if each.startswith(("zkpy", "h11"))]
+        assert not [each for each in kinds if each.startswith(("zkpy", "httptools"))]

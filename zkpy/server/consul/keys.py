@@ -27,7 +27,7 @@ from zkpy.replica.keys.requests import LeaseTime
 from zkpy.server.clock import monotonic_ms
 from zkpy.server.consul.callers import Caller
 from zkpy.server.driver import Driver
-from zkpy.server.http.connections import ChangeSignal
+from zkpy.server.http.long_polls import ChangeSignal
 from zkpy.server.http.step_runner import StepRunner
 from zkpy.state.keys import consul_rules
 from zkpy.state.keys.keyspaces import CONSUL

@@ -40,7 +40,7 @@ from zkpy.server.consul.datacenters import DNS_PATH, PASSED_ON, Datacenters
 from zkpy.server.consul.keys import Keys, headers_of, is_for_keys
 from zkpy.server.consul.registrations import Action, Registrations, find_action, refusal_of
 from zkpy.server.driver import Driver
-from zkpy.server.http.connections import ChangeSignal
+from zkpy.server.http.long_polls import ChangeSignal
 from zkpy.server.http.step_runner import StepRunner
 from zkpy.server.in_process_client import InProcessClient, RequestError
 from zkpy.server.lazy_imports import load

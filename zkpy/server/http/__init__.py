@@ -3,6 +3,8 @@
 admin_ports.py  which ports a server has
 client.py       requests that this server sends
 connections.py  HTTP connections of all ports
+messages.py     the bytes of requests and answers
+long_polls.py   requests that wait for a change
 https.py        the same connections over TLS
 console.py      the web console at `/`
 member_poll.py  asks the other members how they are, for the console

@@ -158,6 +158,9 @@ class Sealed(asyncio.Protocol, asyncio.Transport):
         except ssl.SSLError as why:
             self._drop(why)
 
+    def can_write_eof(self) -> bool:
+        return True
+
     def write_eof(self) -> None:
         """Send no more, and go on reading.  After a `close_notify`, OpenSSL might refuse that."""
         self._has_ended = True

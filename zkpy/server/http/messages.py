@@ -1,0 +1,125 @@
+"""HTTP/1.1 as bytes: the head of a request, a body in chunks, and the head of an answer.
+
+httptools parses in C.  It reads all that it is given, so it gets no byte of the next request, and a
+connection that waits needs no parser.
+"""
+
+import re
+from functools import lru_cache
+from http import HTTPStatus
+from types import SimpleNamespace
+from typing import Final, NamedTuple
+
+import httptools
+
+from zkpy.base.web import Response
+
+HEAD_END: Final = re.compile(rb"\n\r?\n")
+_MAY_END_CHUNKS: Final = re.compile(rb"^\r?\n|\n\r\n|\Z")
+"""A body in chunks ends with an empty line, which may have begun in the bytes before."""
+_BEFORE_CHUNKS: Final = b"PUT / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n"
+_BODILESS: Final = (HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED)
+
+
+class Head(NamedTuple):
+    method: str
+    target: str
+    headers: dict[str, str]
+    """The names are in lower case."""
+    takes_chunks: bool
+    """Whether the client can read an answer in chunks, which HTTP/1.0 does not have."""
+    closes: bool
+    """Whether the connection ends with the answer."""
+
+
+def parse_head(data: bytes) -> Head | None:
+    """Parse the first line and the headers of a request.  Returns None if they are malformed."""
+    if not data.endswith(b"\r\n\r\n"):  # people who type a request end their lines with LF
+        data = data.replace(b"\r\n", b"\n").replace(b"\n", b"\r\n")
+    target = bytearray()
+    fields: dict[bytes, bytes] = {}
+    parser = httptools.HttpRequestParser(
+        SimpleNamespace(on_url=target.extend, on_header=fields.__setitem__)
+    )
+    is_upgrade = False
+    try:
+        parser.feed_data(data)
+    except httptools.HttpParserUpgrade:
+        is_upgrade = True  # an ordinary answer declines the offer of another protocol
+    except httptools.HttpParserError:
+        return None
+    headers = {
+        name.lower().decode(): text.rstrip().decode("latin-1") for name, text in fields.items()
+    }
+    version, method = parser.get_http_version(), parser.get_method().decode()
+    is_current = version == "1.1"
+    if not target.isascii() or (is_upgrade and method == "CONNECT"):
+        return None
+    if not ("host" in headers if is_current else version == "1.0"):
+        return None
+    closes = not is_current or "close" in headers.get("connection", "").lower()
+    return Head(method, target.decode(), headers, is_current, closes)
+
+
+class ChunkedBody:
+    """Reads a body whose length was not announced."""
+
+    def __init__(self, body: bytearray) -> None:
+        """The content of the chunks is added to `body`."""
+        ends: list[None] = []
+        self._ends = ends
+        self._parser = httptools.HttpRequestParser(
+            SimpleNamespace(on_body=body.extend, on_message_complete=lambda: ends.append(None))
+        )
+        self._parser.feed_data(_BEFORE_CHUNKS)
+
+    def feed(self, data: bytes) -> bytes | None:
+        """Returns the bytes behind the body, or None while the body goes on.  Raises ValueError."""
+        start = 0
+        for found in _MAY_END_CHUNKS.finditer(data):
+            try:
+                self._parser.feed_data(data[start : found.end()])
+            except httptools.HttpParserError:
+                raise ValueError("malformed chunk") from None
+            start = found.end()
+            if self._ends:
+                return data[start:]
+        return None
+
+
+def encode_head(response: Response, *, is_chunked: bool, closes: bool) -> bytes:
+    """The status line and the headers of an answer."""
+    body, length = response.body, b""
+    if response.status not in _BODILESS:
+        if isinstance(body, bytes):
+            length = b"Content-Length: %d\r\n" % len(body)
+        elif isinstance(body, list):
+            length = b"Content-Length: %d\r\n" % sum(map(len, body))
+        elif is_chunked:
+            length = b"Transfer-Encoding: chunked\r\n"
+        else:
+            closes = True
+    return b"%b%b%b%b\r\n" % (
+        _encode_start(response.status, response.content_type, response.allow),
+        _encode_headers(response.headers),
+        length,
+        b"Connection: close\r\n" if closes else b"",
+    )
+
+
+@lru_cache(maxsize=64)
+def _encode_start(status: int, content_type: str, allow: str) -> bytes:
+    headers = (
+        ("Content-Type", content_type),
+        ("Cache-Control", "no-store"),
+        ("X-Content-Type-Options", "nosniff"),
+        *([("Allow", allow)] if allow else []),
+    )
+    return f"HTTP/1.1 {status} {HTTPStatus(status).phrase}\r\n".encode() + _encode_headers(headers)
+
+
+def _encode_headers(headers: tuple[tuple[str, str], ...]) -> bytes:
+    lines = "".join([f"{name}: {text}\r\n" for name, text in headers])
+    if not lines.count("\n") == lines.count("\r") == len(headers):
+        raise ValueError("a header has a line break")
+    return lines.encode("latin-1")
