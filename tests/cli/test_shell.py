@@ -175,6 +175,20 @@ def test_ls_tree_and_count_show_the_subtree(do, client):
     assert do("ls /") == "zookeeper"
 
 
+def test_a_listing_goes_on_past_a_znode_that_may_not_be_read(do, client):
+    for path in ("/a/b/hidden", "/a/c/d", "/a/e/hidden"):
+        client.create(path, makepath=True)
+    do("setAcl /a/b world:anyone:a")
+    do("setAcl /a/e world:anyone:a")
+    for line, last in (("ls -R /a", "/a/e"), ("tree /a", "└── e")):
+        do.said.clear()
+        named = [each.partition(": the ACL")[0] for each in do.refused(line).splitlines()]
+        assert named == ["/a/b", "/a/e"]
+        assert len(do.said) == 5 and do.said[-1] == last
+    do("setAcl /a/b world:anyone:cdrwa")
+    do("setAcl /a/e world:anyone:cdrwa")
+
+
 @pytest.mark.parametrize("size", [1, 2, 1000])
 def test_deleteall_deletes_the_subtree_in_batches(do, client, size):
     for name in ("/a/b/c", "/a/b/d", "/a/e"):

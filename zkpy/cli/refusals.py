@@ -27,11 +27,20 @@ from kazoo.exceptions import (
     UnimplementedError,
 )
 
+from zkpy.cli.formatting import quote_data
 from zkpy.cli.link import NotConnected
 
 
 class NoParentError(NoNodeError):  # type: ignore[misc]  # kazoo has no types
     """A znode cannot be created, since the one above it is missing."""
+
+
+class UnreadableError(NoAuthError):  # type: ignore[misc]  # kazoo has no types
+    """A listing is complete, except for the children of the znodes at `paths`."""
+
+    def __init__(self, paths: list[str]) -> None:
+        super().__init__()
+        self.paths = paths
 
 
 _OF_ZNODE: Final[dict[type[Exception], str]] = {
@@ -68,6 +77,8 @@ def explain(why: KazooException, path: str | None = None) -> str:
     """The reason in one line; `path` is the znode that the command named."""
     if isinstance(why, NotConnected):
         return str(why)
+    if isinstance(why, UnreadableError):
+        return "\n".join(f"{quote_data(each)}: {_OF_ZNODE[NoAuthError]}" for each in why.paths)
     if (said := _OF_ZNODE.get(type(why))) is not None:
         return said if path is None else f"{path}: {said}"
     return _OF_SERVER.get(type(why)) or f"{type(why).__name__} {why}".strip()

@@ -13,6 +13,8 @@ from zkpy import config as configs
 from zkpy.base.errors import ConfigError, Obstacle, StorageError
 from zkpy.cli.formatting import append_to_files
 from zkpy.config import Config, Setting
+from zkpy.config.log import read_log_variables
+from zkpy.server import log_format
 from zkpy.server.startup_retry import retry_start
 
 DATA_DIR: Final = "zkpy-data"
@@ -24,7 +26,6 @@ NO_THREAD: Final = (
     "the system refuses to start another thread: raise its limit "
     "(TasksMax= in a systemd unit, ulimit -u in a shell, the pids limit of a container)"
 )
-LOG_FORMAT: Final = "%(asctime)s %(levelname)-8s %(message)s"
 
 
 def note_jvm_options(_: click.Context, __: click.Parameter, given: tuple[str, ...]) -> None:
@@ -86,16 +87,24 @@ def run_and_leave(run: Callable[[], int]) -> NoReturn:
         start_logging()
         code = run()
     except (ConfigError, StorageError) as why:
-        for handler in logging.root.handlers:
-            handler.flush()  # the log's last lines come first
-        click.echo(f"zkpy: {why}", err=True)
+        tell_refusal(str(why))
         code = EXIT_NOT_YET if isinstance(why, Obstacle) else EXIT_REFUSED
     except RuntimeError as why:
         if "start new thread" not in str(why):
             raise
-        click.echo(f"zkpy: {NO_THREAD}", err=True)
+        tell_refusal(NO_THREAD)
         code = EXIT_NOT_YET
     leave(code)
+
+
+def tell_refusal(why: str) -> None:
+    """Write why the server does not start, as the last line of the log."""
+    if log_format.is_json():
+        logging.getLogger("zkpy.server").critical("%s", why)
+        return
+    for handler in logging.root.handlers:
+        handler.flush()
+    click.echo(f"zkpy: {why}", err=True)
 
 
 def start_logging() -> None:
@@ -105,13 +114,16 @@ def start_logging() -> None:
         return
     from zkpy.server.log_writer import LogWriter
 
-    logging.basicConfig(level=logging.INFO, format=LOG_FORMAT, handlers=[LogWriter(sys.stderr)])
+    logging.basicConfig(
+        level=logging.INFO, format=log_format.TEXT, handlers=[LogWriter(sys.stderr)]
+    )
 
 
 def run_server(config: Config) -> int:
     """Imported here, so that `--help` and mistakes are answered at once."""
     from zkpy.server.app import run
 
+    log_format.configure_log(config.log)
     return run(config)
 
 
@@ -135,7 +147,7 @@ def build_config(
 def load_config(
     zoo_cfg: str | None, port: int | None, data_dir: str | None, properties: tuple[str, ...]
 ) -> Config:
-    options = [configs.option_setting(text) for text in properties]
+    options = [*read_log_variables(os.environ), *map(configs.option_setting, properties)]
     if zoo_cfg is None:
         return configs.standalone(
             data_dir or DATA_DIR, configs.CLIENT_PORT if port is None else port, options

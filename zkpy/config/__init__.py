@@ -21,6 +21,7 @@ Warnings contain no values, and errors none of secrets.
     members_access.py  authentication between members
     http.py            the admin server, metrics, the catalog
     etcd.py            the port for etcd's clients
+    log.py             the level and the form of the log
     member_lines.py    server, group and weight lines
     ports.py           whether two uses have one port
     build.py           settings -> Config

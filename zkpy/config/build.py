@@ -16,6 +16,7 @@ from zkpy.config.etcd import Etcd, read_etcd
 from zkpy.config.given import Given
 from zkpy.config.http import Admin, Catalog, read_admin, read_catalog
 from zkpy.config.ignored import LOUD
+from zkpy.config.log import Log
 from zkpy.config.member_lines import MemberLines
 from zkpy.config.members_access import read_members_access
 from zkpy.config.ports import check_ports
@@ -65,6 +66,7 @@ def parse(settings: Iterable[Setting], source: str, server_id: int | None = None
         admin=admin,
         catalog=catalog,
         etcd=etcd,
+        log=given.read(Log),
     )
     config = check_ports(config, own)
     return attrs.evolve(

@@ -16,6 +16,7 @@ from zkpy.config.access import Access
 from zkpy.config.etcd import Etcd
 from zkpy.config.given import Given
 from zkpy.config.http import Admin, Catalog
+from zkpy.config.log import Log
 from zkpy.config.members_access import MembersAccess
 from zkpy.config.tls import Tls
 
@@ -86,6 +87,7 @@ class Config:
     admin: Admin = attrs.field(factory=Admin)
     catalog: Catalog = attrs.field(factory=Catalog)
     etcd: Etcd = attrs.field(factory=Etcd)
+    log: Log = attrs.field(factory=Log)
 
     data_dir_autocreate: bool = key("datadir.autocreate", config_values.system_property, "true")
     """If true, the server creates `dataDir` and `dataLogDir` when they are missing. If false, it

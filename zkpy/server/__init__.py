@@ -13,6 +13,7 @@ signals.py            signals that do not end it
 clock.py              time
 blocking_calls.py     work that may hang, in a thread
 lazy_imports.py       imports modules while it runs, in a thread
+log_format.py         the level and the form of the log
 log_limits.py         limits log lines that clients and strangers cause
 log_writer.py         log lines, written in a thread
 

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator
 
 import attrs
 from kazoo.client import KazooClient
-from kazoo.exceptions import NoNodeError
+from kazoo.exceptions import NoAuthError, NoNodeError
 from kazoo.protocol.states import WatchedEvent
 
 from zkpy.cli.link import Client, Link
@@ -57,11 +57,16 @@ class Context:
 
 
 def walk(
-    client: KazooClient, path: str, watch: Callable[[WatchedEvent], None] | None = None
+    client: KazooClient,
+    path: str,
+    watch: Callable[[WatchedEvent], None] | None = None,
+    unreadable: list[str] | None = None,
 ) -> Iterator[str]:
     """A path and all paths below it, parents first, without znodes deleted meanwhile.
 
-    Raises NoNodeError if the path itself does not exist.
+    Raises NoNodeError if the path itself does not exist.  A znode whose children may not be
+    listed is added to `unreadable`, and the walk goes on.  Without that list, it raises
+    NoAuthError.
     """
     waiting = [path]
     while waiting:
@@ -72,6 +77,11 @@ def walk(
             if at == path:
                 raise
             continue
+        except NoAuthError:
+            if unreadable is None or at == path:
+                raise
+            unreadable.append(at)
+            names = []
         yield at
         waiting += [join(at, name) for name in sorted(names, reverse=True)]
 

@@ -11,12 +11,12 @@ from typing import Final
 
 import click
 from kazoo.client import KazooClient
-from kazoo.exceptions import NoNodeError
+from kazoo.exceptions import NoAuthError, NoNodeError
 from kazoo.security import OPEN_ACL_UNSAFE
 
 from zkpy.cli import requests
 from zkpy.cli.formatting import can_print, dump_hex, quote_data, show_stat
-from zkpy.cli.refusals import NoParentError
+from zkpy.cli.refusals import NoParentError, UnreadableError
 from zkpy.cli.shell_commands.acls import parse_acl
 from zkpy.cli.shell_commands.arguments import (
     OLD_VERSION,
@@ -56,8 +56,11 @@ def ls(context: Context, path: str, stat: bool, watch: bool, subtree: bool) -> N
     if subtree and stat:
         raise click.UsageError("-s cannot be used with -R")
     if subtree:
-        for each in walk(context.client, path, context.watcher(watch)):
+        unreadable: list[str] = []
+        for each in walk(context.client, path, context.watcher(watch), unreadable):
             context.tell(quote_data(each))
+        if unreadable:
+            raise UnreadableError(unreadable)
         return
     names, found = context.client.get_children(
         path, watch=context.watcher(watch), include_data=True
@@ -86,8 +89,11 @@ def tree(context: Context, path: str, depth: int) -> None:
         raise NoNodeError
     context.tell(quote_data(path))
     marks = _MARKS if can_print("".join(_MARKS)) else _ASCII_MARKS
-    for line in _branches(context.client, path, "", depth, marks):
+    unreadable: list[str] = []
+    for line in _branches(context.client, path, "", depth, marks, unreadable):
         context.tell(line)
+    if unreadable:
+        raise UnreadableError(unreadable)
 
 
 _MARKS: Final = ("├── ", "└── ", "│   ")
@@ -95,7 +101,12 @@ _ASCII_MARKS: Final = ("|-- ", "`-- ", "|   ")
 
 
 def _branches(
-    client: KazooClient, path: str, indent: str, depth: int, marks: tuple[str, str, str]
+    client: KazooClient,
+    path: str,
+    indent: str,
+    depth: int,
+    marks: tuple[str, str, str],
+    unreadable: list[str],
 ) -> Iterator[str]:
     if not depth:
         return
@@ -103,11 +114,14 @@ def _branches(
         names = sorted(client.get_children(path))
     except NoNodeError:
         return
+    except NoAuthError:
+        unreadable.append(path)
+        return
     for number, name in enumerate(names, 1):
         last = number == len(names)
         yield f"{indent}{marks[last]}{quote_data(name)}"
         below = indent + ("    " if last else marks[2])
-        yield from _branches(client, join(path, name), below, depth - 1, marks)
+        yield from _branches(client, join(path, name), below, depth - 1, marks, unreadable)
 
 
 @command("get")
