@@ -31,6 +31,7 @@ COMPILED = (
     "zkpy/base/compiled.py",
     "zkpy/base/crc.py",
     "zkpy/base/effects.py",
+    "zkpy/base/steps.py",
     "zkpy/base/summary.py",
     "zkpy/base/zxid.py",
     "zkpy/etcd/api.py",

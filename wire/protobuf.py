@@ -33,8 +33,8 @@ PACKED: Final = 7
 
 DEPTH_MAX: Final = 64
 """Messages within messages; a transaction takes two for each transaction within it."""
-FIELDS_A_PART: Final = 2000
-"""So many take about a millisecond to read."""
+FIELDS_MAX: Final = 2000
+"""The most fields of a request that is no transaction.  They take about 1 ms to read."""
 
 
 class FieldLayout:
@@ -238,33 +238,25 @@ def decode_part(layout: Layout, made: object, raw: bytes, pos: i64, end: i64, de
     return made
 
 
-def is_long(layout: Layout, raw: bytes) -> bool:
-    """Whether it has too many fields to read them at once: see `wire.protobuf_parts`."""
+def has_too_many_fields(layout: Layout, raw: bytes) -> bool:
+    """Whether a message has more than `FIELDS_MAX` fields, with those of the messages within it."""
     end = len(raw)
-    return (
-        end > 2 * FIELDS_A_PART and measure(layout, raw, 0, end, DEPTH_MAX, FIELDS_A_PART)[0] < end
-    )
+    return end > 2 * FIELDS_MAX and _room_left(layout, raw, 0, end, DEPTH_MAX, FIELDS_MAX) < 0
 
 
-def measure(
-    layout: Layout, raw: bytes, pos: i64, end: i64, depth: i64, room: i64
-) -> tuple[i64, i64]:
-    """Pass whole fields, `room` at most with those within them; returns where they end, and the
-    room that is left."""
+def _room_left(layout: Layout, raw: bytes, pos: i64, end: i64, depth: i64, room: i64) -> i64:
+    """`room` less the number of fields from `pos` to `end`.  The count stops below zero."""
     if depth == 0:
         raise RemoteProtocolError(f"messages nested more than {DEPTH_MAX} deep")
-    while pos < end and room > 0:
+    while pos < end and room >= 0:
         tag, at = read_varint(raw, pos, end)
-        behind = _skip(raw, at, end, tag)
+        pos = _skip(raw, at, end, tag)
         field = layout.by_number.get(tag >> 3)
         room -= 1
         if field is not None and field.message is not None and tag & 7 == 2:
             at = read_varint(raw, at, end)[1]
-            at, room = measure(field.message, raw, at, behind, depth - 1, room)
-            if at < behind:
-                break
-        pos = behind
-    return pos, room
+            room = _room_left(field.message, raw, at, pos, depth - 1, room)
+    return room
 
 
 def _fits(field: FieldLayout, wire: i64) -> bool:

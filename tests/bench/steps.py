@@ -18,7 +18,7 @@ from zkpy.base.membership import parse_configuration
 from zkpy.etcd.api import EtcdService
 from zkpy.etcd.grpc import GrpcConnection
 from zkpy.etcd.users import StoredRole, StoredUser
-from zkpy.replica.keys.leader import HISTORY_BYTES_MAX
+from zkpy.replica.keys.leader_role import HISTORY_BYTES_MAX
 from zkpy.replica.leader.prepare import Rules
 from zkpy.replica.readers.reader import ALIVE, PAGE_SIZE, READER_BITS, SENT, Reader
 from zkpy.replica.readers.relaying import EVERY, open_relay

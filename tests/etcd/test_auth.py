@@ -4,13 +4,13 @@ import random
 
 import pytest
 
-from tests.etcd.test_long_messages import finish, nested, put, start
+from tests.etcd.test_long_txns import nested, put
 from zkpy.etcd import auth, users
 from zkpy.etcd.leases import LISTED_AT_ONCE
 from zkpy.etcd.users import Ranges
 from zkpy.state.keys.keyspaces import ETCD, ETCD_AUTH
 from zkpy.state.keys.row import pack
-from zkpy.state.keys.table import Table
+from zkpy.state.keys.table import SortedRows
 from zkpy.wire.etcd import (
     CompactionRequest,
     Compare,
@@ -78,8 +78,8 @@ def anna(scene):
 @pytest.mark.parametrize(("last", "status"), [(b"w", (0, "")), (b"r", DENIED)])
 def test_each_operation_of_a_long_transaction_needs_permission(scene, anna, last, status):
     request = nested([*(put(b"w%d" % number) for number in range(1000)), put(last)])
-    assert finish(scene, start(scene, request, anna)).status == status
-    assert finish(scene, start(scene, request)).status == EMPTY
+    assert scene.start("Txn", request, token=anna).status == status
+    assert scene.start("Txn", request, token="").status == EMPTY
 
 
 def test_keys_need_permission(scene, anna):
@@ -273,6 +273,6 @@ def test_many_keys_are_covered_as_each_one_is(seed):
     for _ in range(500):
         spans = [(rng.choice(names), rng.choice([b"", b"\0", *names])) for _ in range(3)]
         ranges = Ranges([Permission(key=key, range_end=end) for key, end in spans])
-        keys, rows = rng.sample(names, rng.randrange(5)), Table()
+        keys, rows = rng.sample(names, rng.randrange(5)), SortedRows()
         rows.extend([pack(key, 1, 1, 1, b"", 1) for key in sorted(keys)])
         assert ranges.cover_keys(rows) == all(ranges.cover(key, b"") for key in keys)

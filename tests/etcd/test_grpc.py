@@ -12,9 +12,8 @@ from zkpy.etcd.grpc import (
     RESOURCE_EXHAUSTED,
     GrpcConnection,
 )
-from zkpy.etcd.kv import ROW_BYTES
+from zkpy.etcd.leases import LISTED_AT_ONCE
 from zkpy.state.keys.keyspaces import ETCD
-from zkpy.state.keys.work import ROWS_A_PASS
 from zkpy.wire.etcd import (
     LeaseGrantRequest,
     LeaseKeepAliveRequest,
@@ -101,24 +100,6 @@ def test_a_second_request_ends_its_call_alone(scene):
     assert client.server.partial_bytes == 0
 
 
-@pytest.mark.patches
-@pytest.mark.parametrize("value", [b"", b"v" * 1000], ids=["many", "large"])
-def test_a_long_answer_is_encoded_in_several_passes(scene, monkeypatch, value):
-    for module in ("grpc", "kv", "long_messages"):
-        monkeypatch.setattr(f"zkpy.etcd.{module}.PART_BYTES", 2 * (ROW_BYTES + len(value)))
-    client = Client(scene)
-    for number in range(7):
-        scene.ask("Put", PutRequest(key=b"%d" % number, value=value))
-    read = RequestOp(request_range=RangeRequest(key=b"0", range_end=b"\0"))
-    none = RequestOp(request_range=RangeRequest(key=b"none"))
-    request = TxnRequest(success=[read, none, RequestOp(request_txn=TxnRequest(success=[read]))])
-    whole = scene.ask("Txn", request).encode()
-    stream, passes = client.open("/etcdserverpb.KV/Txn"), scene.passes
-    client.send(stream, request, ends=True)
-    assert scene.passes - passes >= 8 and client.statuses[stream] == b"0"
-    assert client.data == b"\0" + len(whole).to_bytes(4, "big") + whole
-
-
 def assert_second_call_is_refused(scene, method, request):
     client = Client(scene)
     streams = [client.open(f"/etcdserverpb.KV/{method}") for _ in range(2)]
@@ -128,47 +109,32 @@ def assert_second_call_is_refused(scene, method, request):
     scene.run()
     client.pass_on()
     assert [client.statuses[each] for each in streams] == [None, b"%d" % RESOURCE_EXHAUSTED]
-    assert client.server.encoding_bytes == 0
 
 
 @pytest.mark.patches
-def test_answers_that_are_being_encoded_count_as_unread(scene, monkeypatch):
+def test_a_client_that_does_not_read_gets_no_further_answer(scene, monkeypatch):
     monkeypatch.setattr("zkpy.etcd.grpc.QUEUED_BYTES_MAX", MIB)
     scene.ask("Put", PutRequest(key=b"a", value=bytes(MIB)))
     assert_second_call_is_refused(scene, "Range", RangeRequest(key=b"a").encode())
 
 
-def ask_in_passes(scene, name, request):
-    """The response, and how many passes it takes.  Over gRPC it is the same, and takes more."""
-    client, start = Client(scene), scene.passes
-    response = scene.ask(name, request)
-    whole, passes = response.encode(), scene.passes - start
-    stream, start = client.open(f"/etcdserverpb.Lease/{name}"), scene.passes
-    client.h2.increment_flow_control_window(MIB)
-    client.h2.increment_flow_control_window(MIB, stream)
-    client.send(stream, request, ends=True)
-    assert scene.passes - start > passes and client.data[5:] == whole
-    return response, passes
-
-
 def test_many_leases_are_listed_in_several_passes(scene):
-    leases = [*range(1, 4 * ROWS_A_PASS + 2)]
+    leases = [*range(1, 4 * LISTED_AT_ONCE + 2)]
     for lease in leases:
         scene.api.keys.write(LeaseGrantRequest(ID=lease, TTL=100), scene.solo.now)
     scene.run()
-    response, passes = ask_in_passes(scene, "LeaseLeases", LeaseLeasesRequest())
-    assert passes >= 4 and [each.ID for each in response.leases] == leases
+    before, response = scene.passes, scene.ask("LeaseLeases", LeaseLeasesRequest())
+    assert scene.passes - before >= 4 and [each.ID for each in response.leases] == leases
 
 
-def test_many_keys_of_a_lease_are_listed_in_several_passes(scene):
+def test_many_keys_of_a_lease_are_listed_and_deleted_in_order(scene):
     scene.ask("LeaseGrant", LeaseGrantRequest(ID=1, TTL=100))
-    keys = [b"%d" % number for number in range(4 * ROWS_A_PASS + 1)]
+    keys = [b"%d" % number for number in range(300)]
     for key in keys:
         scene.api.keys.write(PutRequest(key=key, lease=1), scene.solo.now)
     scene.run()
     request = LeaseTimeToLiveRequest(ID=1, keys=True)
-    response, passes = ask_in_passes(scene, "LeaseTimeToLive", request)
-    assert passes >= 3 and response.keys == sorted(keys)
+    assert scene.ask("LeaseTimeToLive", request).keys == sorted(keys)
     scene.ask("LeaseRevoke", LeaseRevokeRequest(ID=1))
     deleted = scene.api.keys.keyspace(ETCD).history[len(keys) :]
     assert [change.key for change in deleted] == sorted(keys)
@@ -182,13 +148,3 @@ def test_all_of_a_transactions_answer_counts_as_unread(scene, is_nested):
     if is_nested:
         reads = [read, RequestOp(request_txn=TxnRequest(success=reads))]
     assert_second_call_is_refused(scene, "Txn", TxnRequest(success=reads).encode())
-
-
-def test_previous_values_are_encoded_in_passes(scene):
-    keys = [b"%d" % number for number in range(8)]
-    for key in keys:
-        scene.ask("Put", PutRequest(key=key, value=bytes(MIB)))
-    puts = [RequestOp(request_put=PutRequest(key=key, prev_kv=True)) for key in keys]
-    client, passes = Client(scene), scene.passes
-    client.send(client.open("/etcdserverpb.KV/Txn"), TxnRequest(success=puts), ends=True)
-    assert scene.passes - passes >= len(keys)

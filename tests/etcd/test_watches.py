@@ -4,9 +4,8 @@ import pytest
 
 from tests.etcd.scene import Scene
 from zkpy.etcd.api import WATCHES_A_PASS, size_of_event
-from zkpy.replica.keys.watches import TAKEN_MAX
+from zkpy.replica.keys.watches import CHANGES_AT_ONCE, TAKEN_MAX
 from zkpy.state.keys.keyspaces import ETCD
-from zkpy.state.keys.work import ROWS_A_PASS
 from zkpy.wire.etcd import (
     CompactionRequest,
     DeleteRangeRequest,
@@ -167,9 +166,9 @@ def test_many_watches_end_in_several_passes(scene, stream):
 
 def test_passes_end_when_the_last_watch_leaves_amid_many_changes(scene, stream):
     stream.request(create(key=b"a"))
-    for number in range(3 * ROWS_A_PASS):
+    for number in range(3 * CHANGES_AT_ONCE):
         scene.api.keys.write(PutRequest(key=b"%d" % number), scene.solo.now)
-    while scene.api.keys.count() < 3 * ROWS_A_PASS:
+    while scene.api.keys.count() < 3 * CHANGES_AT_ONCE:
         scene.solo.step()
     scene.api.deliver(scene.solo.now)
     assert scene.api.has_more
@@ -245,7 +244,7 @@ def test_who_asks_for_a_leader_hears_that_there_is_none():
 
 @pytest.mark.patches
 def test_the_events_of_a_revision_are_one_message_however_many_they_are(scene, stream, monkeypatch):
-    monkeypatch.setattr("zkpy.replica.keys.watches.ROWS_A_PASS", 3)
+    monkeypatch.setattr("zkpy.replica.keys.watches.CHANGES_AT_ONCE", 3)
     every = {"key": b"a", "range_end": b"b"}
     kinds = {}, {"prev_kv": True}, {"filters": [1]}, {"filters": [0]}, {"fragment": True}
     for kind in kinds:

@@ -19,8 +19,6 @@ from zkpy.replica.spent import FREED_AT_ONCE
 from zkpy.replica.status import status_of
 from zkpy.replica.zookeeper.local import LocalSessionRules
 from zkpy.simulator.single_server import Solo
-from zkpy.state.keys.keyspaces import ETCD
-from zkpy.state.keys.work import ROWS_A_PASS
 from zkpy.state.snapshot import SnapshotWriter
 from zkpy.wire import etcd as pb
 from zkpy.wire import forwarding
@@ -148,36 +146,6 @@ def test_a_long_uncommitted_tail_is_applied_in_parts():
     counts = until_serving(world, lambda: replica.state.node_count)
     assert counts[-1] - counts[0] == count
     assert max(after - before for before, after in pairwise(counts)) <= APPLY_CHANGES_MAX
-
-
-def test_a_long_delete_of_keys_goes_on_in_parts(world):
-    keys = KeysClient(world)
-    for start in range(0, 4 * ROWS_A_PASS, 100):
-        puts = [pb.PutRequest(key=b"%06d" % each) for each in range(start, start + 100)]
-        keys.write(pb.TxnRequest(success=[pb.RequestOp(request_put=put) for put in puts]))
-    keys.keys.write(pb.DeleteRangeRequest(key=b"0", range_end=b"9"), world.now)
-    world.step()
-    give_up(world)
-    counts = until_serving(world, keys.keys.count)
-    assert counts[:5] == [4 * ROWS_A_PASS] * 5 and counts[-1] == 0
-
-
-def test_the_keys_of_a_lease_show_no_half_of_a_long_delete(world):
-    """At a follower, the answer to a sync may come when a later delete has begun."""
-    keys, count, syncs = KeysClient(world), 4 * ROWS_A_PASS, []
-    keys.grant(1, 60)
-    for start in range(0, count, 100):
-        puts = [pb.PutRequest(key=b"%06d" % each, lease=1) for each in range(start, start + 100)]
-        keys.write(pb.TxnRequest(success=[pb.RequestOp(request_put=put) for put in puts]))
-    keys.keys._sync = syncs.append
-    asked, renewed = keys.keys.time_to_live(1, world.now), keys.keys.renew(1, world.now)
-    keys.keys.write(pb.DeleteRangeRequest(key=b"0", range_end=b"9"), world.now)
-    while keys.keys.keyspace(ETCD).leases[1].rows.count == count:
-        world.step()
-    keys.keys.answer(syncs[0], forwarding.Synced(syncs[0], 0))
-    assert keys.wait(renewed).ttl == 60
-    world.advance(100)
-    assert not keys.wait(asked).blocks
 
 
 @pytest.mark.parametrize("local", [None, LocalSessionRules()])

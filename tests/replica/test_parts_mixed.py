@@ -6,7 +6,7 @@ import random
 import pytest
 
 from tests.replica.test_readers import Crew
-from zkpy.replica.time_slice import STEP_NS
+from zkpy.base.steps import STEP_NS
 from zkpy.simulator.single_server import Solo
 from zkpy.wire import txn as txns
 from zkpy.wire.client import WatchEvent

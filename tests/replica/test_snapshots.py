@@ -5,7 +5,7 @@ import random
 import pytest
 
 from tests.replica.test_steps import create_all
-from zkpy.base.effects import SnapshotBegin, SnapshotChunk
+from zkpy.base.effects import SnapshotBegin
 from zkpy.base.errors import CorruptionError
 from zkpy.base.limits import Limits
 from zkpy.replica.snapshots import MAKE_ROOM_MS, OwnSnapshots, ReceivedSnapshot, SentSnapshots
@@ -13,7 +13,6 @@ from zkpy.simulator.single_server import Solo
 from zkpy.state.apply import ReplicatedState
 from zkpy.state.keys.keyspace import Keyspace
 from zkpy.state.keys.keyspaces import ETCD
-from zkpy.state.keys.work import FEW
 from zkpy.state.snapshot import SnapshotWriter
 from zkpy.state.table import PART
 from zkpy.state.znode import OVERHEAD_BYTES
@@ -153,31 +152,19 @@ def test_a_snapshot_that_is_taken_at_once_has_its_quotas(with_quotas):
 @pytest.fixture
 def with_leases():
     state, keys = ReplicatedState.founded(), Keyspace()
-    for lease in range(1, 5 * FEW):
+    for lease in range(1, 5000):
         keys.grant(lease, 60)
     state.restore_keys({ETCD: keys})
     return state
 
 
-def test_no_chunk_is_made_until_slices_have_packed_the_leases(with_leases):
-    limits = Limits(snap_entries=1, snapshot_slice_nodes=100)
-    snapshots, window = OwnSnapshots(limits, random.Random(1)), Window()
-    snapshots.count_entries(1, 1)
-    made = []
-    for now in range(0, 60, 10):
-        snapshots.advance(with_leases, window, 1, now)
-        made += [type(step) for step in snapshots.take_steps()] or [None]
-    assert made == [SnapshotBegin, None, None, None, None, SnapshotChunk]
-
-
 @pytest.mark.parametrize("is_sound", [True, False])
-def test_later_passes_load_the_leases_of_a_snap_and_check_its_digest(with_leases, is_sound):
+def test_a_snap_with_leases_is_checked_against_its_digest(with_leases, is_sound):
     received = ReceivedSnapshot()
     received.begin()
     for chunk in chunks_of(SnapshotWriter(with_leases)):
         received.feed(chunk)
     received.finish(with_leases.digest + (not is_sound))
-    assert not any(received.count_more() for _ in range(3))
     if is_sound:
         assert received.count_more()
         assert received.take(with_leases.zxid).digest == with_leases.digest

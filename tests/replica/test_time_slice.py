@@ -5,8 +5,8 @@ import itertools
 import pytest
 
 from tests.replica.test_readers import Crew
+from zkpy.base.steps import BYTES_OF_WORK, STEP_NS, WORK_BETWEEN_LOOKS
 from zkpy.replica.leader.prepare import Rules
-from zkpy.replica.time_slice import BYTES_OF_WORK, STEP_NS, WORK_BETWEEN_LOOKS
 from zkpy.replica.zookeeper.requests import WRITE_BYTES_PER_PASS
 from zkpy.simulator.single_server import Solo
 from zkpy.wire.client import Request

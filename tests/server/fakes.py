@@ -30,7 +30,6 @@ class FakeCore:
 
     def __init__(self):
         self.is_overloaded = False
-        self.amid_multi = False
         self.snapshots = FakeSnapshots()
         self.notices = []
         self.next = Ready()

@@ -3,18 +3,15 @@
 import pytest
 
 from tests.simulator.stages import begin, followers_of, leader_of, run, settle
-from zkpy.replica import core
 from zkpy.replica.keys import requests as module
 from zkpy.replica.keys import watches
-from zkpy.replica.keys.leader import LeaderKeys
+from zkpy.replica.keys.leader_role import LeaderKeys
 from zkpy.replica.keys.requests import KeyRequests
 from zkpy.replica.keys.roles import LearnerKeys
 from zkpy.replica.keys.watches import KeyWatches
 from zkpy.simulator import keys as simulated
 from zkpy.simulator.simulation import Choice, run_seed
 from zkpy.simulator.world import MS, SECOND
-from zkpy.state.keys import keyspace, plans, scanner, work
-from zkpy.state.keys.keyspace import Keyspace
 from zkpy.state.keys.refusals import UNAVAILABLE
 from zkpy.wire.etcd import LeaseGrantRequest, PutRequest
 
@@ -29,61 +26,17 @@ def test_keys_under_random_faults_break_no_rule(number, seed):
 
 @pytest.fixture
 def small_passes(monkeypatch):
-    """As if two keys were very many."""
-    for where in (keyspace, scanner, work):
-        monkeypatch.setattr(where, "FEW", 0)
-    for where in (core, module, plans, watches):
-        monkeypatch.setattr(where, "ROWS_A_PASS", 1)
+    """A pass answers one read, and shows one change to the watches."""
+    monkeypatch.setattr(watches, "CHANGES_AT_ONCE", 1)
+    monkeypatch.setattr(module, "ANSWER_BYTES_A_PASS", 0)
     monkeypatch.setattr(simulated, "LONG_TXN", 2)
-
-
-def run_until(is_reached):
-    for seed in range(1, 9):
-        result, _ = run_seed(seed, SHORT)
-        assert result.violation is None, f"seed {seed}: {result.text}"
-        if is_reached():
-            return
-    pytest.fail("no seed gets there")
-
-
-def note_pauses(monkeypatch, names):
-    """The methods of Keyspace that have been interrupted by the end of a pass."""
-    paused = set()
-
-    def noting(name, honest):
-        def method(self, *arguments):
-            try:
-                return honest(self, *arguments)
-            except work.Later:
-                paused.add(name)
-                raise
-
-        return method
-
-    for name in names:
-        monkeypatch.setattr(Keyspace, name, noting(name, getattr(Keyspace, name)))
-    return paused
 
 
 @pytest.mark.patches
 @pytest.mark.parametrize("number", range(8, 12))
-def test_requests_in_parts_break_no_rule(number, seed, small_passes):
+def test_short_passes_break_no_rule(number, seed, small_passes):
     result, _ = run_seed(1000 * seed + number, SHORT)
     assert result.violation is None, f"seed {1000 * seed + number}: {result.text}"
-
-
-@pytest.mark.patches
-def test_small_passes_end_amid_deletes_and_undoing(small_passes, monkeypatch):
-    names = {"delete_range", "revoke", "roll_back"}
-    paused = note_pauses(monkeypatch, names)
-    run_until(lambda: paused == names)
-
-
-@pytest.mark.patches
-def test_passes_of_the_real_size_end_amid_drafts(monkeypatch):
-    drafts, honest = [], Keyspace.suspend
-    monkeypatch.setattr(Keyspace, "suspend", lambda *both: drafts.append(honest(*both)))
-    run_until(lambda: drafts)
 
 
 def ask(stage, member, request):

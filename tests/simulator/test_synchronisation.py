@@ -7,13 +7,9 @@ import errno
 
 import pytest
 
-from tests.simulator.raw import Raw
 from tests.simulator.stages import begin, followers_of, leader_of, play, run, settle
 from zkpy.simulator.world import MS, SECOND
-from zkpy.wire.codes import OpCode
-from zkpy.wire.operations import MultiRequest
 from zkpy.wire.peer import Propose, Role, UpToDate
-from zkpy.wire.records import SetDataRequest
 
 FOREVER = 1 << 50
 
@@ -199,26 +195,6 @@ def with_a_member_far_behind(**setup):
     play(stage, f"kill {learner}", *(f"ask a create /n{i}" for i in range(200)), "run 2s")
     stage.ensemble.restart_mean = FOREVER
     return stage, learner
-
-
-def test_a_snapshot_begins_when_the_multi_that_is_in_parts_is_applied():
-    stage, learner = with_a_member_far_behind(operations_at_once=1, pass_delay=100)
-    leader = leader_of(stage).replica
-    client = Raw(stage, 900, leader_of(stage).sid, Raw.connect)
-    run(stage, 500_000)
-    client.record.session = client.granted.session_id
-    write = OpCode.SET_DATA, SetDataRequest("/", b"", -1)
-    client.ask(1, OpCode.MULTI, MultiRequest([write] * 2000))
-    while not leader.amid_multi:
-        run(stage, 100)
-    before = leader.zxid
-    play(stage, f"boot {learner}")
-    while leader.zxid == before and not leader.zab.active.begins_snapshot:
-        run(stage, 100)
-    run(stage, 10_000)
-    assert leader.zxid == before and leader.zab.active.begins_snapshot
-    play(stage, "run 2s", "until equal")
-    settle(stage)
 
 
 def test_writes_go_on_while_a_large_snapshot_is_sent():

@@ -2,7 +2,7 @@
 
 from zkpy.state.apply import ReplicatedState
 from zkpy.state.snapshot import SnapshotWriter
-from zkpy.state.table import Table, ZnodeTable
+from zkpy.state.table import ShardedDict, ZnodeTable
 from zkpy.state.tree import DataTree
 
 
@@ -15,7 +15,7 @@ def chunks_of(state, nodes=4096):
 
 def recounted(state):
     """The same tree and sessions with everything else recounted; its digest must be equal."""
-    tree = DataTree(ZnodeTable(state.tree.nodes.items()), Table(state.tree.children.items()))
+    tree = DataTree(ZnodeTable(state.tree.nodes.items()), ShardedDict(state.tree.children.items()))
     other = ReplicatedState(tree, state.zxid)
     other.count_nodes(list(tree.nodes), list(tree.nodes.values()))
     other.restore(state.tree.acls, state.tree.owners)

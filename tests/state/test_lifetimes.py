@@ -14,7 +14,7 @@ from zkpy.state.lifetimes import (
     owner_of_ttl,
 )
 from zkpy.state.listing import WIDE
-from zkpy.state.table import Table, ZnodeTable
+from zkpy.state.table import ShardedDict, ZnodeTable
 
 
 def signed(value):
@@ -76,7 +76,7 @@ def due(lives, nodes, owner, wall_ms, never_used_ms=0):
     def age_of(znode):
         return wall_ms - zn.mtime(znode)
 
-    owners = Table((path, owner) for path in nodes)
+    owners = ShardedDict((path, owner) for path in nodes)
     return [path for path in lives.mortal() if is_due(path, nodes, owners, age_of, never_used_ms)]
 
 

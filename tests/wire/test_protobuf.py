@@ -3,7 +3,6 @@
 import random
 
 import pytest
-from zkpy.etcd.long_messages import encode_in_parts
 
 from zkpy.wire import etcd, etcd_admin
 from zkpy.wire.errors import RemoteProtocolError
@@ -36,10 +35,6 @@ def test_known_bytes():
     assert ResponseHeader(member_id=2**64 - 1).encode().hex() == "10ffffffffffffffffff01"
 
 
-LONG = [f"{each}Response" for each in "Range DeleteRange Txn LeaseTimeToLive LeaseLeases".split()]
-"""These may be encoded in parts."""
-
-
 @pytest.mark.parametrize("kind", MESSAGES, ids=lambda kind: kind.__name__)
 def test_each_message_survives_its_codec(kind):
     rng = random.Random(1)
@@ -47,10 +42,6 @@ def test_each_message_survives_its_codec(kind):
         message = any_message(rng, kind, depth=2)
         decoded = kind.decode(message.encode())
         assert decoded == message
-        if kind.__name__ in LONG:
-            parts = []
-            list(encode_in_parts(message, parts))
-            assert b"".join(parts) == message.encode()
         for field in layout_of(kind).fields:
             wanted, got = getattr(message, field.name), getattr(decoded, field.name)
             assert list(got) == list(wanted) if field.is_repeated else got == wanted, field.name

@@ -10,6 +10,7 @@ hosts.py          host names and addresses
 limits.py         every limit and timeout of the core
 long_json.py      reads JSON in short steps
 membership.py     the members of an ensemble as text
+steps.py          the one way to pause long work
 summary.py        statistics of many values
 web.py            HTTP requests and answers as data
 zxid.py           transaction ids

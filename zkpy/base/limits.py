@@ -119,6 +119,10 @@ class Limits:
     )
     """The age, in milliseconds, at which the leader deletes a container znode that has never had a
     child. With 0, such a znode stays."""
+    request_work_max: int = key("maxRequestWork", config_values.whole(100_000), "2000000")
+    """The most work that one request on etcd's or Consul's keys may be.  A key that a range returns
+    counts as 1, a deleted or sorted key as 4, and 128 bytes of data as 1 more.  A member does
+    nothing else during a request, so a much higher value can cause elections."""
     ephemerals_at_once: int = 500
     """A session with more of them ends in several transactions (`replica.leader.session_ends`)."""
     operations_at_once: int = 1000

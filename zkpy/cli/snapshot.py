@@ -18,7 +18,7 @@ from zkpy.state.apply import ReplicatedState
 from zkpy.state.keys.keyspaces import SPACES
 from zkpy.state.keys.row import Fields as row_fields
 from zkpy.state.keys.row import key_of
-from zkpy.state.keys.work import ALL
+from zkpy.state.keys.table import ALL
 from zkpy.state.snapshot import load
 from zkpy.storage import OsFileSystem
 from zkpy.storage.inspect import find_snapshots, open_snapshot

@@ -7,7 +7,6 @@ From the bytes inwards:
     http1, gateway  the same calls as JSON over HTTP/1.1
     methods         which function answers which method
     kv, watch, ...  these functions
-    long_messages   long transactions and answers, in parts
 
 There is no I/O here. `zkpy.server.etcd` has the port, and `zkpy.replica.keys` the keys.
 """

@@ -7,14 +7,14 @@ without space on its disk refuses each write.
 from typing import Final
 
 from zkpy.state.keys.row import value_of
-from zkpy.state.keys.table import Table
+from zkpy.state.keys.table import SortedRows
 from zkpy.wire.etcd import LeaseGrantRequest, PutRequest, TxnRequest
 from zkpy.wire.etcd_admin import AlarmMember
 
 ALARMS: Final = b"alarms/"
 
 
-def load(rows: Table) -> list[AlarmMember]:
+def load(rows: SortedRows) -> list[AlarmMember]:
     found = rows.between(ALARMS, ALARMS[:-1] + b"0", rows.count)
     return [AlarmMember.decode(value_of(row)) for row in found]
 

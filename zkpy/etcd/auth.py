@@ -11,7 +11,7 @@ from itertools import islice
 from typing import Any, Final
 
 from zkpy.etcd.api import EtcdService
-from zkpy.etcd.calls import Call, Job, Part, Pass, Procedure
+from zkpy.etcd.calls import Call, Job, Part, Procedure
 from zkpy.etcd.users import (
     ENABLED,
     ROLES,
@@ -27,7 +27,6 @@ from zkpy.etcd.users import (
 from zkpy.state.keys.keyspaces import ETCD_AUTH
 from zkpy.state.keys.refusals import Refusal
 from zkpy.state.keys.row import Fields, key_of, value_of
-from zkpy.state.keys.work import FEW
 from zkpy.wire.etcd import (
     Compare,
     CompareTarget,
@@ -115,13 +114,7 @@ def _list(api: EtcdService, prefix: bytes, wanted: Callable[[bytes], bool] = boo
     """Name -> row, for the wanted rows below a prefix."""
     end = prefix[:-1] + bytes([prefix[-1] + 1])
     found = yield api.read(RangeRequest(key=prefix, range_end=end), ETCD_AUTH)
-    rows: dict[str, bytes] = {}
-    for count, row in enumerate(found.kvs, 1):
-        if wanted(row):
-            rows[key_of(row)[len(prefix) :].decode()] = row
-        if count % FEW == 0:
-            yield Pass()
-    return rows
+    return {key_of(row)[len(prefix) :].decode(): row for row in found.kvs if wanted(row)}
 
 
 def _put(key: bytes, value: bytes) -> RequestOp:

@@ -22,12 +22,12 @@ from functools import partial
 from itertools import islice, pairwise
 from typing import Final, NamedTuple, TypeAlias
 
+from zkpy.base.steps import batched
 from zkpy.etcd.api import EtcdService
 from zkpy.etcd.calls import Call, Job, Procedure
 from zkpy.state.keys.keyspaces import ETCD
 from zkpy.state.keys.lease import Lease
 from zkpy.state.keys.row import MODIFIED, number_of
-from zkpy.state.keys.work import FEW
 from zkpy.wire.etcd import RangeRequest
 from zkpy.wire.etcd_admin import SnapshotRequest, SnapshotResponse
 from zkpy.wire.protobuf_message import Field, Message
@@ -60,7 +60,7 @@ def save(api: EtcdService, call: Call, request: SnapshotRequest) -> Procedure:
     """Send the file, then its SHA-256, which `etcdctl` writes behind it."""
     yield api.read(RangeRequest(key=b"\0"))  # then all acknowledged writes are there
     keys = api.keys.keyspace(ETCD)
-    make = partial(DatabaseFile, keys.revision, keys.table.copy(), keys.leases.items())
+    make = partial(DatabaseFile, keys.revision, keys.table.copy(), keys.leases.copy())
     file: DatabaseFile = yield Job(make)
     remaining, checksum = file.size, hashlib.sha256()
     while remaining:
@@ -82,16 +82,14 @@ class StoredLease(Message):
 class DatabaseFile:
     """Reads the file, from its beginning on."""
 
-    def __init__(
-        self, revision: int, blocks: list[list[bytes]], leases: Iterator[tuple[int, Lease]]
-    ) -> None:
+    def __init__(self, revision: int, blocks: list[list[bytes]], leases: dict[int, Lease]) -> None:
         """`blocks` of rows and `leases` are in any order."""
         # Parts are sorted, and then joined, so that other threads need not wait.
         parts = [sorted(block, key=_revision_of) for block in blocks]
         rows = [*heapq.merge(*parts, key=_revision_of)]
         compacted = _REVISION.pack(revision, b"_", 0)
         about = {b"finishedCompactRev": compacted, b"scheduledCompactRev": compacted}
-        runs = [sorted(run) for run in iter(lambda: list(islice(leases, FEW)), [])]
+        runs = [sorted(run) for run in batched(leases.items())]
         terms = {
             _NUMBER.pack(lease): StoredLease(ID=lease, TTL=held.ttl).encode()
             for lease, held in heapq.merge(*runs)

@@ -1,16 +1,14 @@
 """Lease: keys that end when their client is silent."""
 
 import random
-from itertools import islice
 from typing import Any, Final
 
+from zkpy.base.steps import batched
 from zkpy.etcd.api import EtcdService
 from zkpy.etcd.calls import Call, Pass, Procedure, Stream, Waiter
 from zkpy.replica.keys.requests import LeaseTime
-from zkpy.state.keys.keyspace import add_keys
-from zkpy.state.keys.keyspaces import ETCD
 from zkpy.state.keys.refusals import Refusal
-from zkpy.state.keys.work import ROWS_A_PASS
+from zkpy.state.keys.row import key_of
 from zkpy.wire.etcd import (
     LeaseGrantRequest,
     LeaseKeepAliveRequest,
@@ -26,7 +24,7 @@ from zkpy.wire.etcd import (
 
 ID_BITS: Final = 62
 LISTED_AT_ONCE: Final = 500
-"""Leases that one pass lists; in 2 ms, with a look at the rights to their keys."""
+"""The leases that one pass lists.  With a look at the rights to their keys, that takes 2 ms."""
 
 
 def grant(api: EtcdService, call: Call, request: LeaseGrantRequest) -> int:
@@ -45,22 +43,16 @@ def time_to_live(api: EtcdService, call: Call, request: LeaseTimeToLiveRequest) 
     time: LeaseTime = yield api.keys.time_to_live(request.ID, api.now)
     response = LeaseTimeToLiveResponse(ID=request.ID, TTL=time.ttl, grantedTTL=time.granted)
     api.sign(response)  # with the revision of these keys
-    keys: list[bytes] = []
-    done = 0
-    for block in time.blocks if request.keys else []:
-        if len(keys) - done >= ROWS_A_PASS:
-            done = len(keys)
-            yield Pass()
-        add_keys(block, keys)
-    response.keys = keys
+    if request.keys:
+        response.keys = [key_of(row) for block in time.blocks for row in block]
     return response
 
 
 def list_leases(api: EtcdService, call: Call, request: LeaseLeasesRequest) -> Procedure:
     header = ResponseHeader(revision=api.status.revision)
-    leases = iter(api.keys.keyspace(ETCD).leases)
     found: list[LeaseStatus] = []
-    while part := [LeaseStatus(ID=lease) for lease in islice(leases, LISTED_AT_ONCE)]:
+    for leases in batched(api.keys.leases(), LISTED_AT_ONCE):
+        part = [LeaseStatus(ID=lease) for lease in leases]
         api.permit(call, LeaseLeasesResponse(leases=part))
         found += part
         if len(part) == LISTED_AT_ONCE:

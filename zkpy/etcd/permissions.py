@@ -168,7 +168,7 @@ CHECKS: Final[dict[type, Check]] = {
 def permit(users: Users, keys: KeyRequests, token: str, subject: str, request: object) -> None:
     """Raise Refusal if the caller may not have this request carried out, or, as etcd does first, if
     it is unsound."""
-    check(request, None, keys.limits.etcd_operations_max)
+    check(request, keys.limits.etcd_operations_max)
     rule = CHECKS.get(type(request))
     if rule is not None:
         rule(Caller(users, keys, users.find(token, subject)), request)

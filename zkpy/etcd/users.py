@@ -24,7 +24,7 @@ from typing import Final
 
 from zkpy.state.keys.refusals import Refusal
 from zkpy.state.keys.row import key_of, value_of
-from zkpy.state.keys.table import Table
+from zkpy.state.keys.table import SortedRows
 from zkpy.wire.etcd_admin import Permission, PermissionType
 from zkpy.wire.protobuf_message import Field, Message
 
@@ -86,7 +86,7 @@ class Ranges:
         filled = [(low, high) for low, high in self._ranges if high is None or low < high]
         self._bounds = [bound for each in filled for bound in each if bound is not None]
 
-    def cover_keys(self, rows: Table) -> bool:
+    def cover_keys(self, rows: SortedRows) -> bool:
         """A lease may have hundreds of thousands, so this looks at one key in each range."""
         start = b""
         while first := rows.between(start, None, 1):
@@ -127,7 +127,7 @@ class Users:
 
     def __init__(self, wall_clock: Callable[[], int]) -> None:
         self.enabled = False
-        self._rows = Table()
+        self._rows = SortedRows()
         self._users: dict[str, _Known] = {}
         """Those that have asked since the last change.  To decode all may take long."""
         self._secret = b""
@@ -135,7 +135,7 @@ class Users:
         self._used: dict[str, int] = {}
         """Token -> when it was last used here."""
 
-    def load(self, rows: Table) -> None:
+    def load(self, rows: SortedRows) -> None:
         """Take over all keys of the space, in a table that changes no more."""
         self._rows, self._users = rows, {}
         secret = self._value_of(SECRET)
@@ -220,7 +220,7 @@ class Users:
         if not user.is_root and not (user.writes if writes else user.reads).cover(key, range_end):
             raise Refusal(*DENIED)
 
-    def check_keys(self, name: str, rows: Table, *, writes: bool) -> None:
+    def check_keys(self, name: str, rows: SortedRows, *, writes: bool) -> None:
         """Refuse unless the user has rights to all keys.  With no keys, even an unknown user
         passes."""
         user = self._user(name)

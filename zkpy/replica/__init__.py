@@ -8,7 +8,6 @@ read_only.py         the backend of a member that serves reads without a quorum
 elapsed.py           how much time has passed since a transaction, although wall clocks jump
 snapshots.py         snapshots of the state: made for the disk and for learners, and received
 spent.py             frees large structures in parts
-time_slice.py        ends a row of requests or entries when it has taken its time
 membership.py        conversion between voter sets (zab) and configurations (clients)
 members_in_files.py  the members that the servers' files name, and the change that follows
 status.py            facts and counters for monitoring

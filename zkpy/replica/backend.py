@@ -122,10 +122,10 @@ class Backend(Upstream):
     def flush(self) -> None:
         """Give zab what was collected in this pass."""
 
-    def end(self) -> list[dict[int, Any]]:
+    def end(self) -> None:
         """The role is over; only `applied` may follow.  Undo all cycles of references, since a
-        server collects no garbage.  Returns the tables that may take long to free."""
-        return self.keys.end()
+        server collects no garbage."""
+        self.keys.end()
 
 
 class ReaderProcesses(ReaderLinks):

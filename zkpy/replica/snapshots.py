@@ -195,7 +195,6 @@ class ReceivedSnapshot:
             self.counting = self._complete(self._reader, digest)
 
     def _complete(self, reader: SnapshotReader, digest: int) -> Iterator[None]:
-        yield from reader.load_rest()
         state = reader.finish()
         if state.digest != digest:
             raise CorruptionError("the snapshot's digest is not the leader's")

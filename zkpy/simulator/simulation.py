@@ -17,8 +17,8 @@ from typing import Final
 
 import attrs
 
+from zkpy.base.steps import STEP_NS
 from zkpy.base.zxid import show
-from zkpy.replica.time_slice import STEP_NS
 from zkpy.simulator import histories, keys
 from zkpy.simulator.cluster import Member, SimulatedEnsemble
 from zkpy.simulator.histories import Connection, History, Summary, linearizable, register_ops

@@ -21,7 +21,7 @@ from typing import Final
 
 from zkpy.state import znode as zn
 from zkpy.state.listing import Names, add_name, remove_name
-from zkpy.state.table import Table, ZnodeTable
+from zkpy.state.table import ShardedDict, ZnodeTable
 
 CONTAINER_OWNER: Final = -0x8000000000000000
 TTL_MS_MAX: Final = 0xFFFFFFFFFF
@@ -107,7 +107,7 @@ class Lifetimes:
 def is_due(
     path: str,
     nodes: ZnodeTable,
-    owners: Table[int],
+    owners: ShardedDict[int],
     age_of: Callable[[bytes], int],
     never_used_ms: int = 0,
 ) -> bool:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 from librt.strings import BytesWriter, read_i32_be, write_i32_be
 
-from zkpy.state.table import Table
+from zkpy.state.table import ShardedDict
 
 if TYPE_CHECKING:
     from mypy_extensions import i64
@@ -53,7 +53,7 @@ class Listing:
     __slots__ = ("_blocks", "_count", "_fresh", "_number", "_numbers")
 
     def __init__(self, names: Iterable[str]) -> None:
-        self._numbers: Table[int] = Table()
+        self._numbers: ShardedDict[int] = ShardedDict()
         """name -> the number of its block"""
         self._blocks: dict[int, bytes] = {}
         self._fresh: dict[str, None] = {}

@@ -99,7 +99,7 @@ class SnapshotWriter:
     @property
     def copied(self) -> bool:
         """Whether the copy is complete, so that the state is not read any more."""
-        return all(copy.complete for copy in self._copies) and self._keys.complete
+        return all(copy.complete for copy in self._copies)
 
     def copy(self, nodes: int) -> None:
         """Copy as much as a slice of so many znodes does; `next_chunk` does it too."""
@@ -107,13 +107,11 @@ class SnapshotWriter:
             if not copy.complete:
                 copy.advance(nodes * COPIED_PER_ENCODED)
                 return
-        if not self._keys.complete:
-            self._keys.advance(nodes * COPIED_PER_ENCODED)
 
     def give_up(self) -> object:
         """Drop the snapshot; no more chunks follow.  Returns what may take long to free."""
         self._sections.clear()
-        return [self._keys.give_up(), *[copy.give_up() for copy in self._copies]]
+        return [copy.give_up() for copy in self._copies]
 
     def next_chunk(self, nodes: int) -> bytes | None:
         """The next chunk, of at most `nodes` rows; None when the snapshot is complete."""
@@ -171,10 +169,6 @@ class SnapshotReader:
             take(self, chunk)
         except (struct.error, ValueError, LookupError, RemoteProtocolError) as error:
             raise CorruptionError(f"cannot decode the snapshot: {error}") from error
-
-    def load_rest(self) -> Iterator[None]:
-        """Behind the last chunk: do in parts what would make `finish` take long."""
-        return self._keys.load_leases()
 
     def finish(self) -> ReplicatedState:
         """The state, if every znode has come and the digest is that of the header.  Its quotas

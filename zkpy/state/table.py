@@ -74,7 +74,7 @@ def _with_hashes() -> dict[str, Any]:
     return table
 
 
-class Table(Generic[V]):
+class ShardedDict(Generic[V]):
     """A dictionary whose longest step is short."""
 
     __slots__ = ("_copies", "_mask", "_only", "_places", "_rows")
@@ -213,7 +213,7 @@ class Copy(Generic[V]):
 
     __slots__ = ("_copies", "_pieces", "_waiting")
 
-    def __init__(self, table: Table[V]) -> None:
+    def __init__(self, table: ShardedDict[V]) -> None:
         self._waiting: dict[_Part, dict[str, Any] | None] = dict.fromkeys(table.parts())
         """The parts that are not copied yet, and what changed keys had before; None: nothing."""
         self._pieces: deque[tuple[list[str], list[V]]] = deque()
@@ -280,7 +280,7 @@ def _put_all(rows: dict[str, Any], values: dict[str, Any]) -> None:
             rows[key] = value
 
 
-class ZnodeTable(Table[bytes]):
+class ZnodeTable(ShardedDict[bytes]):
     """path -> znode.
 
     A look-up among a million rows misses the processor's caches and takes 0.5 to 1 us, a quarter of
@@ -293,7 +293,7 @@ class ZnodeTable(Table[bytes]):
         self._near: dict[str, bytes] = _with_hashes()
         """Emptied when it has too many."""
         self._missed = 0
-        Table.__init__(self, rows)
+        ShardedDict.__init__(self, rows)
 
     def get(self, key: str) -> bytes | None:
         rows = self._only
@@ -303,7 +303,7 @@ class ZnodeTable(Table[bytes]):
         return self._get_far(key) if znode is None else znode
 
     def _get_far(self, path: str) -> bytes | None:
-        znode = Table.get(self, path)
+        znode = ShardedDict.get(self, path)
         self._missed += 1
         if self._missed >= _MISSES and znode is not None:
             self._missed = 0
@@ -313,12 +313,12 @@ class ZnodeTable(Table[bytes]):
         return znode
 
     def __setitem__(self, key: str, value: bytes) -> None:
-        Table.__setitem__(self, key, value)
+        ShardedDict.__setitem__(self, key, value)
         if self._near and key in self._near:
             self._near[key] = value
 
     def __delitem__(self, key: str) -> None:
-        Table.__delitem__(self, key)
+        ShardedDict.__delitem__(self, key)
         if self._near:
             self._near.pop(key, None)
 

@@ -21,7 +21,7 @@ from zkpy.state import znode as zn
 from zkpy.state.acl import READ_ONLY_ACL, AclList, AclPool
 from zkpy.state.digest import Change
 from zkpy.state.listing import Names, add_name, remove_name, vector_of
-from zkpy.state.table import Table, ZnodeTable
+from zkpy.state.table import ShardedDict, ZnodeTable
 from zkpy.wire.records import ACL, OPEN_ACL
 from zkpy.wire.txn import CreateTxn, SetACLTxn, SetDataTxn
 
@@ -45,9 +45,9 @@ class DataTree:
     """Reads go straight to the tables; `facts` sums the digest terms of the side tables."""
 
     nodes: ZnodeTable = field(default_factory=ZnodeTable)
-    children: Table[Names] = field(default_factory=Table)
-    acls: Table[AclList] = field(default_factory=Table)
-    owners: Table[int] = field(default_factory=Table)
+    children: ShardedDict[Names] = field(default_factory=ShardedDict)
+    acls: ShardedDict[AclList] = field(default_factory=ShardedDict)
+    owners: ShardedDict[int] = field(default_factory=ShardedDict)
     facts: int = 0
     """Sum of the digest terms of `acls` and `owners`, correct modulo 2^64."""
     _pool: AclPool = field(default_factory=AclPool)

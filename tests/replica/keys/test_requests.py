@@ -1,8 +1,11 @@
 """Requests on keys to a standalone member."""
 
+import itertools
+
 import pytest
 
-from zkpy.replica.keys import checks, leader
+from zkpy.base.steps import STEP_NS, WORK_BETWEEN_LOOKS
+from zkpy.replica.keys import compaction
 from zkpy.replica.keys import requests as module
 from zkpy.simulator.single_server import Solo
 from zkpy.state.keys import consul_rules
@@ -101,18 +104,6 @@ def test_a_wrong_request_is_refused_at_once(world, keys, message, operations):
     ]
 
 
-@pytest.mark.patches
-def test_a_transaction_compares_no_more_than_it_may(keys, monkeypatch):
-    monkeypatch.setattr(checks, "COMPARED_MAX", 3)
-    for key in (b"a", b"b", b"c"):
-        keys.put(key)
-    compares = [pb.Compare(key=b"a", range_end=b"c"), pb.Compare(key=b"c", range_end=b"\0")]
-    assert keys.write(pb.TxnRequest(compare=compares)).header
-    inner = pb.RequestOp(request_txn=pb.TxnRequest(compare=compares[:1]))
-    answer = keys.read(pb.TxnRequest(compare=compares, success=[inner]))
-    assert "compares more than" in answer.message
-
-
 def test_a_write_does_not_pass_as_a_read(keys):
     """The transaction has no writes, but its operation has."""
     both = pb.RequestOp(request_put=pb.PutRequest(key=b"a"), request_txn=pb.TxnRequest())
@@ -127,7 +118,7 @@ def test_leases_may_have_negative_numbers(keys):
     keys.put(b"a", lease=-5)
     keys.put(b"b", lease=-5)
     keys.put(b"a")
-    assert keys.keys.keyspace(ETCD).keys_of(-5) == [b"b"]
+    assert keys.keys.keyspace(ETCD).leases[-5].keys == [b"b"]
 
 
 def test_unknown_numbers_are_refused(keys):
@@ -229,7 +220,7 @@ def test_a_session_of_consul_ends_unless_it_is_renewed(world, keys):
 
 @pytest.mark.patches
 def test_the_history_stays_short_by_itself(world, keys, monkeypatch):
-    monkeypatch.setattr(leader, "HISTORY_BYTES_MAX", 20_000)
+    monkeypatch.setattr(compaction, "HISTORY_BYTES_MAX", 20_000)
     watch = keys.keys.watch(b"a", b"", 0, world.now)
     told = []
     for number in range(1000):
@@ -249,8 +240,8 @@ def test_a_client_that_has_gone_gets_no_answer(world, keys):
 
 
 @pytest.mark.parametrize("is_stale", [False, True])
-@pytest.mark.parametrize(("count", "size"), [(500, 0), (1, 500 * module.ROW_BYTES)])
-def test_many_reads_that_are_not_long_take_several_passes(world, keys, is_stale, count, size):
+def test_many_reads_with_large_answers_take_several_passes(world, keys, is_stale):
+    count, size = 4, module.ANSWER_BYTES_A_PASS // 8
     for number in range(count):
         keys.keys.write(pb.PutRequest(key=b"%d" % number, value=bytes(size)), world.now)
     keys.put(b"a")
@@ -260,7 +251,7 @@ def test_many_reads_that_are_not_long_take_several_passes(world, keys, is_stale,
     while not answers or keys.keys.deadline() == 0:
         world.step()
         taken = keys.keys.take_answers()
-        assert len(taken) <= 2 * module.ROWS_A_PASS // 500
+        assert len(taken) <= 4
         answers += [(number, len(answer.kvs)) for number, answer in taken]
     assert answers == [(number, count) for number in numbers]
 
@@ -291,29 +282,13 @@ EVERY = {"key": b"0", "range_end": b"a"}
     ],
     ids=["sort", "compare"],
 )
-def test_many_reads_with_short_answers_take_passes_for_what_they_look_at(world, keys, read):
+def test_reads_wait_for_the_next_pass_when_the_time_is_up(read):
+    world = Solo(clock_ns=itertools.count(0, STEP_NS).__next__)
+    keys = KeysClient(world)
     fill(keys, 500)
     left = len([keys.keys.read(read, world.now) for _ in range(30)])
     while left:
         world.step()
         taken = len(keys.keys.take_answers())
-        assert taken <= 2 * module.ROWS_A_PASS // 500
+        assert taken <= 2 * WORK_BETWEEN_LOOKS
         left -= taken
-
-
-def test_long_reads_share_a_copy_until_a_key_changes(world, keys):
-    count = 2 * module.ROWS_A_PASS
-    fill(keys, count)
-    read = pb.RangeRequest(**EVERY, serializable=True, keys_only=True)
-    numbers = [keys.keys.read(read, world.now) for _ in range(3)]
-    number = keys.keys.write(pb.PutRequest(key=b"0"), world.now)
-    while number not in keys.answers:
-        world.step()
-        keys.answers.update(keys.keys.take_answers())
-    numbers.append(keys.keys.read(read, world.now))
-    world.step()
-    assert len({id(each.keys) for each in keys.keys._long}) == 2 < len(keys.keys._long)
-    while keys.keys.deadline() == 0:
-        world.step()
-    counts = [len(keys.wait(each).kvs) for each in numbers]
-    assert (counts[0], counts[-1]) == (count, count + 1) and not keys.keys._frozen

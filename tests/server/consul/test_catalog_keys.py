@@ -16,7 +16,6 @@ from zkpy.server.consul.console_keys import show_keys
 from zkpy.server.consul.short_connections import Login, send_requests
 from zkpy.state.keys import consul_rules
 from zkpy.state.keys.keyspaces import CONSUL
-from zkpy.state.keys.work import FEW
 from zkpy.wire.codes import OpCode
 from zkpy.wire.consul import ConsulRequest, Operation, Verb
 from zkpy.wire.operations import MultiRequest
@@ -93,7 +92,7 @@ async def test_a_query_waits_for_changes_of_its_own(tmp_path, change, woken):
 
 
 async def test_many_keys_are_read_and_their_deletion_wakes_queries(tmp_path):
-    names = [f"a/{number:04}" for number in range(FEW + 50)]
+    names = [f"a/{number:04}" for number in range(1050)]
     async with serving(tmp_path) as port:
         for start in range(0, len(names), 50):
             sets = [{"KV": {"Verb": "set", "Key": name}} for name in names[start : start + 50]]

@@ -434,13 +434,3 @@ async def test_a_stream_ends_if_its_client_leaves_before_the_first_message():
     for _ in range(3):
         await asyncio.sleep(0)
     assert not api.watches
-
-
-async def test_a_long_answer_is_left_to_later_passes_to_free():
-    scene = Scene()
-    site = GatewaySite(scene.api, HOST, 1, scene.run, StepRunner(asyncio.get_running_loop()))
-    fifty = {"requestTxn": {"success": [{"requestRange": {"key": "YQ=="}}] * 50}}
-    body = json.dumps({"success": [fifty] * 50}).encode()
-    answer = await site._call(BY_ROUTE["/kv/txn"], Mock(headers={}, body=body))
-    assert len(json.loads(b"".join(answer.body))["responses"]) == 50
-    assert [len(each.responses) for each in scene.solo.replica.state.keys.leftovers] == [50]

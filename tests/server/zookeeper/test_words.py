@@ -71,15 +71,3 @@ async def test_an_error_ends_the_answer_and_is_logged(caplog):
         answers_of(pieces).send(link, "wchp")
         assert link.done == ["hold", b"1", "close"]
     assert "cannot complete the answer to a four-letter word" in caplog.text
-
-
-async def test_a_word_is_not_looked_at_while_steps_must_wait():
-    link, state = FakeLink(), ["half"]
-    step_runner = StepRunner(asyncio.get_running_loop(), lambda: state == ["half"])
-    WordAnswers(step_runner, lambda word: iter([state[0].encode()])).send(link, "mntr")
-    for _ in range(3):
-        await asyncio.sleep(0)
-    assert link.done == ["hold"]
-    state[0] = "whole"
-    await link.closed.wait()
-    assert link.done == ["hold", b"whole", "close"]

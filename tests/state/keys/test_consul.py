@@ -1,14 +1,13 @@
 """Consul's rules for keys, locks and sessions."""
 
 import random
-from contextlib import suppress
 
 import pytest
 
 from tests.state.keys.test_keyspace import load
 from zkpy.state.keys import consul_rules
 from zkpy.state.keys.keyspace import Keyspace
-from zkpy.state.keys.work import ALL, FEW, ROWS_A_PASS, Later, Work
+from zkpy.state.keys.table import ALL
 from zkpy.wire.consul import ConsulRequest, Operation, Verb
 
 ONE, TWO = "11111111-aaaa-4bbb-8ccc-000000000001", "22222222-aaaa-4bbb-8ccc-000000000002"
@@ -188,33 +187,15 @@ def test_random_transactions_leave_a_sound_keyspace(store, seed):
     assert held == {lease: set(each.keys) for lease, each in loaded.leases.items()}
 
 
-def test_an_entry_counts_for_several_rows_of_a_pass(store):
-    names = [b"%04d" % number for number in range(2 * FEW)]
-    store.do(*[{"verb": Verb.SET, "key": name} for name in names])
-    store.keys.work, passes, found = Work(), 0, None
-    while found is None:
-        store.keys.work.begin(ROWS_A_PASS)
-        passes += 1
-        with suppress(Later):
-            found = store.read(Verb.GET_TREE)
-    assert [each.key for each in found.entries] == names
-    assert passes >= 4
-
-
 def test_a_member_that_has_loaded_many_lock_delays_knows_them_all(store):
     """It granted the lock that the other members refused."""
     store.open(ONE, lock_delay_ms=5000)
     store.open(TWO)
-    names = [b"%05d" % number for number in range(ROWS_A_PASS + 1)]
+    names = [b"%05d" % number for number in range(300)]
     store.do(*[{"verb": Verb.LOCK, "key": name, "session": ONE} for name in names])
     assert store.works(Verb.DESTROY_SESSION, session=ONE)
-    store.keys, _ = load(store.keys, FEW)
-    store.keys.work, locked = Work(), None
-    while locked is None:
-        store.keys.work.begin(ROWS_A_PASS)
-        with suppress(Later):
-            locked = store.works(Verb.LOCK, names[0], session=TWO)
-    assert not locked
+    store.keys, _ = load(store.keys, 50)
+    assert not store.works(Verb.LOCK, names[0], session=TWO)
 
 
 def many_locks(count, deletes):
@@ -238,34 +219,3 @@ def visible(keys):
         {lease: sorted(held.keys) for lease, held in keys.leases.items()},
         (keys.digest, keys.revision, keys.row_bytes, keys.history_bytes, keys.table.count),
     )
-
-
-def assert_unchanged(keys, before):
-    """Only the keys of leases may change before the last pass, and then the keyspace says so."""
-    rows, history, leases, numbers = visible(keys)
-    assert (rows, history, leases.keys(), numbers) == (*before[:2], before[2].keys(), before[3])
-    assert keys.leases_differ or leases == before[2]
-
-
-@pytest.mark.parametrize("fails", [False, True])
-@pytest.mark.parametrize("deletes", [False, True])
-@pytest.mark.parametrize("count", [FEW // 2, FEW + 1])
-def test_a_session_with_many_locks_ends_in_passes_and_shows_only_in_the_last(count, deletes, fails):
-    store, at_once = many_locks(count, deletes), many_locks(count, deletes)
-    operations = [{"verb": Verb.DESTROY_SESSION, "session": ONE}]
-    operations += [{"verb": Verb.GET, "key": b"none"}] * fails
-    before, copies, answer = visible(store.keys), [], None
-    store.keys.work = Work()
-    while answer is None:
-        assert_unchanged(store.keys, before)
-        copies.append(store.keys.freeze())
-        store.keys.work.begin(ROWS_A_PASS)
-        with suppress(Later):
-            answer = store.do(*operations)
-    assert len(copies) >= count // 100
-    assert answer == at_once.do(*operations) and bool(answer.errors) == fails
-    assert visible(store.keys) == visible(at_once.keys)
-    assert store.keys.index.times == at_once.keys.index.times
-    store.keys.work = None
-    store.do(*[{"verb": Verb.SET, "key": b"%05d" % number} for number in range(0, 10_000, 9)])
-    assert all(each.table.between(b"", None, ALL) == before[0] for each in copies)

@@ -2,21 +2,17 @@
 
 import random
 import weakref
-from contextlib import suppress
 from itertools import product
 
 import pytest
 
 from tests.state.keys.model import Item, Model, inside, random_range, refusal_of
-from zkpy.state.keys import etcd_rules, keyspace, plans, scanner, work
-from zkpy.state.keys.keyspace import REMOVAL_WEIGHT, Keyspace
-from zkpy.state.keys.keyspaces import ETCD, Keyspaces, write
+from zkpy.state.keys import etcd_rules
+from zkpy.state.keys.keyspace import Keyspace
 from zkpy.state.keys.row import Fields, key_of, pack, without_value
 from zkpy.state.keys.snapshot import KeysReader, KeysWriter
-from zkpy.state.keys.table import BLOCK, Table
-from zkpy.state.keys.work import FEW, ROWS_A_PASS, Later, Work
+from zkpy.state.keys.table import ALL, BLOCK, SortedRows
 from zkpy.wire import etcd as pb
-from zkpy.wire.txn import LEADER, TxnHeader
 
 KEYS = [b"%s/%d" % (name, number) for name in (b"a", b"a/b", b"c") for number in range(12)]
 
@@ -46,7 +42,7 @@ def test_a_row_is_a_packed_key_value():
 
 
 def test_the_table_is_a_sorted_dictionary(seed):
-    rng, table, model = random.Random(seed), Table(), {}
+    rng, table, model = random.Random(seed), SortedRows(), {}
     frozen = []
     for step in range(6000):
         key = b"%d" % rng.randrange(2500)
@@ -77,31 +73,12 @@ def test_the_table_is_a_sorted_dictionary(seed):
         assert [row for block in blocks for row in block] == rows
 
 
-def at_once(act, keys, request):
-    return act(keys, request)
-
-
-def in_parts(act, keys, request):
-    """As a member does with long requests: reads from a copy, while others change the keys."""
-    if act is etcd_rules.read:
-        keys = keys.freeze()
-    keys.work = Work()
-    digest = keys.digest
-    while True:
-        keys.work.begin(3)
-        try:
-            return act(keys, request)
-        except Later:
-            assert (keys.digest, keys.changed) == (digest, False)
-
-
 class Pair:
     """The same requests to a keyspace and to the model."""
 
-    def __init__(self, seed, carry_out=at_once):
+    def __init__(self, seed):
         self.rng = random.Random(seed)
         self.keys, self.model = Keyspace(), Model()
-        self.carry_out = carry_out
 
     def step(self):
         act = self.rng.choices(
@@ -125,7 +102,7 @@ class Pair:
         request.prev_kv, request.ignore_value = rng.random() < 0.5, rng.random() < 0.1
         request.ignore_lease = rng.random() < 0.1
         old = model.states[model.revision].get(request.key)
-        answer = refusal_of(self.carry_out, etcd_rules.apply, self.keys, request)
+        answer = refusal_of(etcd_rules.apply, self.keys, request)
         if old is None and (request.ignore_value or request.ignore_lease):
             assert answer == "etcdserver: key not found"
             return
@@ -150,7 +127,7 @@ class Pair:
             request.range_end = rng.choice(KEYS)
         items = model.states[model.revision]
         gone = [items[k] for k in sorted(items) if inside(k, request.key, request.range_end)]
-        answer = self.carry_out(etcd_rules.apply, self.keys, request)
+        answer = etcd_rules.apply(self.keys, request)
         items = self.next_state(bool(gone))
         for item in gone:
             del items[item.key]
@@ -162,7 +139,7 @@ class Pair:
         if model.leases and self.rng.random() < 0.5:
             lease = self.rng.choice(list(model.leases))
             del model.leases[lease]
-            self.carry_out(etcd_rules.apply, self.keys, pb.LeaseRevokeRequest(ID=lease))
+            etcd_rules.apply(self.keys, pb.LeaseRevokeRequest(ID=lease))
             before = model.states[model.revision]
             kept = {key: item for key, item in before.items() if item.lease != lease}
             if kept != before:
@@ -175,7 +152,7 @@ class Pair:
 
     def read(self):
         model, request = self.model, random_range(self.rng, KEYS, self.model.revision)
-        answer = refusal_of(self.carry_out, etcd_rules.read, self.keys, request)
+        answer = refusal_of(etcd_rules.read, self.keys, request)
         if 0 < request.revision < model.compacted:
             assert answer == "etcdserver: mvcc: required revision has been compacted"
             return
@@ -186,9 +163,7 @@ class Pair:
     def compact(self):
         model = self.model
         revision = self.rng.randint(1, model.revision)
-        answer = refusal_of(
-            self.carry_out, etcd_rules.apply, self.keys, pb.CompactionRequest(revision=revision)
-        )
+        answer = refusal_of(etcd_rules.apply, self.keys, pb.CompactionRequest(revision=revision))
         if revision > model.compacted:
             model.compacted = revision
             assert answer.header.revision == model.revision
@@ -233,17 +208,6 @@ def test_requests_do_what_the_model_says(seed, run):
         assert getattr(pair.keys, name) == getattr(before, name)
     pair.check_history()
     for _ in range(300):
-        pair.step()
-    pair.check_history()
-
-
-@pytest.mark.patches
-def test_work_in_parts_has_the_same_results(seed, monkeypatch):
-    for where in (keyspace, scanner, work):
-        monkeypatch.setattr(where, "FEW", 1)
-    monkeypatch.setattr(plans, "ROWS_A_PASS", 30)
-    pair = Pair(seed, in_parts)
-    for _ in range(1500):
         pair.step()
     pair.check_history()
 
@@ -336,155 +300,39 @@ def test_a_missing_key_has_numbers_but_no_value(target, field, value):
     )
 
 
-def test_the_index_of_earlier_keys_is_not_that_of_the_present_ones():
-    """A client of Consul waits for the next change behind it."""
-    keys, asked = Keyspace(), (b"a", b"b")
-    etcd_rules.apply(keys, pb.PutRequest(key=b"a"))
-    earlier = keys.freeze()
-    etcd_rules.apply(keys, pb.PutRequest(key=b"a"))
-    assert (keys.last_change(*asked), earlier.last_change(*asked)) == (3, 2)
-
-
-@pytest.mark.parametrize("descends", [False, True])
-@pytest.mark.parametrize("limit", [5, 10 * FEW])
-def test_no_pass_of_a_sort_looks_at_all_rows(descends, limit):
-    """Equal rows stay in their order."""
-    rows, looks = [b"%d %d" % (each % 7, each) for each in range(10 * FEW)], []
-
-    def first_byte(row):
-        looks[-1] += 1
-        return row[0]
-
-    keys, found = Keyspace(), None
-    keys.work = Work()
-    while found is None:
-        looks.append(0)
-        keys.work.begin(FEW)
-        with suppress(Later):
-            found = keys.sort(rows, first_byte, descends, limit)
-    assert max(looks) <= 2 * FEW, "a part, and a merge of so few that it is done at once"
-    assert found == sorted(rows, key=lambda row: row[0], reverse=descends)[:limit]
-
-
 @pytest.mark.parametrize("order", [pb.SortOrder.ASCEND, pb.SortOrder.DESCEND])
 @pytest.mark.parametrize("limit", [0, 5])
-def test_a_few_long_values_are_sorted_in_several_passes(order, limit):
+def test_a_range_is_sorted_by_values(order, limit):
     """Equal ones stay in the order of their keys."""
     keys = Keyspace()
-    values = {b"%02d" % each: bytes(400_000) + b"%d" % (each * 3 % 7) for each in range(20)}
+    values = {b"%02d" % each: b"%d" % (each * 3 % 7) for each in range(20)}
     for key, value in values.items():
         etcd_rules.apply(keys, pb.PutRequest(key=key, value=value))
     request = pb.RangeRequest(
         key=b"0", range_end=b"9", limit=limit, sort_order=order, sort_target=pb.SortTarget.VALUE
     )
-    keys.work, passes, found = Work(), 0, None
-    while found is None:
-        keys.work.begin(ROWS_A_PASS)
-        passes += 1
-        with suppress(Later):
-            found = etcd_rules.read(keys, request)
+    found = etcd_rules.read(keys, request)
     wanted = sorted(values, key=values.get, reverse=order == pb.SortOrder.DESCEND)
     assert [key_of(row) for row in found.kvs] == wanted[: limit or None]
-    assert found.more == bool(limit) and passes >= 10
-
-
-def test_the_transactions_of_a_pass_share_its_room():
-    spaces, header, count = Keyspaces(), TxnHeader(0, 0, LEADER, 0, 0, 0), 2 * FEW
-    for number in range(count):
-        spaces.apply(header, write(ETCD, pb.PutRequest(key=b"%04d" % number)))
-    every = pb.Compare(key=b"0", range_end=b"9", target=pb.CompareTarget.LEASE)
-    compare = write(ETCD, pb.TxnRequest(compare=[every]))
-    spaces.room = 3 * count  # a compare reads the rows, and then looks at each
-    spaces.apply(header, compare)
-    with pytest.raises(Later):
-        spaces.apply(header, compare)
-    spaces.room = (
-        count + 2 * etcd_rules.CHECK_WEIGHT
-    )  # the steps of the first one have counted, too
-    spaces.apply(header, compare)
-
-
-def test_short_transactions_use_up_the_room_of_a_pass():
-    spaces, header = Keyspaces(), TxnHeader(0, 0, LEADER, 0, 0, 0)
-    for lease in range(1, 4):
-        spaces.apply(header, write(ETCD, pb.LeaseGrantRequest(ID=lease, TTL=10)))
-        for number in range(FEW // 2):
-            key = b"%d/%d" % (number, lease)
-            spaces.apply(header, write(ETCD, pb.PutRequest(key=key, lease=lease)))
-    spaces.room = FEW * REMOVAL_WEIGHT
-    for lease in (1, 2):
-        spaces.apply(header, write(ETCD, pb.LeaseRevokeRequest(ID=lease)))
-    with pytest.raises(Later):
-        spaces.apply(header, write(ETCD, pb.LeaseRevokeRequest(ID=3)))
-    assert spaces.count == FEW // 2
+    assert found.more == bool(limit)
 
 
 @pytest.mark.parametrize("step", [1, 2, BLOCK // 5, BLOCK // 4, BLOCK // 3, BLOCK + 1])
 def test_rows_are_removed_however_far_apart_they_are(step):
-    table, rows = Table(), [pack(b"%04d" % each, 1, 1, 1, b"", 0) for each in range(5 * BLOCK + 1)]
+    table, rows = (
+        SortedRows(),
+        [pack(b"%04d" % each, 1, 1, 1, b"", 0) for each in range(5 * BLOCK + 1)],
+    )
     table.extend(rows)
     frozen, kept = table.freeze(), [row for at, row in enumerate(rows) if at % step]
     table.remove_rows(rows[::step])
-    assert table.between(b"", None, FEW) == kept == [table.get(key_of(row)) for row in kept]
-    assert table.count == len(kept) and frozen.between(b"", None, FEW) == rows
-
-
-def test_long_values_of_a_compaction_are_freed_in_parts():
-    keys = Keyspace()
-    for _ in range(40):
-        etcd_rules.apply(keys, pb.PutRequest(key=b"a", value=bytes(1_000_000)))
-    etcd_rules.apply(keys, pb.CompactionRequest(revision=keys.revision))
-    assert keys.free()
-
-
-@pytest.mark.parametrize("revision", [2 * FEW, 4 * FEW])
-def test_a_compaction_in_several_passes_keeps_the_later_changes(revision):
-    """Fewer than half of the changes go, or more."""
-    spaces, header = Keyspaces(), TxnHeader(0, 0, LEADER, 0, 0, 0)
-    for number in range(5 * FEW):
-        spaces.apply(header, write(ETCD, pb.PutRequest(key=b"%04d" % number)))
-    keys, compact = spaces.get(ETCD), write(ETCD, pb.CompactionRequest(revision=revision))
-    each_bytes = keys.history_bytes // len(keys.history)
-    spaces.room = FEW
-    with pytest.raises(Later):
-        spaces.apply(header, compact)
-    spaces.room = 5 * FEW
-    spaces.apply(header, compact)
-    assert list(iter(spaces.free, False))
-    assert [each.revision for each in keys.history] == list(range(revision, 5 * FEW + 2))
-    assert keys.history_bytes == each_bytes * len(keys.history)
-
-
-def test_a_lease_that_keeps_a_key_loses_the_others_of_a_long_delete_in_parts():
-    spaces, header = Keyspaces(), TxnHeader(0, 0, LEADER, 0, 0, 0)
-    spaces.apply(header, write(ETCD, pb.LeaseGrantRequest(ID=1, TTL=10)))
-    for key in [b"kept", *(b"%04d" % number for number in range(3 * FEW))]:
-        spaces.apply(header, write(ETCD, pb.PutRequest(key=key, lease=1)))
-    held, counts = spaces.get(ETCD).leases[1], {}
-    while spaces.count > 1:
-        assert spaces.count == 3 * FEW + 1
-        spaces.room = FEW
-        with suppress(Later):
-            spaces.apply(header, write(ETCD, pb.DeleteRangeRequest(key=b"0", range_end=b"9")))
-        counts[held.rows.count - 1] = None
-    assert list(counts) == [*range(3 * FEW, -1, -FEW // REMOVAL_WEIGHT)]
-    assert list(held.keys) == [b"kept"]
-
-
-def test_the_lists_of_a_long_write_are_freed_one_in_each_later_pass():
-    spaces, header = Keyspaces(), TxnHeader(0, 0, LEADER, 0, 0, 0)
-    spaces.apply(header, write(ETCD, pb.LeaseGrantRequest(ID=1, TTL=10)))
-    for number in range(2 * FEW):
-        spaces.apply(header, write(ETCD, pb.PutRequest(key=b"%04d" % number, lease=1)))
-    assert not spaces.free()
-    spaces.apply(header, write(ETCD, pb.LeaseRevokeRequest(ID=1)))
-    assert spaces.count == 0
-    assert 3 <= len(list(iter(spaces.free, False))) <= 10
+    assert table.between(b"", None, ALL) == kept == [table.get(key_of(row)) for row in kept]
+    assert table.count == len(kept) and frozen.between(b"", None, ALL) == rows
 
 
 def test_a_count_looks_at_no_block_before_its_range():
-    """A transaction counts each range once more, to weigh it: also that of etcd's mutex."""
-    table = Table()
+    """A transaction counts each range once more, to estimate its work."""
+    table = SortedRows()
     table.extend([pack(b"%04d" % number, 1, 1, 1, b"", 0) for number in range(3 * BLOCK)])
     table._blocks[0] = None
     assert table.number(b"%04d" % (BLOCK + 1), b"%04d" % (2 * BLOCK + 2)) == BLOCK + 1

@@ -1,8 +1,11 @@
 """Requests to keyspaces, as one member takes them: `Replica.keys`.
 
-requests    writes, reads and leases, from the call to the answer
-checks      what is refused before anything is sent
-watches     what changed, for each watch
-roles       the way to the leader
-leader      on the leader, how leases end and histories stay short
+requests.py      writes, reads and questions about leases, from the call to the answer
+checks.py        refuses malformed requests before anything is sent
+work_limit.py    refuses requests that would keep a member busy for too long
+watches.py       what has changed, for each watch
+roles.py         the way of a request to the leader
+leader_role.py   what the leader does with such a request
+lease_expiry.py  the leader ends the leases whose clients are silent
+compaction.py    the leader keeps histories short
 """

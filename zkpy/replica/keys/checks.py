@@ -1,11 +1,10 @@
-"""What is wrong with a write whatever the keyspace holds."""
+"""Refuses requests that are malformed whatever the keyspace holds."""
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from typing import Final
 
 from zkpy.state.keys.etcd_rules import end_of
-from zkpy.state.keys.keyspace import Keyspace
 from zkpy.state.keys.refusals import (
     DUPLICATE_KEY,
     INVALID_SORT,
@@ -13,7 +12,6 @@ from zkpy.state.keys.refusals import (
     LEASE_PROVIDED,
     MALFORMED,
     NO_KEY,
-    TOO_MANY_COMPARED,
     TOO_MANY_OPERATIONS,
     VALUE_PROVIDED,
     Refusal,
@@ -32,61 +30,27 @@ from zkpy.wire.etcd import (
 
 OPERATIONS_MAX: Final = 128
 """The default limit on operations, or compares, of a transaction, including nested ones."""
-
-COMPARED_MAX: Final = 200_000
-"""Keys that the compares of a transaction look at.  With more, each member would do nothing else
-for a tenth of a second."""
 CONSUL_OPERATIONS_MAX: Final = 128
 """As in Consul."""
 _SORT_ORDERS: Final = frozenset(map(int, SortOrder))
 _SORT_TARGETS: Final = frozenset(map(int, SortTarget))
-BOUNDS_A_ROW: Final = 1000
-"""To move so many items of a list takes as long as to look at a row."""
-BOUNDS_FREED: Final = 1000
 
 
-def check(
-    request: object, keys: Keyspace | None = None, operations_max: int = OPERATIONS_MAX
-) -> None:
-    """Raise the Refusal that etcd would give before it looks at any key; with `keys`, also if
-    compares look at too many of them.  Each request comes here, and this is not compiled."""
+def check(request: object, operations_max: int = OPERATIONS_MAX) -> None:
+    """Raise the Refusal that etcd would give before it looks at any key."""
     if type(request) is RangeRequest:
         _check_range(request)
     elif type(request) is PutRequest:
         _check_put(request)
     elif type(request) is TxnRequest:
-        for _ in check_in_parts(request, operations_max):
-            continue
-        if keys is not None and count_compared(keys, request) > COMPARED_MAX:
-            raise Refusal(*TOO_MANY_COMPARED)
+        _check_txn(request, operations_max)
+        for branch in (request.success, request.failure):
+            if len(branch) > 1 or (branch and branch[0].request_txn is not None):
+                _writes_of(branch)
     elif type(request) is DeleteRangeRequest:
         _check_key(request)
     elif type(request) is ConsulRequest and len(request.operations) > CONSUL_OPERATIONS_MAX:
         raise Refusal(*TOO_MANY_OPERATIONS)
-
-
-def check_in_parts(request: TxnRequest, operations_max: int) -> Iterator[int]:
-    """`check`; yields for how many rows each piece of the work counts."""
-    yield from _check_txn(request, operations_max)
-    for branch in (request.success, request.failure):
-        if len(branch) > 1 or (branch and branch[0].request_txn is not None):
-            writes = _Writes()
-            yield from _check_writes(branch, writes)
-            while len(writes.bounds) > BOUNDS_FREED:  # 300,000 take 5 ms to free
-                del writes.bounds[-BOUNDS_FREED:]
-                yield BOUNDS_FREED // 20
-
-
-def count_compared(keys: Keyspace, request: TxnRequest) -> int:
-    """Beyond `COMPARED_MAX`, not all keys are counted."""
-    count = 0
-    for compare in request.compare:
-        if compare.range_end and count <= COMPARED_MAX:
-            count += keys.table.number(compare.key, end_of(compare.key, compare.range_end))
-    for operation in [*request.success, *request.failure]:
-        if operation.request_txn is not None and count <= COMPARED_MAX:
-            count += count_compared(keys, operation.request_txn)
-    return count
 
 
 def _check_key(request: DeleteRangeRequest | Compare) -> None:
@@ -110,7 +74,7 @@ def _check_put(request: PutRequest) -> None:
         raise Refusal(*LEASE_PROVIDED)
 
 
-def _check_txn(request: TxnRequest, room: int) -> Iterator[int]:
+def _check_txn(request: TxnRequest, room: int) -> None:
     most = max(len(request.compare), len(request.success), len(request.failure))
     if most > room:
         raise Refusal(*TOO_MANY_OPERATIONS)
@@ -122,7 +86,7 @@ def _check_txn(request: TxnRequest, room: int) -> Iterator[int]:
         if (read is None) + (put is None) + (gone is None) + (inner is None) < 3:
             raise Refusal(*MALFORMED)  # a write could pass as a read
         if inner is not None:
-            yield from _check_txn(inner, room - most)
+            _check_txn(inner, room - most)
         elif put is not None:
             _check_put(put)
         elif read is not None:
@@ -131,7 +95,6 @@ def _check_txn(request: TxnRequest, room: int) -> Iterator[int]:
             _check_key(gone)
         else:
             raise Refusal(*KEY_NOT_FOUND)
-    yield 2 + 3 * most
 
 
 class _Writes:
@@ -142,46 +105,39 @@ class _Writes:
         self.bounds: list[bytes] = []
         """Start and end of each range, in order and apart.  The last one may have no end."""
 
-    def put(self, key: bytes) -> int:
+    def put(self, key: bytes) -> None:
         if key in self.keys or bisect_right(self.bounds, key) % 2:
             raise Refusal(*DUPLICATE_KEY)
         self.keys[key] = None
-        return 2
 
-    def delete(self, start: bytes, end: bytes | None) -> int:
+    def delete(self, start: bytes, end: bytes | None) -> None:
         bounds = self.bounds
         if end is None or start < end:
             low = bisect_left(bounds, start)
             high = len(bounds) if end is None else bisect_right(bounds, end)
             new = [] if low % 2 else [start]
             bounds[low:high] = new if end is None or high % 2 else [*new, end]
-        return 3 + len(bounds) // BOUNDS_A_ROW
 
 
-def _check_writes(operations: Sequence[RequestOp], writes: _Writes) -> Iterator[int]:
-    """Add what a branch may write.
+def _writes_of(operations: Sequence[RequestOp]) -> _Writes:
+    """What a branch may write; raises a Refusal if it may write a key twice.
 
-    Refused if it may write a key twice, by etcd's rules: those of transactions within it come
-    first, in order, and a later one may delete what an earlier one puts.  Their branches exclude
-    each other, so both may put the same key."""
+    The rules are etcd's.  The writes of inner transactions come first, in order, and a later one
+    may delete what an earlier one puts.  The two branches of an inner transaction exclude each
+    other, so both may put the same key."""
+    writes = _Writes()
     for operation in operations:
         if (gone := operation.request_delete_range) is not None:
-            yield writes.delete(gone.key, end_of(gone.key, gone.range_end))
+            writes.delete(gone.key, end_of(gone.key, gone.range_end))
     for operation in operations:
         if (inner := operation.request_txn) is not None:
-            then, other = _Writes(), _Writes()
-            yield from _check_writes(inner.success, then)
-            yield from _check_writes(inner.failure, other)
-            for key in then.keys:
-                yield writes.put(key)
-            for key in other.keys:
-                yield 1 if key in then.keys else writes.put(key)
+            then, other = _writes_of(inner.success), _writes_of(inner.failure)
+            for key in then.keys | other.keys:
+                writes.put(key)
             for bounds in (then.bounds, other.bounds):
                 for at in range(0, len(bounds), 2):
-                    yield writes.delete(
-                        bounds[at], bounds[at + 1] if at + 1 < len(bounds) else None
-                    )
+                    writes.delete(bounds[at], bounds[at + 1] if at + 1 < len(bounds) else None)
     for operation in operations:
         if operation.request_put is not None:
-            yield writes.put(operation.request_put.key)
-    yield 3
+            writes.put(operation.request_put.key)
+    return writes

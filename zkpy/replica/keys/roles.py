@@ -1,4 +1,4 @@
-"""The way of a member's requests on keys to the leader.  `leader` has that of the leader itself.
+"""The way of a member's requests on keys to the leader.  `leader_role` is the leader's side.
 
 Neighbouring versions.  A member's pings end with one byte behind the session ids, where earlier
 releases ignore it.  A learner's says that it reads transactions on keys, the leader's that all
@@ -7,7 +7,7 @@ members do.  Once a keyspace exists, that is known for good.
 
 import struct
 from collections.abc import Callable
-from typing import Any, Final
+from typing import Final
 
 from zkpy.state.keys.keyspaces import Keyspaces
 from zkpy.wire import forwarding
@@ -90,9 +90,8 @@ class KeysRole:
     def ended(self, space: int, lease: int) -> None:
         """A lease has ended."""
 
-    def end(self) -> list[dict[Any, Any]]:
+    def end(self) -> None:
         """See `Backend.end`."""
-        return []
 
 
 class LearnerKeys(KeysRole):
@@ -137,7 +136,3 @@ class LearnerKeys(KeysRole):
 
     def ended(self, space: int, lease: int) -> None:
         self._times.pop((space, lease), None)
-
-    def end(self) -> list[dict[Any, Any]]:
-        times, self._times = self._times, {}
-        return [times]

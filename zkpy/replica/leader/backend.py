@@ -17,7 +17,7 @@ from zkpy.base.limits import Limits
 from zkpy.base.membership import Configuration, parse_configuration
 from zkpy.replica.backend import SESSION, Backend
 from zkpy.replica.elapsed import ElapsedTime
-from zkpy.replica.keys.leader import LeaderKeys
+from zkpy.replica.keys.leader_role import LeaderKeys
 from zkpy.replica.keys.roles import FIRST_KEYS_NUMBER
 from zkpy.replica.leader.expiry import SessionExpiry
 from zkpy.replica.leader.pending import Pending
@@ -192,7 +192,7 @@ class LeaderBackend(Backend):
         """Learners whose disks are nearly full."""
         self._last_size = self._least_size = self._greatest_size = -1
         self._leader_keys = LeaderKeys(
-            state.keys, self._submit_keys, self._others, self._header_of, self._read_now
+            state, self._submit_keys, self._others, self._header_of, self._read_now
         )
         self.keys = self._leader_keys
         self._expiry.inherit(state.sessions.copy(), state.sessions.timeout_of, now)
@@ -306,7 +306,7 @@ class LeaderBackend(Backend):
         if len(data) > self._entry_bytes_max:
             self._refuse(header, ErrorCode.BAD_ARGUMENTS)
             return
-        self._zab.propose(_TXN, data, (header, txn))
+        self._leader_keys.proposed(self._zab.propose(_TXN, data, (header, txn)), txn)
 
     def _header_of(self, number: int) -> TxnHeader:
         """The header of an own client's write to a keyspace."""
@@ -682,10 +682,10 @@ class LeaderBackend(Backend):
         self._leader_keys.compact()
         self._zab.time_proposals(self.now)
 
-    def end(self) -> list[dict[int, Any]]:
+    def end(self) -> None:
         self._long_multi = None
         self._behind.clear()
-        return self._expiry.take_tables() + self._leader_keys.end()
+        self._leader_keys.end()
 
 
 _HANDLERS: Final[dict[type, Callable[[LeaderBackend, int, Any], None]]] = {

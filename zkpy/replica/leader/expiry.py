@@ -17,9 +17,8 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from heapq import heapify, heappop, heappush
 from itertools import islice
-from typing import Any, Final
+from typing import Final
 
-from zkpy.state.keys.lease import Leases
 from zkpy.state.sessions import SessionTable
 from zkpy.wire.txn import LEADER
 
@@ -96,11 +95,9 @@ class SessionExpiry:
     def _find(self, session: int) -> _Tracked | None:
         return self._shelves[_shelf_of(session)].get(session)
 
-    def inherit(
-        self, sessions: list[int] | SessionTable | Leases, timeout_of: _Timeouts, now: int
-    ) -> None:
+    def inherit(self, sessions: list[int] | SessionTable, timeout_of: _Timeouts, now: int) -> None:
         """Track these sessions, which have no owner; if they are many, `due` goes on with that.
-        `sessions` must not change, unless they are leases.  `timeout_of` gives None for one that is
+        `sessions` must not change.  `timeout_of` gives None for one that is
         closed meanwhile."""
         self._inherited, self._left, self._timeout_of = iter(sessions), len(sessions), timeout_of
         self._inherit_more(now)
@@ -219,12 +216,6 @@ class SessionExpiry:
                 self._buckets.pop(heappop(times), None)
         self._next = times[0] if times else None
         return expired
-
-    def take_tables(self) -> list[dict[int, Any]]:
-        """Forget all sessions; returns the tables that have held them."""
-        tables: list[dict[int, Any]] = [*self._shelves, self._buckets]
-        self._shelves, self._buckets, self._times = [{} for _ in range(_SHELVES)], {}, []
-        return tables
 
     def by_deadline(self) -> dict[int, list[int]]:
         """Deadline -> sessions, as last scheduled; for the word `dump`."""

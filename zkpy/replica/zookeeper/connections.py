@@ -13,9 +13,9 @@ import random
 from typing import Final
 
 from zkpy.base.limits import Limits
+from zkpy.base.steps import TimeSlice
 from zkpy.replica.backend import Backend, ReaderProcesses, Upstream
 from zkpy.replica.spent import free_some
-from zkpy.replica.time_slice import TimeSlice
 from zkpy.replica.zookeeper.audit import Audit
 from zkpy.replica.zookeeper.authentication import Authentication
 from zkpy.replica.zookeeper.events import WATCHES_AT_ONCE, Events

@@ -17,10 +17,10 @@ from librt.strings import read_i32_be
 
 from zkpy.base.errors import ZkError
 from zkpy.base.limits import Limits
+from zkpy.base.steps import TimeSlice
 from zkpy.replica.backend import Upstream
 from zkpy.replica.keys.requests import KeyRequests
 from zkpy.replica.keys.roles import FIRST_KEYS_NUMBER
-from zkpy.replica.time_slice import TimeSlice
 from zkpy.replica.zookeeper.audit import Audit
 from zkpy.replica.zookeeper.authentication import Authentication
 from zkpy.replica.zookeeper.events import WATCHES_AT_ONCE, Events

@@ -23,7 +23,7 @@ from zkpy.base.summary import Summary
 from zkpy.state import paths
 from zkpy.state import znode as zn
 from zkpy.state.digest import Change
-from zkpy.state.table import PART, Table
+from zkpy.state.table import PART, ShardedDict
 from zkpy.wire.codes import EventType, WatcherType
 
 Firing = tuple[int, EventType, str]
@@ -90,8 +90,8 @@ class WatchTable:
     """path -> connections, for each kind of watch."""
 
     def __init__(self) -> None:
-        self._tables: tuple[Table[dict[int, None]], ...] = tuple(Table() for _ in Kind)
-        self._paths: dict[int, dict[str, int] | Table[int]] = {}
+        self._tables: tuple[ShardedDict[dict[int, None]], ...] = tuple(ShardedDict() for _ in Kind)
+        self._paths: dict[int, dict[str, int] | ShardedDict[int]] = {}
         """connection -> path -> the kinds of its watches there, a bit for each.  A connection gets
         a table when it has many: that takes the memory of three small dictionaries."""
         self.count = 0
@@ -119,7 +119,7 @@ class WatchTable:
         if held is None:
             held = self._paths[connection] = {}
         elif isinstance(held, dict) and len(held) >= PART:
-            held = self._paths[connection] = Table(held.items())
+            held = self._paths[connection] = ShardedDict(held.items())
         kinds = held.get(path) or 0
         if not kinds:
             self.pair_count += 1

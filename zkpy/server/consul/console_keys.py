@@ -43,7 +43,7 @@ def _find_held(keys: Keyspace, start: bytes) -> Steps[tuple[list[bytes], int]]:
     """The first locked keys in order, and the number of all."""
     first: list[bytes] = []
     count = 0
-    for lease in keys.leases.values():
+    for lease in list(keys.leases.values()):
         for key in lease.keys:
             if key.startswith(start):
                 count += 1

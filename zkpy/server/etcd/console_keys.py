@@ -37,7 +37,7 @@ def _find_locks(keys: Keyspace) -> Steps[Purpose]:
     """Each candidate has a key `name/lease`, and the oldest one holds the lock: see
     `zkpy.etcd.locks`."""
     leased: list[tuple[bytes, int]] = []
-    for lease, held in keys.leases.items():
+    for lease, held in keys.leases.copy().items():
         if len(leased) == LEASED_MAX:
             break
         leased += [(key, lease) for key in islice(held.keys, LEASED_MAX - len(leased))]

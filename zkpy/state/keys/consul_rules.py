@@ -7,7 +7,7 @@ A revision is an index of Consul's.  The keys of the table begin with a letter:
     d  ms since 1970, key   the key cannot be locked before that time
 
 A session is a lease, to which its entry and the keys that it holds belong.  Its end releases or
-deletes them (`_Work._end`).  The rules are decided by the time in the transaction.
+deletes them (`_Work.end_session`).  The rules are decided by the time in the transaction.
 """
 
 import struct
@@ -16,7 +16,7 @@ from typing import Final
 
 from zkpy.state.keys.keyspace import Keyspace, RowIndex
 from zkpy.state.keys.row import Fields, key_of, pack
-from zkpy.state.keys.work import ALL
+from zkpy.state.keys.table import ALL
 from zkpy.wire.consul import ConsulError, ConsulRequest, ConsulResponse, Entry, Operation, Verb
 
 SESSIONS: Final = b"s"
@@ -46,8 +46,8 @@ def session_key(session: str) -> bytes:
 
 
 def after_prefix(prefix: bytes) -> bytes:
-    """The first key behind all that begin so.  A table's keys begin with a letter, so there is
-    one."""
+    """The first key behind all keys with this prefix.  There is one, because the keys of the table
+    begin with a letter."""
     cut = prefix.rstrip(b"\xff")
     return cut[:-1] + bytes([cut[-1] + 1])
 
@@ -69,7 +69,7 @@ def apply(keys: Keyspace, request: ConsulRequest, time_ms: int) -> ConsulRespons
 
 def end_session(keys: Keyspace, lease: int, time_ms: int) -> ConsulResponse:
     """End the session with its locks, if it is there."""
-    _Work(keys, time_ms)._end(lease)
+    _Work(keys, time_ms).end_session(lease)
     keys.end()
     return ConsulResponse(index=keys.revision)
 
@@ -171,10 +171,10 @@ class _Work:
         row = self.keys.table.get(stored_key(op.key))
         return act(self, op, None if row is None else _entry_of(row))
 
-    def _end(self, lease: int) -> None:
-        """Add the steps that end a session: lock delays that are over go first, its entry last."""
+    def end_session(self, lease: int) -> None:
+        """Remove the lock delays that are over, then the session's locks, then its entry."""
         if lease in self.keys.leases:
-            held = self.keys.keys_of(lease)
+            held = self.keys.leases[lease].keys
             row = self.keys.table.get(held[-1])
             assert row is not None and held[-1].startswith(SESSIONS)
             rules = _entry_of(row).flags
@@ -282,7 +282,7 @@ class _Work:
     def destroy_session(self, op: Operation, found: Entry | None) -> str:
         """A session that is not there is no error, as in Consul."""
         if self.keys.table.get(session_key(op.session)) is not None:
-            self._end(lease_of(op.session))
+            self.end_session(lease_of(op.session))
         return ""
 
     def get_session(self, op: Operation, found: Entry | None) -> str:
@@ -355,7 +355,7 @@ def _is_delayed(keys: Keyspace, key: bytes, time_ms: int) -> bool:
 
 
 def _past_delays(keys: Keyspace, time_ms: int) -> list[bytes]:
-    """The keys of those that are over."""
+    """The keys of the lock delays that are over."""
     rows = keys.read(_DELAYS, _DELAYS + _TIME.pack(time_ms + 1), ALL)
     return [key_of(row) for row in rows]
 

@@ -39,7 +39,7 @@ from zkpy.state.keys.row import (
     value_of,
     without_value,
 )
-from zkpy.state.keys.work import ALL
+from zkpy.state.keys.table import ALL
 from zkpy.wire.etcd import (
     CompactionRequest,
     CompactionResponse,
@@ -122,18 +122,12 @@ def _range(keys: Keyspace, request: RangeRequest) -> RangeResponse:
     end = end_of(key, request.range_end)
     limit = request.limit if request.limit > 0 else ALL
     picks = _has_filter(request) or request.sort_order or request.sort_target
-    most = limit
-    if _has_filter(request) or request.sort_order:
-        most = ALL
-    elif picks:  # without an order, etcd sorts no more than these
-        most = limit + 1
+    most = rows_needed(request)
     if 0 < revision < keys.present:
-        count, rows = read_at(
-            keys.table, keys.history, key, end, 0 if request.count_only else most, revision
-        )
+        count, rows = read_at(keys.table, keys.history, key, end, most, revision)
     elif request.range_end:
         count = keys.table.number(key, end)
-        rows = [] if request.count_only else keys.read(key, end, min(most, count))
+        rows = keys.read(key, end, min(most, count))
     else:
         row = keys.table.get(key)
         rows = [] if row is None else [row]
@@ -148,6 +142,16 @@ def _range(keys: Keyspace, request: RangeRequest) -> RangeResponse:
     if request.keys_only:
         rows = [without_value(row) for row in rows]
     return RangeResponse(header=_header(keys), kvs=rows, more=more, count=count)
+
+
+def rows_needed(request: RangeRequest) -> int:
+    """How many rows from the start of its range a request needs for its answer."""
+    if request.count_only:
+        return 0
+    if request.limit <= 0 or request.sort_order or _has_filter(request):
+        return ALL
+    # With a target but without an order, etcd sorts only the first rows.
+    return request.limit + 1 if request.sort_target else request.limit
 
 
 def _check_revision(keys: Keyspace, request: RangeRequest) -> None:
@@ -167,7 +171,7 @@ def _has_filter(request: RangeRequest) -> bool:
 
 
 def _pick(rows: list[bytes], request: RangeRequest) -> list[bytes]:
-    """The rows that pass the filters, in the order asked for: the first `limit`, or more."""
+    """The rows that pass the filters, in the order that the request asks for."""
     if _has_filter(request):
         newest = request.max_mod_revision or ALL, request.max_create_revision or ALL
         oldest = request.min_mod_revision, request.min_create_revision
@@ -178,7 +182,7 @@ def _pick(rows: list[bytes], request: RangeRequest) -> list[bytes]:
 
 
 def _is_between(row: bytes, oldest: tuple[i64, i64], newest: tuple[i64, i64]) -> bool:
-    """By the revisions of its last change and of its creation."""
+    """Whether the revisions of a row's last change and of its creation are within the bounds."""
     return (
         oldest[0] <= number_of(row, MODIFIED) <= newest[0]
         and oldest[1] <= number_of(row, CREATED) <= newest[1]
@@ -257,7 +261,8 @@ def _delete_range(keys: Keyspace, request: DeleteRangeRequest) -> DeleteRangeRes
 
 
 def _txn(keys: Keyspace, request: TxnRequest) -> TxnResponse:
-    """All compares, nested ones too, and all checks come before the first change."""
+    """Carry out a transaction.  All compares, nested ones too, and all checks come before the first
+    change, so a refused transaction has changed nothing."""
     operations: list[tuple[RequestOp, ResponseOp]] = []
     response = _choose(keys, request, operations)
     for operation, answer in operations:
@@ -269,7 +274,8 @@ def _txn(keys: Keyspace, request: TxnRequest) -> TxnResponse:
 def _choose(
     keys: Keyspace, request: TxnRequest, operations: list[tuple[RequestOp, ResponseOp]]
 ) -> TxnResponse:
-    """Check the operations of the branch that the compares choose, and add them."""
+    """Check the operations of the branch that the compares choose, and add them to `operations`,
+    each with its place in the response."""
     succeeded = all(_holds(keys, compare) for compare in request.compare)
     answers: list[ResponseOp] = []
     for operation in request.success if succeeded else request.failure:
@@ -283,7 +289,7 @@ def _choose(
 
 
 def _check(keys: Keyspace, operation: RequestOp) -> None:
-    """In etcd's order, which is not that of a single put or range."""
+    """Check an operation.  etcd does that in another order than for a single put or range."""
     if operation.request_range is not None:
         _check_revision(keys, operation.request_range)
     elif operation.request_put is not None:
@@ -316,7 +322,7 @@ def _holds(keys: Keyspace, compare: Compare) -> bool:
 
 
 def _hold(rows: list[bytes], compare: Compare) -> bool:
-    """Whether the compare holds for all of these rows."""
+    """Whether the compare holds for all rows."""
     holds: Callable[[Any, Any], bool] = _RESULTS.get(compare.result, operator.ne)
     if compare.target == CompareTarget.VALUE:  # one more byte decides as the whole value would
         value = compare.value

@@ -7,7 +7,7 @@ from typing import Final
 
 _INVALID_ARGUMENT: Final = 3
 _NOT_FOUND: Final = 5
-_RESOURCE_EXHAUSTED: Final = 8
+RESOURCE_EXHAUSTED: Final = 8
 _FAILED_PRECONDITION: Final = 9
 _OUT_OF_RANGE: Final = 11
 UNAVAILABLE: Final = 14
@@ -31,10 +31,6 @@ TOO_MANY_OPERATIONS: Final = (
     _INVALID_ARGUMENT,
     "etcdserver: too many operations in txn request",
 )
-TOO_MANY_COMPARED: Final = (
-    _RESOURCE_EXHAUSTED,
-    "zkpy: the transaction compares more than 200,000 keys: compare smaller ranges",
-)
 DUPLICATE_KEY: Final = (_INVALID_ARGUMENT, "etcdserver: duplicate key given in txn request")
 TOO_LARGE: Final = (_INVALID_ARGUMENT, "etcdserver: request is too large")
 MALFORMED: Final = (_INVALID_ARGUMENT, "etcdserver: malformed request")
@@ -43,8 +39,8 @@ FUTURE_REVISION: Final = (
     _OUT_OF_RANGE,
     "etcdserver: mvcc: required revision is a future revision",
 )
-NO_SPACE: Final = (_RESOURCE_EXHAUSTED, "etcdserver: mvcc: database space exceeded")
-TOO_MANY_REQUESTS: Final = (_RESOURCE_EXHAUSTED, "etcdserver: too many requests")
+NO_SPACE: Final = (RESOURCE_EXHAUSTED, "etcdserver: mvcc: database space exceeded")
+TOO_MANY_REQUESTS: Final = (RESOURCE_EXHAUSTED, "etcdserver: too many requests")
 LEASE_NOT_FOUND: Final = (_NOT_FOUND, "etcdserver: requested lease not found")
 LEASE_EXISTS: Final = (_FAILED_PRECONDITION, "etcdserver: lease already exists")
 LEASE_TOO_LONG: Final = (_OUT_OF_RANGE, "etcdserver: too large lease TTL")

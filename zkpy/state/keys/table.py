@@ -15,10 +15,12 @@ from mypy_extensions import i64
 
 from zkpy.state.keys.row import key_of
 
+ALL: Final = 1 << 62
+"""As a limit on the number of rows: no limit."""
 BLOCK: Final = 128
 """The most rows of a block."""
 SCATTERED: Final = 4
-"""Up to so many rows of a block are removed one by one.  For more, a new block is quicker."""
+"""Up to this many rows of a block are removed one by one.  For more, a new block is quicker."""
 
 
 class _Block:
@@ -42,7 +44,7 @@ def _place(rows: list[bytes], key: bytes) -> i64:
     return low
 
 
-class Table:
+class SortedRows:
     """key -> row, in order of keys."""
 
     __slots__ = ("_age", "_blocks", "_lasts", "count")
@@ -116,10 +118,8 @@ class Table:
             self._lasts[at] = key_of(rows[place - 1])
         return row
 
-    def remove_rows(self, rows: list[bytes]) -> list[_Block]:
-        """Remove these rows, which are in the table, in order.  Whole blocks go at once; they are
-        returned, so that the caller can free them in another step."""
-        gone: list[_Block] = []
+    def remove_rows(self, rows: list[bytes]) -> None:
+        """Remove rows of the table, which are given in order.  Whole blocks go at once."""
         done: i64 = 0
         end: i64 = len(rows)
         left = self.count - len(rows)
@@ -130,7 +130,6 @@ class Table:
                 done += size
                 behind += 1
             if behind > at:
-                gone += self._blocks[at:behind]
                 del self._blocks[at:behind]
                 del self._lasts[at:behind]
                 continue
@@ -147,10 +146,9 @@ class Table:
             self._blocks[at] = _Block(kept, self._age)
             self._lasts[at] = key_of(kept[len(kept) - 1])
         self.count = left
-        return gone
 
     def _all_of(self, at: int, rows: list[bytes], start: i64) -> i64:
-        """The size of the block if all of its rows are among these, from `start` on; else 0."""
+        """The size of the block if all of its rows are in `rows`, from `start` on; else 0."""
         held = self._blocks[at].rows
         size: i64 = len(held)
         last = start + size - 1
@@ -204,9 +202,9 @@ class Table:
             first += 1
         return number
 
-    def freeze(self) -> "Table":
+    def freeze(self) -> "SortedRows":
         """The table as it is now.  A change of one of the two does not show in the other."""
-        frozen = Table()
+        frozen = SortedRows()
         frozen._age = 1
         frozen.count = self.count
         frozen._blocks = [_Block(rows, 0) for rows in self.copy()]

@@ -1,0 +1,167 @@
+"""Refuses requests on keys that would keep a member busy for too long.
+
+A request is carried out whole, and meanwhile the member answers neither clients nor other members.
+If that took seconds, the leader would lose its role.  So the member that takes a request estimates
+its work from the keys as they are, and refuses it above `maxRequestWork`.  Nothing is checked when
+an entry is applied: every member has to apply it alike, also from the log of an earlier release.
+
+The unit of work is one key that a range returns.  Other work counts as a multiple of that.
+"""
+
+from collections.abc import Sequence
+from typing import Final
+
+from zkpy.state.keys import consul_rules
+from zkpy.state.keys.etcd_rules import end_of, rows_needed
+from zkpy.state.keys.keyspace import Keyspace
+from zkpy.state.keys.refusals import RESOURCE_EXHAUSTED, Refusal
+from zkpy.state.keys.table import ALL, BLOCK
+from zkpy.wire.consul import ConsulRequest, Operation, Verb
+from zkpy.wire.etcd import (
+    CompareTarget,
+    DeleteRangeRequest,
+    PutRequest,
+    RangeRequest,
+    RequestOp,
+    TxnRequest,
+)
+
+LISTED: Final = 1
+EXAMINED: Final = 2
+"""The work for a key that is compared, or listed without its value."""
+SORTED: Final = 4
+"""The work for a key that is sorted or filtered."""
+DELETED: Final = 4
+CONSUL_LISTED: Final = 10
+RELEASED: Final = 40
+"""The work for a lock that the end of a Consul session releases."""
+OPERATION: Final = 100
+"""The work for an operation or a compare of a transaction, which is decoded, checked and
+answered."""
+BYTES_A_UNIT: Final = 128
+"""This many bytes of keys and values count as one more unit."""
+FEW_OPERATIONS: Final = 16
+"""The size of a single value matters only beyond this many operations."""
+
+
+def check_work(request: object, keys: Keyspace, limit: int) -> None:
+    """Raise a Refusal if the request is more work than `limit`, or if it adds a key to a lease
+    whose end would then be."""
+    if type(request) is PutRequest:
+        if request.lease:
+            _check_room(keys, request.lease, limit // DELETED)
+        return
+    if type(request) is RangeRequest and not request.range_end:
+        return
+    estimate = _Estimate(keys, limit)
+    if type(request) is TxnRequest:
+        estimate.add_txn(request)
+    elif type(request) is RangeRequest:
+        estimate.add_range(request)
+    elif type(request) is DeleteRangeRequest:
+        estimate.add_delete(request)
+    elif type(request) is ConsulRequest:
+        for operation in request.operations:
+            estimate.add_consul(operation)
+
+
+def _check_room(keys: Keyspace, lease: int, keys_max: int) -> None:
+    """The end of a lease cannot be refused, so the number of its keys is limited."""
+    held = keys.leases.get(lease)
+    if held is not None and held.rows.count >= keys_max:
+        raise Refusal(
+            RESOURCE_EXHAUSTED,
+            f"zkpy: a lease or session can hold {keys_max:,} keys: use several, or raise "
+            "maxRequestWork",
+        )
+
+
+class _Estimate:
+    """Adds up the work of one request, and raises a Refusal as soon as it exceeds the limit."""
+
+    def __init__(self, keys: Keyspace, limit: int) -> None:
+        self._keys = keys
+        self._limit = limit
+        self._work = 0
+        self._operations = 0
+        self._put = 0
+        """The work to list what the request has put so far: each later range may contain that."""
+
+    def _add(self, work: int) -> None:
+        self._work += work
+        if self._work > self._limit:
+            raise Refusal(
+                RESOURCE_EXHAUSTED,
+                "zkpy: the request goes through too many keys at once: use smaller ranges or a "
+                f"limit, or raise maxRequestWork, which is {self._limit}",
+            )
+
+    def _add_rows(
+        self, start: bytes, end: bytes | None, weight: int, with_values: bool, most: int = ALL
+    ) -> None:
+        table = self._keys.table
+        count = table.number(start, end)
+        self._add(count // BLOCK + (min(count, most) + self._put) * weight)
+        if with_values:
+            self._add(sum(map(len, table.between(start, end, most))) // BYTES_A_UNIT)
+
+    def _is_cheap(self, range_end: bytes) -> bool:
+        """Whether an operation is on a single key, as in most requests, and needs no estimate."""
+        return not range_end and self._operations <= FEW_OPERATIONS
+
+    def add_range(self, request: RangeRequest) -> None:
+        keys = self._keys
+        if request.revision > 0:
+            self._add(EXAMINED * (len(keys.history) - keys.since(request.revision + 1)))
+        if self._is_cheap(request.range_end):
+            return
+        most = rows_needed(request)
+        weight = EXAMINED if request.keys_only else LISTED
+        if request.sort_target or most > (request.limit or ALL) or request.sort_order:
+            weight = SORTED
+        end = end_of(request.key, request.range_end)
+        self._add_rows(request.key, end, weight, not request.keys_only, most)
+
+    def add_delete(self, request: DeleteRangeRequest) -> None:
+        if not self._is_cheap(request.range_end):
+            self._add_rows(request.key, end_of(request.key, request.range_end), DELETED, True)
+
+    def add_txn(self, request: TxnRequest) -> None:
+        """Both branches count, because the compares are decided only when it is applied."""
+        self._add(OPERATION * len(request.compare))
+        for compare in request.compare:
+            if compare.range_end:
+                end = end_of(compare.key, compare.range_end)
+                self._add_rows(compare.key, end, EXAMINED, compare.target == CompareTarget.VALUE)
+        self._add_branch(request.success)
+        self._add_branch(request.failure)
+
+    def _add_branch(self, operations: Sequence[RequestOp]) -> None:
+        self._operations += len(operations)
+        self._add(OPERATION * len(operations))
+        for operation in operations:
+            if (put := operation.request_put) is not None:
+                self._add_put(put)
+            elif (read := operation.request_range) is not None:
+                self.add_range(read)
+            elif (delete := operation.request_delete_range) is not None:
+                self.add_delete(delete)
+            elif (inner := operation.request_txn) is not None:
+                self.add_txn(inner)
+
+    def _add_put(self, request: PutRequest) -> None:
+        self._put += 1 + len(request.value) // BYTES_A_UNIT
+        if request.lease:
+            _check_room(self._keys, request.lease, self._limit // DELETED)
+        if not self._is_cheap(b""):
+            self._add(len(self._keys.table.get(request.key) or b"") // BYTES_A_UNIT)
+
+    def add_consul(self, operation: Operation) -> None:
+        verb = operation.verb
+        if verb in (Verb.GET_TREE, Verb.DELETE_TREE):
+            start, end = consul_rules.watched(operation.key, True)
+            lists = verb == Verb.GET_TREE
+            self._add_rows(start, end, CONSUL_LISTED if lists else DELETED, not lists)
+        elif verb == Verb.LOCK:
+            lease = consul_rules.lease_of(operation.session)
+            _check_room(self._keys, lease, self._limit // RELEASED)
