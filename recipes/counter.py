@@ -45,8 +45,9 @@ class Counter:
                     return value + number
 
     def close(self) -> None:
-        """Delete this object's node, after any addition in progress.  For a session that continues;
-        the object may be used again."""
+        """Delete the znode by which this object recognises its own additions, after any addition in
+        progress.  Call it when the session outlives the object.  You may use the object again
+        afterwards."""
         self._once.close()
 
     def _read(self, wait: Wait) -> tuple[int, int]:

@@ -162,6 +162,7 @@ class LeaderWatch:
 
     @property
     def certain(self) -> bool:
+        """Whether `leader` is known to be up to date."""
         return self._read_after == self._loop.breaks and self._loop.follows
 
     def close(self) -> None:

@@ -192,8 +192,9 @@ class Queue:
             return wait.persist(lambda: len(wait.children(f"{self.path}/entries") or []))
 
     def close(self) -> None:
-        """Delete this object's note, after any `put` or `done` in progress.  For a session that
-        continues; the object may be used again."""
+        """Delete the znode by which this object recognises its own writes, after any `put` or
+        `done` in progress.  Call it when the session outlives the object.  You may use the object
+        again afterwards."""
         self._once.close()
 
     def _take_in_line(self, wait: Wait, on_change: OnChange) -> "Item":
@@ -319,6 +320,7 @@ class Item:
 
     @property
     def priority(self) -> int:
+        """The priority with which the item was put."""
         return priority_of(self.name)
 
     @property

@@ -188,13 +188,14 @@ class TaskWorker:
         self._loop = Loop(client, f"worker {name}", self._step)
 
     def start(self) -> None:
+        """Begin to take tasks, in a thread of the worker's own."""
         self._loop.start()
 
     def stop(self, timeout: float | None = None) -> bool:
         """Stop after the present task, if any, and its report, which waits for a connection.
 
-        False if that takes longer than `timeout` seconds. The worker then takes no other task, and
-        ends after this one, or when the client is stopped."""
+        Returns False if that takes longer than `timeout` seconds.  The worker then takes no other
+        task, and ends after this one, or when the client is stopped."""
         return self._loop.stop(timeout)
 
     def _step(self, wait: Wait) -> None:

@@ -34,6 +34,8 @@ class NotAdmitted(NotAdmittedError, aiohttp.ClientConnectionError):
 
 
 class ServiceMiddleware:
+    """A middleware for `aiohttp.ClientSession` that calls services by name."""
+
     def __init__(self, calls: Calls) -> None:
         self._calls = calls
 

@@ -69,9 +69,9 @@ class Attempt:
 
     call: "Call"
     number: int
-    """From 1."""
+    """The number of this attempt within its call, counted from 1."""
     began: float
-    """By the monotonic clock."""
+    """When the attempt began, by the monotonic clock."""
     timeout: float | None = None
     """The seconds that are left until the call's deadline."""
     choice: Choice | None = None
@@ -79,10 +79,10 @@ class Attempt:
     headers: dict[str, str] = attrs.field(factory=dict)
     """Headers that observers add to the request, such as the trace that it belongs to."""
     duration: float = 0.0
-    """Until the headers of the answer, or the error."""
+    """The seconds until the headers of the answer, or the error, arrived."""
     status: int | None = None
     response: object = None
-    """The client's own, for a CallFailedError."""
+    """The response object of the HTTP client."""
     error: BaseException | None = None
     fault: Fault | None = None
     """What the error says, if there is one."""

@@ -21,12 +21,13 @@ from zkpy.recipes.calls.target import PORTS
 from zkpy.recipes.registry import ServiceConsumer
 
 FAILURES: Final = (502, 503, 504)
-"""The answers of an instance, or of a proxy before it, that cannot do its work. 500 is an answer
-of the program."""
+"""The statuses by which an instance, or a proxy before it, says that it cannot do its work.  500 is
+not among them, because it is an answer of the program."""
 
 
 class Calls:
-    """Any number of threads, tasks and clients may share it. Never waits for the servers."""
+    """The services that a program calls by name, and what happens when a call fails.  Any number of
+    threads, tasks and HTTP clients may share one object.  A call never waits for the registry."""
 
     def __init__(
         self,

@@ -29,6 +29,9 @@ class NotAdmitted(NotAdmittedError, httpx.ConnectError):
 
 
 class ServiceTransport(httpx.BaseTransport):
+    """A transport for `httpx.Client` that calls services by name.  `inner` makes the
+    connections."""
+
     def __init__(self, calls: Calls, inner: httpx.BaseTransport | None = None) -> None:
         self._calls = calls
         self._inner = httpx.HTTPTransport() if inner is None else inner
@@ -49,6 +52,9 @@ class ServiceTransport(httpx.BaseTransport):
 
 
 class AsyncServiceTransport(httpx.AsyncBaseTransport):
+    """A transport for `httpx.AsyncClient` that calls services by name.  `inner` makes the
+    connections."""
+
     def __init__(self, calls: Calls, inner: httpx.AsyncBaseTransport | None = None) -> None:
         self._calls = calls
         self._inner = httpx.AsyncHTTPTransport() if inner is None else inner

@@ -12,9 +12,9 @@ log = logging.getLogger(__name__)
 
 
 class Observer:
-    """Sees all calls; the base for those that override some of its methods. They run in the
-    caller's thread or task, so they must not block. An error in them is logged, and does not reach
-    the caller."""
+    """The base class for observers of calls: override the methods that you need.  They run in the
+    caller's thread or task, so they must not block.  An error in one of them is logged, and does
+    not reach the caller."""
 
     def on_call(self, call: "Call") -> None:
         """A call begins."""

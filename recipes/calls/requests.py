@@ -41,6 +41,9 @@ class Addressed(requests.PreparedRequest):
 
 
 class ServiceAdapter(HTTPAdapter):
+    """An adapter for a `requests.Session` that calls services by name.  `settings` are those of
+    requests' `HTTPAdapter`."""
+
     def __init__(self, calls: Calls, **settings: Any) -> None:
         super().__init__(**{"pool_connections": INSTANCES, **settings})
         self._calls = calls

@@ -31,10 +31,10 @@ class Strategy:
     retries: int = attrs.field(default=0, validator=_is_positive)
     """How many other attempts follow the first one."""
     pause: float = attrs.field(default=0.0, validator=_is_positive)
-    """The longest first pause, in seconds. Each one after it may last twice as long. The real
-    pause is a random part, so that many callers do not return together."""
+    """The upper bound of the first pause, in seconds.  The bound doubles with each attempt.  The
+    real pause is a random part of it, so that callers do not all return together."""
     longest: float = attrs.field(default=10.0, validator=_is_positive)
-    """The longest of these pauses."""
+    """The upper bound of any pause, in seconds."""
     deadline: float | None = attrs.field(default=None, validator=_is_positive)
     """Seconds for the whole call, pauses included. Without it, a call gives up when it would have
     to pause for `longest`."""
@@ -53,7 +53,7 @@ class FailFast(Strategy):
 
 @attrs.frozen(kw_only=True)
 class FailOver(Strategy):
-    """Try other instances at once."""
+    """After a failure, try another instance at once, up to `retries` times."""
 
     retries: int = attrs.field(default=2, validator=_is_positive)
 
@@ -67,7 +67,7 @@ class FailBack(Strategy):
 
 @attrs.frozen(kw_only=True)
 class FailCache(Strategy):
-    """Try again after pauses, until the deadline."""
+    """After a failure, try again with growing pauses, until the deadline."""
 
     retries: int = attrs.field(default=1_000, validator=_is_positive)
     pause: float = attrs.field(default=0.1, validator=_is_positive)

@@ -69,7 +69,8 @@ class Open:
 
 
 class Telemetry(Observer):
-    """Any number of Calls may share it."""
+    """Reports metrics and traces of calls to OpenTelemetry.  Any number of `Calls` may share one
+    object."""
 
     def __init__(
         self,

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 
 
 class ConfigError(Exception):
-    """The base class of these errors."""
+    """The base class of the errors of publishers and subscribers."""
 
 
 class InvalidConfigError(ConfigError):

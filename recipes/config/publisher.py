@@ -67,7 +67,8 @@ class Draft:
 
 
 class ConfigPublisher(Generic[T]):
-    """Any number of publishers, in any number of processes, may publish to one path."""
+    """Publishes the revisions of one configuration.  Any number of publishers, in any number of
+    processes, may share a path."""
 
     def __init__(
         self,

@@ -35,7 +35,7 @@ class Schema(Generic[T]):
         self._read = reader_of(kind)
 
     def read(self, plain: object) -> T:
-        """Raises InvalidConfigError."""
+        """Build a value from its form in JSON.  Raises InvalidConfigError."""
         value: T = self._read(plain, "")
         return value
 

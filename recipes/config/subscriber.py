@@ -55,10 +55,10 @@ class Refused:
 
 
 class ConfigSubscriber(Generic[T]):
-    """One process's view of one path.
+    """Keeps the current value of one configuration in this process.
 
-    Listeners and `accept` run in this object's own thread. They may block and may use the client;
-    only this configuration's next revision waits for them."""
+    Listeners and `accept` run in the subscriber's own thread.  They may block and may use the
+    client: only the next revision of this configuration waits for them."""
 
     def __init__(
         self,
@@ -94,12 +94,12 @@ class ConfigSubscriber(Generic[T]):
 
     @property
     def value(self) -> T:
-        """Raises NotPublishedError if there is none."""
+        """The last good value.  Raises NotPublishedError if there is none."""
         return self.published.value
 
     @property
     def revision(self) -> int:
-        """0 if there is none."""
+        """The revision of `value`, or 0 if there is none."""
         good = self._good
         return 0 if good is None else good.published.revision
 
@@ -114,6 +114,7 @@ class ConfigSubscriber(Generic[T]):
 
     @property
     def freshness(self) -> Freshness:
+        """Whether `value` is known to be the one in force."""
         if self._good is None:
             return Freshness.EMPTY
         is_current = self._read_after == self._loop.breaks and self._loop.follows
@@ -148,7 +149,7 @@ class ConfigSubscriber(Generic[T]):
                 tell(told, good.published, self.path)
 
     def remove_listener(self, told: Callable[[Published[T]], object]) -> None:
-        """A call in progress continues."""
+        """Stop calling `told`.  A call that is in progress continues."""
         self._listeners.remove(told)
 
     # --- life ---------------------------------------------------------------------------------

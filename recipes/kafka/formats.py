@@ -198,6 +198,7 @@ class Topic:
 
     @classmethod
     def of(cls, assignment: Mapping[int, Sequence[int]], topic_id: str | None = None) -> "Topic":
+        """A topic with the given brokers for each partition."""
         return cls({number: Replicas(tuple(to)) for number, to in assignment.items()}, topic_id)
 
 

@@ -93,8 +93,8 @@ class ClusterView(Worker):
         self.metadata = Metadata()
 
     def wait_until_led(self, topic: str, partitions: int, timeout_s: float | None = None) -> bool:
-        """Wait until so many partitions of a topic have a leader.  False after the timeout or a
-        stop."""
+        """Wait until the given number of a topic's partitions have a leader.  Returns False after
+        the timeout or a stop."""
 
         def is_led() -> bool:
             leaders = self.metadata.leaders.get(topic, {})

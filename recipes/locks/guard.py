@@ -40,10 +40,11 @@ REFUSALS = {
 
 
 class Guard:
-    """Guards the writes of one hold.
+    """Makes writes that take effect only while the lock is held.  `with lock as guard` and
+    `lock.guard()` give you one.
 
-    As a context manager it raises LockLostError at the end of the block if the hold was lost in it,
-    unless the block raised another exception."""
+    As a context manager, a guard raises LockLostError at the end of its block if the lock was lost
+    meanwhile, unless the block raised another exception."""
 
     def __init__(self, hold: Hold) -> None:
         self._hold = hold
@@ -55,19 +56,21 @@ class Guard:
 
     @property
     def state(self) -> HoldState:
+        """What this client knows about the lock."""
         return self._hold.known
 
     def check(self) -> None:
-        """Raise if this hold is known to be over, or suspended.
+        """Raise LockLostError or LockSuspendedError unless the lock is held, as far as this client
+        knows.
 
-        The hold may end right after this check: only a guarded write, or a store that checks
-        tokens, is safe."""
+        The lock may be lost right after this check.  Only a guarded write, or a store that checks
+        fencing tokens, is safe."""
         state = self.state
         if state in REFUSALS:
             raise REFUSALS[state](f"the lock with node {self._hold.path} is {state.value}")
 
     def transaction(self) -> "GuardedTransaction":
-        """A block of any number of writes, which are carried out all or none."""
+        """Begin a transaction, whose writes take effect together or not at all."""
         return GuardedTransaction(self._hold, self)
 
     def create(self, path: str, value: bytes = b"", **options: Any) -> str:
@@ -84,6 +87,7 @@ class Guard:
         return writes.results[0]
 
     def delete(self, path: str, version: int = -1) -> None:
+        """Delete a znode."""
         with self.transaction() as writes:
             writes.delete(path, version)
 
@@ -111,12 +115,14 @@ class GuardedTransaction(TransactionRequest):  # type: ignore[misc]
         self.check(hold.path, -1)
 
     def create(self, path: str, value: bytes = b"", **options: Any) -> None:
+        """Add the creation of a znode to the transaction."""
         if path.endswith("/"):
             # kazoo would drop the slash here, and create a numbered sibling of the parent.
             raise ValueError(f"{path!r}: a name is needed before the number of a sequential node")
         super().create(path, value, **options)
 
     def commit(self) -> list[Any]:
+        """Send the writes, and return one result for each."""
         self._guard.check()
         refuse_threads(answering_threads(self._hold.client))
         try:

@@ -36,6 +36,7 @@ class HoldState(enum.Enum):
     LOST = "lost"
     """Another client may hold it by now."""
     RELEASED = "released"
+    """The holder has given it back."""
 
 
 class Event(enum.Enum):

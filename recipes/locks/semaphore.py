@@ -22,7 +22,8 @@ from zkpy.recipes.shared.watches import Change
 
 
 class Semaphore(BaseLock):
-    """One of `leases` leases; a process needs one object for each lease that it wants."""
+    """A semaphore that up to `leases` clients hold at the same time.  Each object holds at most one
+    lease, so create one object for each lease that you need."""
 
     def __init__(
         self, client: KazooClient, path: str, identifier: str = "", *, leases: int

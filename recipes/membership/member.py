@@ -18,7 +18,8 @@ log = logging.getLogger(__name__)
 
 
 class ClusterMember:
-    """`join`, `update`, `leave`; also a context manager. An object joins once."""
+    """Announces one member of a cluster, from `join` to `leave` or for the length of a `with`
+    block.  An object can join only once."""
 
     def __init__(
         self, client: KazooClient, path: str, name: str, metadata: Mapping[str, Any] | None = None

@@ -71,7 +71,8 @@ class Choice:
 
 
 class Balancer(Protocol):
-    """Each service needs its own object, which only one thread at a time may use."""
+    """Chooses the instance for a call.  Each service needs a balancer of its own, which only one
+    thread at a time may use."""
 
     def choose(self, candidates: Sequence[Candidate], call: Call) -> Candidate: ...
 
@@ -125,8 +126,10 @@ class _Turn:
 
 @attrs.define
 class RoundRobin:
-    """Each turn adds an instance's weight to its score. The highest score is chosen, and reduced by
-    the sum of all weights."""
+    """Chooses the instances in turn, in proportion to their weights.
+
+    Each turn adds an instance's weight to its score.  The instance with the highest score is
+    chosen, and its score is reduced by the sum of all weights."""
 
     _turns: dict[str, _Turn] = attrs.field(factory=dict, init=False)
     """By id. An instance that is not a candidate keeps its score for a minute."""
@@ -168,7 +171,8 @@ class LeastActive:
 
 @attrs.define
 class ConsistentHash:
-    """By address and port, as in Dubbo; weights do not count."""
+    """Sends calls with the same key to the same instance.  As in Dubbo, it hashes the addresses and
+    ports of the instances, and ignores their weights."""
 
     _of: tuple[str, ...] = attrs.field(default=(), init=False)
     _ring: list[tuple[int, str]] = attrs.field(factory=list, init=False)

@@ -69,7 +69,8 @@ class _Admitted:
 
 
 class ServiceConsumer:
-    """Any number of threads may use it."""
+    """Chooses an instance of one service for each call, by the service's rules and a balancer.  Any
+    number of threads may share a consumer."""
 
     def __init__(
         self,
@@ -131,12 +132,14 @@ class ServiceConsumer:
         self.view.wait(lambda found: any(e.is_in_service for e in found.values()), left)
 
     def start(self) -> None:
+        """Begin to follow the instances and the rules of the service."""
         self.config.start()
         if self._dubbo is not None:
             self._dubbo.start()
         self.view.start()
 
     def stop(self) -> None:
+        """Stop following the service."""
         self.view.stop()
         if self._dubbo is not None:
             self._dubbo.stop()
@@ -215,7 +218,8 @@ class ServiceConsumer:
         return self._chooser.begin(found, self.view.instances, key)
 
     def end(self, id: str, answered: bool | None) -> bool:
-        """End a call: see `Chooser.end`."""
+        """End a call that `begin` started, and return whether the instance was ejected by it.
+        `answered` is None if the call says nothing about the instance."""
         return self._chooser.end(id, answered)
 
     def has_others(self, attributes: Mapping[str, str], tried: Collection[str]) -> bool:

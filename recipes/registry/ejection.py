@@ -32,7 +32,8 @@ class _Record:
 
 @attrs.define
 class Ejection:
-    """Only one thread at a time may use it."""
+    """Keeps calls away from an instance for `out_ms` milliseconds after `errors` failures in a row.
+    Only one thread at a time may use the object."""
 
     errors: int = ERRORS
     out_ms: int = OUT_MS

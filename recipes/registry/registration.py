@@ -52,7 +52,8 @@ MOVED: Final = (NoNodeError, NodeExistsError, BadVersionError)
 
 
 class SomebodyElseError(Exception):
-    """Another session has registered the id; 0 if the znode is not ephemeral."""
+    """Another session has registered the instance's id.  `session` names that session, and is 0 if
+    the znode is not ephemeral."""
 
     def __init__(self, path: str, session: int) -> None:
         self.path, self.session = path, session
@@ -60,7 +61,8 @@ class SomebodyElseError(Exception):
 
 
 class ServiceRegistration:
-    """`register`, `update`, `deregister`; also a context manager. An object registers once."""
+    """Keeps one instance registered, from `register` to `deregister` or for the length of a `with`
+    block.  An object can register only once."""
 
     def __init__(
         self,

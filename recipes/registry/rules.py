@@ -109,14 +109,15 @@ class ServiceRules:
     """The values of a configuration (`recipes.config`), which publishers and consumers check."""
 
     weights: dict[str, int] = attrs.field(factory=dict, validator=_are_weights)
-    """By id; 0: no new calls."""
+    """The weight of each instance by its id.  An instance with the weight 0 gets no new calls."""
     disabled: tuple[str, ...] = attrs.field(default=(), converter=names)
-    """Ids."""
+    """The ids of instances that get no calls."""
     providers: Access = Access()
-    """Tests address and id of instances."""
+    """Which instances may get calls, by address and id."""
     consumers: Access = Access()
-    """Tests the attributes `host` and `application` of consumers."""
+    """Which consumers may call, by their attributes `host` and `application`."""
     routes: tuple[Route, ...] = attrs.field(default=(), converter=tuple[Route, ...])
+    """The routes that narrow down the instances for a call, in order."""
 
     def admit_consumer(self, consumer: Attributes) -> bool:
         return self.consumers.admits(consumer.get(HOST), consumer.get(APPLICATION))

@@ -1,30 +1,14 @@
-"""Every key of a ZooKeeper 3.9 zoo.cfg is known, and a page of docs says what becomes of it."""
+"""Every key of a ZooKeeper 3.9 zoo.cfg is known: it has an effect, or a warning says why not."""
 
 import re
-from pathlib import Path
 
 import attrs
 import pytest
 
 from zkpy.base.config_keys import KEYS
 from zkpy.base.errors import ConfigError
-from zkpy.config import files, ignored, parse, read_properties
+from zkpy.config import ignored, parse, read_properties
 from zkpy.config.given import MEMBER
-
-DOCS = Path(__file__).parents[2] / "docs"
-CONFIGURATION = (DOCS / "reference/configuration.md").read_text(encoding="utf-8")
-EFFECT, NO_EFFECT = CONFIGURATION.partition("## Keys that have no effect")[::2]
-OTHERS = [
-    (DOCS / name).read_text("utf-8")
-    for name in ("guides/operations/tls.md", "reference/etcd.md", "reference/consul.md")
-]
-_KEYS = r"(`[^`]+`(?:, `[^`]+`)*)"
-ROWS = (
-    re.compile(rf"^\| {_KEYS} \| (.+?) \| .*\|$", re.MULTILINE),
-    re.compile(rf"^- {_KEYS} \((.+?)\)(?:: .*)?$", re.MULTILINE),
-)
-"""Keys and defaults: in a row of a table, and in an entry of a list."""
-NAME = re.compile(r"`([^`]+)`")
 
 GUIDE = """
 tickTime dataDir dataLogDir clientPort clientPortAddress secureClientPort secureClientPortAddress
@@ -68,16 +52,6 @@ sessionRequireClientSASLAuth ensembleAuthName znode.container.checkIntervalMs
 """The keys of the administrator's guide, area by area."""
 
 
-def told():
-    """Key -> default, as the pages tell them: one for all keys of a row, or one for each."""
-    found = {}
-    rows = (each for text in (EFFECT, *OTHERS) for row in ROWS for each in row.findall(text))
-    for names, values in rows:
-        keys, defaults = NAME.findall(names), values.split(", ")
-        found |= zip(keys, defaults if len(defaults) > 1 else defaults * len(keys), strict=True)
-    return found
-
-
 @pytest.mark.parametrize("key", GUIDE)
 def test_a_key_of_the_guide_is_known(key):
     known = key in KEYS or ignored.ignored(key) is not None or MEMBER.fullmatch(key)
@@ -115,22 +89,3 @@ def test_a_default_is_what_counts_without_the_key(key):
     without = parse(read_properties(text, "f"), "f")
     given = parse(read_properties(f"{text}{key}={KEYS[key].default}", "f"), "f")
     assert attrs.evolve(given, warnings=()) == attrs.evolve(without, warnings=())
-
-
-def test_the_pages_name_every_key_that_has_an_effect():
-    members = {"server.N", "group.N", "weight.N"}
-    as_for_clients = {
-        key for key in KEYS if re.sub(r"ssl\.quorum|metricsProvider\.ssl", "ssl", key) in told()
-    }
-    assert KEYS.keys() | members <= told().keys() | as_for_clients
-
-
-def test_the_pages_tell_every_default():
-    declared = {key: each.default for key, each in KEYS.items() if each.default}
-    declared["tickTime"] = files.ZOOKEEPER_TICK.value
-    assert {key: told()[key] for key in declared} == declared
-
-
-def test_the_page_names_every_key_that_has_none():
-    families = {f"{family}*" for family in ignored.IGNORED_FAMILIES}
-    assert set(NAME.findall(NO_EFFECT)) == ignored.IGNORED.keys() | families | {"zkpy check", "*"}

@@ -89,6 +89,7 @@ class Controller(Worker):
 
     @property
     def epoch(self) -> int | None:
+        """The epoch of this controller while it is elected, and otherwise None."""
         active = self.active
         return None if active is None else active.term.epoch
 
