@@ -159,6 +159,18 @@ def test_a_directory_goes_unlocked_only_if_the_file_system_cannot_lock_it(
             OsFileSystem().lock_dir(str(tmp_path))
 
 
+def test_a_log_opens_again_on_a_file_system_without_locks(tmp_path, monkeypatch):
+    def refuse(fd, operation):
+        raise OSError(errno.ENOLCK, os.strerror(errno.ENOLCK))
+
+    monkeypatch.setattr(fcntl, "flock", refuse)
+    monkeypatch.setattr("zkpy.storage.fs._direct", lambda fd: os.O_NOCTTY)
+    file = OsFileSystem().open(str(tmp_path / "log"), create=True)
+    file.await_durable()
+    assert file.open_durable() is None
+    file.close()
+
+
 @pytest.mark.parametrize(
     ("code", "dropped"), [(errno.EAGAIN, True), (errno.EOPNOTSUPP, False), (0, False)]
 )

@@ -1,5 +1,6 @@
 """At boot, torn ends are cut off; damage is recognised and kept (rules D4, D5, D8)."""
 
+import random
 from contextlib import suppress
 from dataclasses import replace
 
@@ -127,9 +128,36 @@ def test_a_file_that_ends_in_its_last_batch_is_cut_there(memory):
 
 def test_a_torn_only_batch_is_cut_off(memory):
     make_log(memory, 1)
-    begin, _ = batches_of(memory, FIRST)[0]
-    memory.flip(FIRST, begin + 5)
+    begin, end = batches_of(memory, FIRST)[0]
+    memory.corrupt(FIRST, begin + 5, bytes(end - begin - 5))
     check_torn(memory, [])
+
+
+@pytest.mark.parametrize("filling", ["noise", "ones", "text"])
+def test_a_spoiled_end_that_held_several_batches_is_damage(memory, filling):
+    """Each write repeats the last block, with the ends of batches that were acknowledged."""
+    make_log(memory, 4)
+    begin, (last, end) = batches_of(memory, FIRST)[0][0], batches_of(memory, FIRST)[-1]
+    noise = random.Random(1).randbytes(end)
+    spoiled = {"noise": noise, "ones": b"\xff" * end, "text": b"other file" * end}[filling]
+    for at in range(begin, last):
+        fs = memory.clone(at)
+        fs.corrupt(FIRST, at, spoiled[at:end])
+        check_suspect(fs, "is damaged by bytes that no interrupted write leaves")
+
+
+def test_a_zeroed_batch_before_a_torn_one_is_damage(memory):
+    make_log(memory, 3)
+    _, (begin, last), (_, end) = batches_of(memory, FIRST)
+    memory.corrupt(FIRST, begin, bytes(last - begin))
+    memory.corrupt(FIRST, end - 9, bytes(9))
+    check_suspect(memory, "is damaged, but the one at")
+
+
+def test_a_flip_in_the_header_of_the_last_batch_is_damage(memory):
+    make_log(memory, 2)
+    memory.flip(FIRST, batches_of(memory, FIRST)[-1][0] + 10)
+    check_suspect(memory, "is damaged by bytes")
 
 
 def test_a_flip_anywhere_in_a_middle_batch_is_damage(memory):
@@ -331,7 +359,7 @@ def test_a_log_that_ends_before_the_snapshot_is_damage(memory):
         append(storage, history)
     write_snapshot(storage, history)
     storage.close()
-    memory.flip(FIRST, batches_of(memory, FIRST)[-1][0] + 10)
+    memory.flip(FIRST, batches_of(memory, FIRST)[-1][1] - 1)
     check_suspect(memory, "does not match the snapshot")
     memory.flip(f"{GENERATION}/image.{history[-1].zxid:016x}", 3)
     check_suspect(memory, "before the snapshot")
@@ -380,7 +408,7 @@ def test_a_crash_at_any_call_of_a_recovery_loses_nothing(memory, seed_of_crash):
     memory.put(DATA_DIR + "/identity.tmp", b"half")
     memory.put(GENERATION + "/image.00000001000000ff.tmp", b"half")
     last = segments(memory)[-1]
-    memory.corrupt(last, batches_of(memory, last)[-1][1] + 3, b"torn")
+    memory.corrupt(last, batches_of(memory, last)[-1][1] + 7, b"torn")
     memory.mkdir(DATA_DIR + "/gen-0002")
     memory.put(DATA_DIR + "/gen-0002/log.0000000000000000", b"half")
     for number in range(1, 100):

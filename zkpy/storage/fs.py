@@ -313,9 +313,15 @@ class OsFile:
 
     def await_durable(self) -> None:
         with _naming(self.path):
-            if _direct(self._fd):
+            if not _direct(self._fd):
+                return
+            try:
                 fcntl.flock(self._fd, fcntl.LOCK_EX)
                 fcntl.flock(self._fd, fcntl.LOCK_UN)
+            except OSError as error:
+                # Without locks, `open_durable` gives out no descriptor, so no write is under way.
+                if error.errno not in _CANNOT_LOCK:
+                    raise
 
     def size(self) -> int:
         with _naming(self.path):

@@ -66,11 +66,8 @@ class Segment:
             self.end += header.total_bytes
         if not record.is_zero(data, self.end):
             self.torn = True
-            later = record.find_batch(data, self.end, salt)
-            if later is not None:
-                self.problem = (
-                    f"the batch at byte {self.end} is damaged, but the one at {later} is intact"
-                )
+            if damage := record.find_damage(data, self.end, salt):
+                self.problem = f"the batch at byte {self.end} {damage}"
 
 
 def find_segments(fs: FileSystem, path: str) -> list[str]:

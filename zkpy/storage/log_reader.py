@@ -4,9 +4,9 @@ Every link is checked: header to header, batch to batch, entry to entry.
 
 - An unsealed segment with an empty successor is a roll that a crash interrupted: the successor is
   removed.
-- Bytes at the very end that are no batch are one that a crash tore: they are cut off.
+- A last batch of which parts are missing is one that a crash tore: it is cut off.
 - All else is damage, since a crash cannot cause it: a sealed segment without a successor, an
-  unsealed one before a segment with a batch, or an intact batch after a damaged one.
+  unsealed one before a segment with a batch, a batch after a damaged one, or noise at the end.
 """
 
 from contextlib import closing
@@ -156,10 +156,8 @@ class _Reader:
         tail = Tail(header.base, header, pos, *self.position)
         if not self.sealed:
             tail.torn_bytes = not record.is_zero(data, pos)
-            if tail.torn_bytes and (later := record.find_batch(data, pos, header.salt)) is not None:
-                raise CorruptionError(
-                    f"the batch at {name}:{pos} is damaged, but the one at {later} is intact"
-                )
+            if tail.torn_bytes and (damage := record.find_damage(data, pos, header.salt)):
+                raise CorruptionError(f"the batch at {name}:{pos} {damage}")
         self.tail = _with_record(tail, previous, data, begin, pos)
 
     def _take(self, data: bytes, pos: int, batch: BatchHeader) -> None:

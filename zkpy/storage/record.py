@@ -43,6 +43,8 @@ _BATCH_REST: Final = struct.Struct(">IIIIII5qQ")
 _ENTRY: Final = struct.Struct(">qBI")
 _CRC_END: Final = 8
 """Where magic and CRC end, and the bytes that the CRC covers begin."""
+_SECTOR_BYTES: Final = 512
+"""The smallest piece that a disk writes whole or not at all."""
 
 SEGMENT_HEADER_BYTES: Final = _SEGMENT.size
 BATCH_HEADER_BYTES: Final = _BATCH.size
@@ -171,26 +173,61 @@ def encode_seal(salt: int, last: int, chain: int) -> bytes:
 
 def read_batch(data: bytes, pos: int, salt: int) -> BatchHeader | None:
     """Read the header of the batch or seal at `pos`; None unless all of it is intact."""
+    header = _read_header(data, pos, salt)
+    if header is None or len(data) - pos < header.total_bytes:
+        return None
+    payload = memoryview(data)[pos + BATCH_HEADER_BYTES : pos + header.total_bytes]
+    return header if header.payload_crc == crc32(payload, salt) else None
+
+
+def _read_header(data: bytes, pos: int, salt: int) -> BatchHeader | None:
     end = pos + BATCH_HEADER_BYTES
     if data[pos : pos + 4] != BATCH_MAGIC or len(data) < end:
         return None
     _, crc, size, payload_crc, count, chain_before, chain_after, _, *rest = _BATCH.unpack_from(
         data, pos
     )
-    if crc != crc32(data[pos + _CRC_END : end], salt) or len(data) - end < size:
-        return None
-    if payload_crc != crc32(memoryview(data)[end : end + size], salt):
+    if crc != crc32(data[pos + _CRC_END : end], salt):
         return None
     return BatchHeader(size, payload_crc, count, chain_before, chain_after, *rest)
 
 
 def find_batch(data: bytes, pos: int, salt: int) -> int | None:
-    """Find the first intact batch at or after `pos`; None if there is none."""
+    """Find the first batch with an intact header at or after `pos`; None if there is none."""
     while (pos := data.find(BATCH_MAGIC, pos)) >= 0:
-        if read_batch(data, pos, salt) is not None:
+        if _read_header(data, pos, salt) is not None:
             return pos
         pos += 1
     return None
+
+
+def find_damage(data: bytes, pos: int, salt: int) -> str | None:
+    """Tell why the unreadable bytes from `pos` on are damage; None if a crash explains them.
+
+    A crash interrupts one batch at most.  The parts of that batch that did not reach the disk are
+    zeros, and so is everything after it.  Any other bytes may have been acknowledged batches: each
+    write repeats the last block of the log, so one spoiled block can hold many of them.
+    """
+    if (later := find_batch(data, pos + 1, salt)) is not None:
+        return f"is damaged, but the one at {later} was written after it"
+    header = _read_header(data, pos, salt)
+    if header is None:
+        is_torn = _is_torn_header(data, pos)
+    else:
+        is_torn = is_zero(data, pos + header.total_bytes)
+    return None if is_torn else "is damaged by bytes that no interrupted write leaves"
+
+
+def _is_torn_header(data: bytes, pos: int) -> bool:
+    """Whether zeros stand for the beginning of the header, for its second sector, or for its end
+    and all that follows."""
+    header = data[pos : pos + BATCH_HEADER_BYTES]
+    if not header[0]:
+        return BATCH_MAGIC.endswith(header[:4].lstrip(b"\0"))
+    second_sector = header[_SECTOR_BYTES - pos % _SECTOR_BYTES :]
+    if second_sector and not any(second_sector):
+        return BATCH_MAGIC.startswith(header[:4].rstrip(b"\0"))
+    return is_zero(data, pos + BATCH_HEADER_BYTES - 1)
 
 
 def decode_entries(data: bytes, pos: int, header: BatchHeader) -> list[Entry]:

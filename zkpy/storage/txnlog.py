@@ -129,8 +129,8 @@ class TxnLog:
         assert tail is not None, "a damaged log is not written to"
         if tail.torn_bytes:
             contents.notes.append(
-                f"removed an incomplete batch after {tail.last:#x}, left by a crash; none of it "
-                "was acknowledged"
+                f"removed an incomplete batch after {tail.last:#x}, as a crash leaves it during a "
+                "write that is not yet acknowledged"
             )
         if tail.leftover is not None:
             self.fs.unlink(self._path(tail.leftover))
