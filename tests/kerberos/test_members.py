@@ -9,6 +9,7 @@ from tests.server.processes import Members
 from zkpy.config import parse_server
 from zkpy.config.access import KerberosLogin
 from zkpy.config.members_access import MembersAccess
+from zkpy.config.principals import NoName
 from zkpy.replica.zookeeper.digest_md5 import SaslError
 from zkpy.server.members.addresses import Directory
 
@@ -67,15 +68,15 @@ class Pair:
     def __init__(self, accepting, own, service="zkquorum/_HOST"):
         from zkpy.server.members.tickets import Tickets
 
-        self.tickets = Tickets(
-            MembersAccess(service=service), (accepting, own), members_change=False
-        )
-        specs = [parse_server(n, f"localhost:{n}1:{n}2") for n in (1, 2)]
-        self.directory = Directory(specs, 1)
+        self.tickets = Tickets(MembersAccess(service=service), (accepting, accepting))
+        self.others = Tickets(MembersAccess(service=service), (accepting, own))
+        hosts = {1: "localhost", 2: "localhost", 3: "elsewhere"}
+        specs = [parse_server(n, f"{host}:{n}1:{n}2") for n, host in hosts.items()]
+        self.directory = Directory(specs, 1, admits_joiners=True)
 
-    async def log_in(self, host="localhost"):
-        attempt, token = await self.tickets.begin(2, host)
-        check = self.tickets.check(self.directory)
+    async def log_in(self, host="localhost", claims=2):
+        attempt, token = await self.others.begin(1, host)
+        check = self.tickets.check(self.directory, claims)
         while not check.user:
             answer = check.respond(token)
             token = b"" if check.user else attempt.respond(answer)
@@ -94,8 +95,25 @@ async def test_both_ends_have_one_key(login):
     assert one == other and len(one) == 32
 
 
+async def test_a_principal_stands_only_for_the_member_on_its_host(login):
+    pair = Pair(login(OWN), login(ELSEWHERE))
+    one, other = await pair.log_in(claims=3)
+    assert one == other
+    with pytest.raises(SaslError, match="add server.4 as an observer first"):
+        await pair.log_in(claims=4)
+
+
+@pytest.mark.parametrize(
+    "principal", ["zkquorum/elsewhere@OTHER.ORG", f"HTTP/elsewhere@{REALM}", f"zkquorum@{REALM}"]
+)
+def test_another_realm_or_service_or_no_host_is_refused(login, principal):
+    pair = Pair(login(OWN), login(OWN))
+    with pytest.raises(NoName, match="is no member"):
+        pair.tickets._find_member(pair.directory, 3, principal)
+
+
 async def test_a_refused_member_is_told_of_with_the_cause(kdc, login):
-    with pytest.raises(SaslError, match=f"{ELSEWHERE} is no member: no server.N line names its"):
+    with pytest.raises(SaslError, match=f"{ELSEWHERE} is no member: the line server.2 names"):
         await Pair(login(OWN), login(ELSEWHERE)).log_in()
     with pytest.raises(SaslError, match="zkquorum/nowhere@.* not found in Kerberos database"):
         await Pair(login(OWN), login(OWN)).log_in("nowhere")

@@ -191,7 +191,7 @@ def read_member_logins(config: Config) -> "Mechanism | None":
     import_kerberos(config.access)
     from zkpy.server.members.tickets import Tickets
 
-    return Tickets(access, access.logins.kerberos, members_change=config.reconfig_enabled)
+    return Tickets(access, access.logins.kerberos)
 
 
 def find_rules(config: Config) -> Rules:

@@ -42,7 +42,8 @@ class Keys:
         if not os.access(key_table, os.R_OK):
             raise ConfigError(f"{key_table}: this key table does not exist, or cannot be read")
         try:
-            self.find()
+            self.full_name = str(self.find().name)
+            """The principal with its realm, as the other side sees it."""
         except GSSError as why:
             raise ConfigError(f"{key_table}: no key for {principal}: {describe(why)}") from None
 

@@ -123,6 +123,14 @@ async def test_members_of_neighbouring_rounds_link(learner, leader):
         await two.inputs.until(("up", 1))
 
 
+async def test_a_member_cannot_greet_as_another_one_than_it_logged_in(caplog):
+    async with scene(REQUIRES, REQUIRES) as (one, two):
+        one.peers.greeting = lambda: Hello(PROTOCOL_VERSION, NO_CLUSTER, 3, 7)
+        one.dial(2)
+        await until(lambda: "it has logged in as server 1, not as server 3" in caplog.text)
+        assert two.peers.up == {}
+
+
 async def test_members_log_in_over_tls(tmp_path):
     authority = Authority(tmp_path)
     issued = authority.issue("CN=member", hosts=("127.0.0.1",))
@@ -187,7 +195,7 @@ async def test_a_member_is_not_deceived_by_its_own_answers():
     """An attacker without a password hands them on from one connection to another."""
     own = Passwords(REQUIRES, LOGINS, 1)
     attempt, _ = await own.begin(2, "127.0.0.1")
-    check = own.check(None)
+    check = own.check(None, 2)
     check.respond(b"")
     with pytest.raises(SaslError, match="realm is not zk-quorum-sasl-md5-1"):
         check.respond(attempt.respond(check.challenge()))

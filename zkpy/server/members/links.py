@@ -258,6 +258,8 @@ class Peers:
     def _refusal(self, link: "PeerLink", hello: Hello) -> str | None:
         if link.sid not in (None, hello.sid):
             return f"server {hello.sid} answers at the address of server {link.sid}"
+        if link.logged_in_as not in (None, hello.sid):
+            return f"it has logged in as server {link.logged_in_as}, not as server {hello.sid}"
         if not self.directory.admits(hello.sid):
             return self.directory.why_not(hello.sid)
         if link.proves is not None and not link.proves(hello.sid):
@@ -288,6 +290,7 @@ class PeerLink(asyncio.Protocol):
         "gone",
         "host",
         "is_brief",
+        "logged_in_as",
         "login",
         "proves",
         "sid",
@@ -306,6 +309,8 @@ class PeerLink(asyncio.Protocol):
         self.sid = sid
         """The other side's server id; None on an accepted link before its Hello."""
         self.host = ""
+        self.logged_in_as: int | None = None
+        """The server id that the other side has logged in with; None without a login."""
         self.proves: Callable[[int], bool] | None = None
         """Whether its certificate proves that server id; None without a certificate."""
         self.login: Any = None

@@ -170,7 +170,7 @@ class Accepting(Threshold):
                 raise SaslError(logins.directory.why_not(said.sid))
             if said.mechanism != logins.mechanism.name:
                 raise SaslError(tell_mechanisms(said, logins.mechanism))
-            self._check = logins.mechanism.check(logins.directory)
+            self._check = logins.mechanism.check(logins.directory, said.sid)
         try:
             answer = self._check.respond(said.token) or b""
         except SaslError as why:
@@ -180,6 +180,8 @@ class Accepting(Threshold):
             return
         logins.keyring.share(said.sid, self._check.key)
         self.say(Step.DONE, answer)
+        if self._link is not None:
+            self._link.logged_in_as = said.sid
         self.go_on()
 
     def meet_other(self) -> None:

@@ -40,7 +40,8 @@ class Mechanism(Protocol):
     hint: str
     """What to do about a member that is refused."""
 
-    def check(self, directory: Directory) -> Check: ...
+    def check(self, directory: Directory, sid: int) -> Check:
+        """The check of a server that claims to be that member."""
 
     async def begin(self, sid: int, host: str) -> tuple[Attempt, bytes]:
         """An attempt to log in at that member, and its first token.  Raises SaslError."""
@@ -62,7 +63,7 @@ class Passwords:
             user: secret_of(user, password, self._realm) for user, password in logins.users.items()
         }
 
-    def check(self, directory: Directory) -> Check:
+    def check(self, directory: Directory, sid: int) -> Check:
         return Exchange(self._secrets, os.urandom(RANDOM_BYTES), self._realm)
 
     async def begin(self, sid: int, host: str) -> tuple[Attempt, bytes]:

@@ -18,31 +18,33 @@ from zkpy.server.members.logins import Attempt, Check
 class Tickets:
     """GSSAPI."""
 
-    def __init__(
-        self,
-        access: MembersAccess,
-        logins: tuple[KerberosLogin, KerberosLogin],
-        *,
-        members_change: bool,
-    ) -> None:
+    def __init__(self, access: MembersAccess, logins: tuple[KerberosLogin, KerberosLogin]) -> None:
         """Raises ConfigError."""
         self.name = b"GSSAPI"
         self.hint = ""
         self._accepting, self._own = (Keys(each.principal, each.key_table) for each in logins)
         self._service = access.service
-        self._members_change = members_change
 
-    def check(self, directory: Directory) -> Check:
-        return MemberExchange(self._accepting, partial(self._find_member, directory))
+    def check(self, directory: Directory, sid: int) -> Check:
+        return MemberExchange(self._accepting, partial(self._find_member, directory, sid))
 
-    def _find_member(self, directory: Directory, principal: str) -> str:
-        """A server that is about to join has no line yet: its principal needs the same service."""
-        service, _, host = principal.partition("@")[0].partition("/")
-        specs = directory.specs.values()
-        hosts = {address.host.lower() for spec in specs for address in spec.addresses}
-        joins = self._members_change and service == self._own.principal.partition("/")[0]
-        if host.lower() not in hosts and not joins:
-            raise NoName(f"{principal} is no member: no server.N line names its host")
+    def _find_member(self, directory: Directory, sid: int, principal: str) -> str:
+        """Accept the principal of this server, which all members may share, or one that differs
+        from it only by naming a host of the line `server.sid`."""
+        own = self._own.full_name
+        if principal == own:
+            return principal
+        service, host, realm = _parts_of(principal)
+        if (service, realm) != _parts_of(own)[::2]:
+            raise NoName(f"{principal} is no member: its service or realm is not that of {own}")
+        spec = directory.specs.get(sid)
+        if spec is None:
+            raise NoName(
+                f"{principal} is no member yet: add server.{sid} as an observer first, "
+                "with `zkpy reconfig`"
+            )
+        if host.lower() not in [address.host.lower() for address in spec.addresses]:
+            raise NoName(f"{principal} is no member: the line server.{sid} names another host")
         return principal
 
     async def begin(self, sid: int, host: str) -> tuple[Attempt, bytes]:
@@ -51,3 +53,10 @@ class Tickets:
             service += "@" + self._own.principal.rpartition("@")[2]
         ticket = Ticket(self._own, service)
         return ticket, await aside(partial(ticket.respond, b""), "zkpy-ticket")
+
+
+def _parts_of(principal: str) -> tuple[str, str, str]:
+    """Split `service/host@realm`."""
+    name, _, realm = principal.rpartition("@")
+    service, _, host = name.partition("/")
+    return service, host, realm
