@@ -81,7 +81,7 @@ recent_enough() {
 }
 
 find_python() {
-    for candidate in "${PYTHON:-python3}" python3.13 python3.12 python3.11; do
+    for candidate in "${PYTHON:-python3}" python3.15 python3.14 python3.13 python3.12 python3.11; do
         if recent_enough "$candidate"; then
             command -v "$candidate"
             return

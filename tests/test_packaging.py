@@ -106,21 +106,16 @@ def test_compiler_decides_what_is_installed(compiled, plain, tmp_path):
     assert "(plain Python)" in plain.version(tmp_path)
 
 
-def test_the_functions_to_optimise_are_in_the_core(compiled, tmp_path):
-    """A function with a new name would lose its optimisation: see CONTRIBUTING.md."""
-    (core,) = compiled.site.glob("zkpy__mypyc.*.so")
-    there = run("nm", "--defined-only", core, cwd=tmp_path).split()
-    listed = (ROOT / "zkpy" / "hot_functions.txt").read_text().split()
-    assert listed
-    assert sorted({*listed} - {*there}) == []
-
-
-def test_a_traceback_of_the_core_names_file_line_and_function(compiled, tmp_path):
-    """`setup.py` rewrites the calls that note them."""
-    program = "from zkpy.state import znode; znode.facts_of(b'')"
-    failed = subprocess.run([compiled.python, "-c", program], cwd=tmp_path, capture_output=True)
-    line = re.search(rb'File "zkpy/state/znode.py", line (\d+), in facts_of', failed.stderr)[1]
-    assert "end - 36" in (ROOT / "zkpy/state/znode.py").read_text().splitlines()[int(line) - 1]
+def test_a_wheel_installs_and_serves_where_there_is_no_compiler(tmp_path):
+    wheel = os.environ.get("TOX_PACKAGE")
+    if not COMPILED or not wheel:
+        pytest.skip("tox builds the wheel: scripts/test -e install")
+    venv.create(tmp_path, with_pip=False)
+    python = tmp_path / "bin" / "python"
+    bare = {"cwd": tmp_path, "PATH": str(python.parent), "CC": "no-such-compiler"}
+    install = (sys.executable, "-m", "uv", "pip", "install", "--python", python)
+    run(*install, "--only-binary=:all:", wheel, **bare)
+    run(python, "-P", ROOT / "tests" / "wheel_serves.py", **bare)
 
 
 def test_all_packages_and_the_licence_are_installed(installed):

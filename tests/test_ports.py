@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.real_ensemble import RealEnsemble
 from zkpy.testing.realserver import (
     FIRST_PORT,
     HOST,
     LAST_PORT,
     PORTS_PER_BLOCK,
+    RealEnsemble,
     RealServer,
     _Ports,
     free_ports,

@@ -45,7 +45,7 @@ class Message:
 
     def __init__(self, **fields: Any) -> None:
         for name, value in fields.items():
-            if name not in self.__annotations__:
+            if not hasattr(self, name):  # the class has the default of each field
                 raise TypeError(f"{type(self).__name__} has no field {name}")
             setattr(self, name, value)
 

@@ -17,8 +17,7 @@ from typing import Any, Final, NamedTuple
 from tests.bench.figures import shown, table
 from tests.bench.peers import cpu_seconds
 from tests.bench.readers import memory_mib
-from tests.real_ensemble import RealEnsemble
-from zkpy.testing.realserver import HOST, RealServer, free_ports
+from zkpy.testing.realserver import HOST, RealEnsemble, RealServer, free_ports
 
 GO: Final = Path(__file__).resolve().parents[1] / "etcd/go"
 LOADS: Final = {

@@ -2,8 +2,7 @@
 
 import attrs
 
-from tests.real_ensemble import RealEnsemble
-from zkpy.testing.realserver import HOST, RealServer, free_ports
+from zkpy.testing.realserver import HOST, RealEnsemble, RealServer, free_ports
 
 
 @attrs.define

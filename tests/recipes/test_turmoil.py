@@ -12,12 +12,11 @@ import attrs
 import pytest
 from kazoo.client import KazooClient
 
-from tests.real_ensemble import RealEnsemble
 from tests.recipes.conftest import end
 from tests.recipes.servers import TICK_MS, command_of, make_server
 from tests.recipes.turmoil import SCENARIOS, Arena, Entry, most_held
 from zkpy.testing.proxy import LIMIT_S, FaultProxy
-from zkpy.testing.realserver import RealServer, leader_of
+from zkpy.testing.realserver import RealEnsemble, RealServer, leader_of
 
 TIMEOUT_S = 20.0
 RETRY = {"max_tries": -1, "delay": 0.02, "backoff": 1, "max_jitter": 0.1}

@@ -24,6 +24,30 @@ def test_serves_kazoo_and_stops_at_once(start, connect, tmp_path):
     assert "stopping: SIGTERM" in server.log
 
 
+def test_all_three_protocols_keep_their_keys_over_a_restart(start, connect, tmp_path):
+    etcd, consul = free_ports(2)
+    arguments = ("serve", "--port", "0", "--data-dir", str(tmp_path / "data"))
+    arguments += (f"-DetcdPort={etcd}", f"-DcatalogPort={consul}", "-Dadmin.enableServer=false")
+
+    def ask(port, method, path, body=None):
+        request = urllib.request.Request(f"http://127.0.0.1:{port}{path}", body, method=method)
+        with urllib.request.urlopen(request, timeout=LIMIT_S) as answer:
+            return json.load(answer)
+
+    server = start(*arguments)
+    connect(server.hosts).create("/a", b"znode")
+    ask(etcd, "POST", "/v3/kv/put", b'{"key": "YQ==", "value": "ZXRjZA=="}')
+    assert ask(consul, "PUT", "/v1/kv/a", b'"consul"') is True
+    assert ask(consul, "PUT", "/v1/session/create", b'{"TTL": "60s"}')["ID"]
+    assert server.end() == 0
+    server = start(*arguments)
+    assert connect(server.hosts).get("/a")[0] == b"znode"
+    assert ask(etcd, "POST", "/v3/kv/range", b'{"key": "YQ=="}')["kvs"][0]["value"] == "ZXRjZA=="
+    assert ask(consul, "GET", "/v1/kv/a?raw") == "consul"
+    assert len(ask(consul, "GET", "/v1/session/list")) == 1
+    assert server.end() == 0
+
+
 def test_signals_of_administrators_do_not_end_the_server(start, connect, tmp_path):
     server = serve(start, tmp_path)
     client = connect(server.hosts)

@@ -67,7 +67,8 @@ RULES: Final = {
     "D4": (
         "The log is written and checked in batches. An incomplete last batch was left by a "
         "crash; none of it was acknowledged, and the start removes it. If a disk later damages "
-        "exactly this batch, that looks the same, and is the only damage that goes unnoticed."
+        "the data of this batch, or zeroes the end of the log, that looks the same, and is the "
+        "only damage that goes unnoticed."
     ),
     "D5": (
         "A damaged batch before a sound one, a gap, or a missing file is damage. Nothing is "

@@ -19,7 +19,7 @@ import threading
 import time
 from collections.abc import Iterable, Sequence
 from pathlib import Path
-from typing import Final
+from typing import Final, Self
 
 import attrs
 
@@ -169,6 +169,50 @@ def end(process: subprocess.Popen[bytes], how: int = signal.SIGTERM) -> None:
     except subprocess.TimeoutExpired:
         process.kill()
         process.wait()
+
+
+class RealEnsemble:
+    """Voters 1 to `size` on loopback; a context manager that starts and stops all."""
+
+    def __init__(
+        self,
+        directory: Path,
+        size: int = 3,
+        command: Sequence[str] = ZKPY,
+        tick_ms: int = 2000,
+    ) -> None:
+        ports = free_ports(3 * size)
+        lines = [
+            f"server.{i + 1}={HOST}:{ports[size + i]}:{ports[2 * size + i]}" for i in range(size)
+        ]
+        more = "\n".join([*lines, ""])
+        self.servers = [
+            RealServer(directory, command, i + 1, tick_ms, more=more, port=ports[i])
+            for i in range(size)
+        ]
+
+    @property
+    def hosts(self) -> str:
+        return ",".join(server.hosts for server in self.servers)
+
+    def find_leader(self) -> RealServer | None:
+        """The leader among the servers that answer; None while there is none."""
+        return leader_of(self.servers)
+
+    def __enter__(self) -> Self:
+        try:
+            for server in self.servers:
+                server.start(wait=False)
+            for server in self.servers:
+                server.wait()
+        except BaseException:
+            self.__exit__()
+            raise
+        return self
+
+    def __exit__(self, *failure: object) -> None:
+        for server in self.servers:
+            server.stop()
 
 
 def leader_of(servers: Iterable[RealServer]) -> RealServer | None:

@@ -9,10 +9,9 @@ from urllib.parse import urlencode
 import pytest
 from kazoo.client import KazooClient
 
-from tests.real_ensemble import RealEnsemble
 from tests.recipes.beside.programs import START_S, Java, classpath
 from tests.recipes.faults import until
-from zkpy.testing.realserver import HOST, free_ports
+from zkpy.testing.realserver import HOST, RealEnsemble, free_ports
 
 PROGRAM = "org.apache.solr:solr-core:9.10.1", "org.apache.solr:solr-test-framework:9.10.1"
 SOLR_XML = """<solr><solrcloud>

@@ -3,12 +3,12 @@
 import pytest
 from kazoo.client import KazooClient
 
-from tests.real_ensemble import RealEnsemble
 from tests.recipes.conftest import QUICK, end
 from tests.recipes.faults import until
 from tests.recipes.locks.contest import surely
 from zkpy.recipes.locks import HoldState, Lock
 from zkpy.testing.proxy import LIMIT_S
+from zkpy.testing.realserver import RealEnsemble
 
 pytestmark = pytest.mark.slow
 TIMEOUT_S = 20.0

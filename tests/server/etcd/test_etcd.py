@@ -18,7 +18,6 @@ import pytest
 
 from tests.etcd.client import calls_of, watch_call
 from tests.etcd.scene import Scene
-from tests.real_ensemble import RealEnsemble
 from tests.server.authority import Authority, lines_of
 from zkpy.consul.steps import finish
 from zkpy.etcd.json_codec import to_pieces
@@ -34,7 +33,7 @@ from zkpy.server.etcd.port import (
 from zkpy.server.http import step_runner
 from zkpy.server.http.step_runner import StepRunner
 from zkpy.state.keys.refusals import NO_LEADER, Refusal
-from zkpy.testing.realserver import HOST, RealServer, free_ports
+from zkpy.testing.realserver import HOST, RealEnsemble, RealServer, free_ports
 from zkpy.wire.etcd import (
     Event,
     KeyValue,

@@ -13,9 +13,8 @@ from kazoo.exceptions import (
 )
 from kazoo.security import make_acl
 
-from tests.real_ensemble import RealEnsemble
 from zkpy.cli.main import zkpy
-from zkpy.testing.realserver import ZKPY, RealServer
+from zkpy.testing.realserver import ZKPY, RealEnsemble, RealServer
 
 pytestmark = pytest.mark.served
 
