@@ -28,6 +28,7 @@ RUN_ELSEWHERE = {
     "README.md: scripts/serve": "tests/test_packaging.py",
     "README.md: pip install .": "tests/test_packaging.py",
     "README.md: KazooClient": "tests/recipes/test_docs.py",
+    "docs/tutorial.md: ": "tests/test_tutorial.py",
     "docs/guides/recipes/": "tests/recipes/test_docs.py",
     "docs/guides/programs/calls.md: opentelemetry-instrument": "tests/programs/test_calls.py",
     "docs/guides/programs/calls.md: import": "tests/recipes/calls/test_docs.py",
