@@ -711,7 +711,9 @@ def test_a_refused_body_is_not_parsed_as_requests():
     one.run(1)
     assert one.transport.sent.count(b"HTTP/1.1 ") == 1 and one.looks == 0
     assert not one.transport.aborted
-    one.feed(b"x" * 2 * http.LEFT_BYTES_MAX)
+    one.run(20)
+    one.feed(body * 100)  # further bytes do not extend the idle time
+    one.run(10)
     assert one.transport.aborted
 
 

@@ -142,7 +142,7 @@ async def test_a_client_that_sends_all_of_a_huge_body_first_gets_the_reason():
 
     async with serving(Site(repeat)) as port:
         status, text = await asyncio.to_thread(put, port.number)
-    assert (status, text) == (413, b"Request body too large: it may have 100000 bytes\n")
+    assert (status, text) == (413, b"Request body is too large: it may have 100000 bytes\n")
 
 
 @pytest.mark.parametrize(
