@@ -66,7 +66,13 @@ MAY_IMPORT = {
         "zkpy.base.summary",
     }
     | {"zkpy.base.compiled", "zkpy.base.web", "zkpy.base.zxid"},
-    "zkpy.etcd": {"zkpy.wire", "zkpy.state.keys", "zkpy.replica.keys", "zkpy.base.long_json"},
+    "zkpy.etcd": {
+        "zkpy.wire",
+        "zkpy.state.keys",
+        "zkpy.replica.keys",
+        "zkpy.base.long_json",
+        "bcrypt",
+    },
     "zkpy.formats": set(),
     "zkpy.base.long_json": set(),
     "zkpy.consul": {

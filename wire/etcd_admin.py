@@ -216,7 +216,7 @@ class AuthenticateResponse(Message):
 
 
 class AuthUserAddRequest(Message):
-    """`hashedPassword` is a bcrypt hash in base64, and used if it is not empty."""
+    """`hashedPassword` is a bcrypt hash in base64, and used if `password` is empty."""
 
     name: Field[str, 1] = ""
     password: Field[str, 2] = ""

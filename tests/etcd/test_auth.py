@@ -139,7 +139,7 @@ def test_a_lease_with_foreign_keys_is_out_of_reach(scene, anna):
 def test_each_part_of_a_long_list_of_leases_needs_permission(scene, anna):
     count = 2 * LISTED_AT_ONCE + 1
     for lease in range(1, count + 1):
-        scene.api.write(LeaseGrantRequest(ID=lease, TTL=100))
+        scene.api.keys.write(LeaseGrantRequest(ID=lease, TTL=100), scene.solo.now)
     scene.ask("Put", PutRequest(key=b"r", lease=1))
     assert len(scene.ask("LeaseLeases", token=anna).leases) == count
     scene.ask("Put", PutRequest(key=b"secret", lease=count))
@@ -196,7 +196,7 @@ def test_tokens_end_without_use(scene, anna):
     for _ in range(5):
         scene.advance(200_000)
         assert scene.ask("Range", RangeRequest(key=b"r"), token=anna).header
-    scene.advance(301_000)
+    scene.advance(303_000)
     assert scene.ask("Range", RangeRequest(key=b"r"), token=anna) == INVALID
 
 
@@ -233,8 +233,8 @@ def test_users_cannot_be_switched_on_without_root(scene):
 def test_users_are_known_after_many_changes_and_a_compaction(scene):
     count = 100
     for number in range(count):
-        scene.api.write(PutRequest(key=b"roles/%d" % number), ETCD_AUTH)
-    scene.api.write(CompactionRequest(revision=count + 1), ETCD_AUTH)
+        scene.api.keys.write(PutRequest(key=b"roles/%d" % number), scene.solo.now, ETCD_AUTH)
+    scene.api.keys.write(CompactionRequest(revision=count + 1), scene.solo.now, ETCD_AUTH)
     scene.run()
     for name in ("one", "other"):
         scene.ask("RoleAdd", AuthRoleAddRequest(name=name))

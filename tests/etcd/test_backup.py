@@ -72,7 +72,9 @@ def test_an_empty_server_has_an_empty_file(scene):
 def test_all_keys_are_there_in_the_order_of_their_revisions(scene, count):
     """As many as need one page, two, and a tree with three levels."""
     for number in range(count):
-        scene.api.write(PutRequest(key=b"%d" % (number * 7919 % count), value=b"v" * 60))
+        scene.api.keys.write(
+            PutRequest(key=b"%d" % (number * 7919 % count), value=b"v" * 60), scene.solo.now
+        )
     scene.run()
     scene.ask("Put", PutRequest(key=b"long", value=b"x" * 20_000))
     scene.ask("Put", PutRequest(key=b"0", value=b"again"))

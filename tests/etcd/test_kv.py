@@ -36,7 +36,7 @@ def test_a_transaction_without_writes_is_a_read(scene):
 @pytest.mark.parametrize("limit", [0, 1, 1000, 1001, 2500, 9999])
 def test_a_streamed_range_is_the_range_in_parts(scene, limit):
     for number in range(2500):
-        scene.api.write(PutRequest(key=b"%06d" % number))
+        scene.api.keys.write(PutRequest(key=b"%06d" % number), scene.solo.now)
     scene.run()
     request = RangeRequest(key=b"0", range_end=b"1", limit=limit)
     whole = scene.ask("Range", request)
@@ -50,7 +50,7 @@ def test_a_streamed_range_is_the_range_in_parts(scene, limit):
 
 def test_a_streamed_range_shows_one_revision_and_waits_for_its_client(scene):
     for number in range(1500):
-        scene.api.write(PutRequest(key=b"%06d" % number))
+        scene.api.keys.write(PutRequest(key=b"%06d" % number), scene.solo.now)
     scene.run()
     request = RangeRequest(key=b"0", range_end=b"1")
     whole = scene.ask("Range", request)

@@ -107,7 +107,7 @@ def test_a_client_that_does_not_read_gets_everything_later(scene, stream):
     stream.request(create(key=b"a"))
     stream.reads = False
     for number in range(3000):
-        scene.api.write(PutRequest(key=b"a", value=b"%d" % number))
+        scene.api.keys.write(PutRequest(key=b"a", value=b"%d" % number), scene.solo.now)
     scene.run()
     assert stream.news() == [] and stream.request(PROGRESS) == []
     stream.reads = True
@@ -144,6 +144,7 @@ def test_many_quiet_watches_say_how_far_they_are_in_several_passes(scene, stream
         stream.running.receive(create(key=b"%d" % number, progress_notify=True))
     stream.news()
     scene.api.tick(scene.solo.now + 6000)
+    scene.api.deliver(scene.solo.now)
     assert [each.watch_id for each in stream.messages] == [*range(WATCHES_A_PASS)]
     stream.running.receive(WatchRequest(cancel_request=WatchCancelRequest(watch_id=count - 3)))
     stream.messages.clear()
@@ -204,9 +205,10 @@ def test_progress_waits_for_news(scene, stream):
     (number,) = keys._watches._watches
     keys._watches._news[number] = None  # as if there was too much to look through
     scene.api.tick(scene.solo.now + 6000)
+    scene.api.tell_progress()
     assert stream.messages == []
     assert keys.take_watches() == [number]
-    scene.api.tick(scene.solo.now + 6000)
+    scene.api.tell_progress()
     assert len(stream.messages) == 1
 
 
@@ -239,7 +241,10 @@ def test_who_asks_for_a_leader_hears_that_there_is_none():
     alone, refused = Scene(voters=(1, 2, 3)), (14, "etcdserver: no leader")
     assert alone.start("Watch", needs_leader=True).status == refused
     assert alone.start("Range", RangeRequest(key=b"a"), needs_leader=True).status == refused
-    assert alone.start("Watch").request(create(key=b"a"))[0].created
+    patient = alone.start("Watch")
+    assert patient.request(create(key=b"a")) == [] and patient.status is None
+    alone.advance(8000)
+    assert patient.status == refused
 
 
 @pytest.mark.patches

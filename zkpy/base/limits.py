@@ -50,6 +50,9 @@ class Limits:
         "etcdMaxRequestBytes", config_values.whole(1024, 32 * 1024 * 1024, "bytes"), "1572864"
     )
     """The size of the largest write through etcd's API, as etcd's `--max-request-bytes`."""
+    etcd_token_s: int = key("etcdTokenTtl", config_values.whole(1, 86400 * 365, "seconds"), "300")
+    """The number of seconds after its last use at which the token of an etcd client ends, as
+    etcd's `--auth-token-ttl`."""
     connections_per_address_max: int = key("maxClientCnxns", config_values.bound, "60")
     """The number of connections that ZooKeeper's clients may have from one address. 0 means no
     limit."""

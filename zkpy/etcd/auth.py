@@ -4,6 +4,7 @@ Each change is a transaction on the keys of `zkpy.etcd.users`.  It compares the 
 was read, and starts over if something has changed meanwhile.
 """
 
+import base64
 import secrets
 from collections.abc import Callable
 from functools import partial
@@ -12,7 +13,9 @@ from typing import Any, Final
 
 from zkpy.etcd.api import EtcdService
 from zkpy.etcd.calls import Call, Job, Part, Procedure
+from zkpy.etcd.permissions import INVALID_CHANGE, WOULD_LOCK_OUT
 from zkpy.etcd.users import (
+    BCRYPT,
     ENABLED,
     ROLES,
     ROOT,
@@ -23,9 +26,10 @@ from zkpy.etcd.users import (
     StoredRole,
     StoredUser,
     hash_password,
+    is_password_of,
 )
 from zkpy.state.keys.keyspaces import ETCD_AUTH
-from zkpy.state.keys.refusals import Refusal
+from zkpy.state.keys.refusals import LEASE_EXISTS, NO_SPACE, Refusal
 from zkpy.state.keys.row import Fields, key_of, value_of
 from zkpy.wire.etcd import (
     Compare,
@@ -84,8 +88,12 @@ FAILED: Final = (
     _INVALID_ARGUMENT,
     "etcdserver: authentication failed, invalid user ID or password",
 )
-INVALID_CHANGE: Final = (_INVALID_ARGUMENT, "etcdserver: invalid auth management")
+NO_BCRYPT: Final = (
+    _INVALID_ARGUMENT,
+    "zkpy: hashedPassword must be a bcrypt hash with a cost of at most 16, in base64",
+)
 BORN_BITS: Final = 48
+SALT_BYTES: Final = 16
 BRANCH_MAX: Final = 100
 """Users that one transaction changes."""
 
@@ -101,19 +109,21 @@ def _role_key(name: str) -> bytes:
     return ROLES + name.encode()
 
 
-def _read(api: EtcdService, key: bytes) -> Part:
+def _read(api: EtcdService, call: Call, key: bytes) -> Part:
     """The value and its revision; (None, 0) without the key."""
-    found = yield api.read(RangeRequest(key=key), ETCD_AUTH)
+    found = yield api.read(call, RangeRequest(key=key), ETCD_AUTH)
     if not found.kvs:
         return None, 0
     fields = Fields(found.kvs[0])
     return fields.value, fields.modified
 
 
-def _list(api: EtcdService, prefix: bytes, wanted: Callable[[bytes], bool] = bool) -> Part:
+def _list(
+    api: EtcdService, call: Call, prefix: bytes, wanted: Callable[[bytes], bool] = bool
+) -> Part:
     """Name -> row, for the wanted rows below a prefix."""
     end = prefix[:-1] + bytes([prefix[-1] + 1])
-    found = yield api.read(RangeRequest(key=prefix, range_end=end), ETCD_AUTH)
+    found = yield api.read(call, RangeRequest(key=prefix, range_end=end), ETCD_AUTH)
     return {key_of(row)[len(prefix) :].decode(): row for row in found.kvs if wanted(row)}
 
 
@@ -129,9 +139,11 @@ def _unchanged(key: bytes, revision: int) -> Compare:
     return Compare(target=CompareTarget.MOD, key=key, mod_revision=revision)
 
 
-def _change(api: EtcdService, compares: list[Compare], operations: list[RequestOp]) -> Part:
+def _change(
+    api: EtcdService, call: Call, compares: list[Compare], operations: list[RequestOp]
+) -> Part:
     """Whether it was carried out; not if something has changed."""
-    answer = yield api.write(TxnRequest(compare=compares, success=operations), ETCD_AUTH)
+    answer = yield api.write(call, TxnRequest(compare=compares, success=operations), ETCD_AUTH)
     return answer.succeeded
 
 
@@ -140,7 +152,7 @@ def _change(api: EtcdService, compares: list[Compare], operations: list[RequestO
 
 def enable(api: EtcdService, call: Call, request: AuthEnableRequest) -> Procedure:
     while True:
-        root, revision = yield from _read(api, _user_key(ROOT))
+        root, revision = yield from _read(api, call, _user_key(ROOT))
         if root is None:
             raise Refusal(*NO_ROOT)
         if ROOT not in StoredUser.decode(root).roles:
@@ -148,37 +160,42 @@ def enable(api: EtcdService, call: Call, request: AuthEnableRequest) -> Procedur
         if api.users.enabled:
             return HeaderResponse()
         changes = [_put(ENABLED, b"1"), _put(SECRET, secrets.token_bytes(32))]
-        if (yield from _change(api, [_unchanged(_user_key(ROOT), revision)], changes)):
+        if (yield from _change(api, call, [_unchanged(_user_key(ROOT), revision)], changes)):
             return HeaderResponse()
 
 
 def disable(api: EtcdService, call: Call, request: AuthDisableRequest) -> Procedure:
-    yield from _change(api, [], [_put(ENABLED, b"0"), _put(SECRET, b"")])
+    if api.requires_login and not call.subject:
+        raise Refusal(*WOULD_LOCK_OUT)
+    yield from _change(api, call, [], [_put(ENABLED, b"0"), _put(SECRET, b"")])
     return HeaderResponse()
 
 
-def status(api: EtcdService, call: Call, request: AuthStatusRequest) -> AuthStatusResponse:
+def status(api: EtcdService, call: Call, request: AuthStatusRequest) -> Procedure:
+    yield api.confirm(call, request)
     return AuthStatusResponse(
         enabled=api.users.enabled, authRevision=api.keys.status(ETCD_AUTH).revision
     )
 
 
 def authenticate(api: EtcdService, call: Call, request: AuthenticateRequest) -> Procedure:
+    found, _ = yield from _read(api, call, _user_key(request.name))
     if not api.users.enabled:
         raise Refusal(*NOT_ENABLED)
     if not request.name:
         raise Refusal(*USER_EMPTY)
-    return _authenticate(api, request)
-
-
-def _authenticate(api: EtcdService, request: AuthenticateRequest) -> Procedure:
-    found, _ = yield from _read(api, _user_key(request.name))
     user = StoredUser.decode(found or b"")
-    # Without such a user it takes as long, so that names cannot be guessed.
-    hashed = yield Job(partial(hash_password, request.password, user.salt))
-    if not user.password or not secrets.compare_digest(hashed, user.password):
+    if not (yield Job(partial(is_password_of, user, request.password))):
         raise Refusal(*FAILED)
-    return AuthenticateResponse(token=api.users.issue_token(request.name, user))
+    token = api.tokens.issue(request.name, user.born, has_lease=True)
+    try:
+        yield api.write(call, api.tokens.lease_for(token), ETCD_AUTH)
+    except Refusal as refusal:
+        if refusal.args == NO_SPACE:  # reading must remain possible
+            token = api.tokens.issue(request.name, user.born, has_lease=False)
+        elif refusal.args != LEASE_EXISTS:  # two logins in one millisecond share their token
+            raise
+    return AuthenticateResponse(token=token)
 
 
 # --- users
@@ -190,79 +207,98 @@ def add_user(api: EtcdService, call: Call, request: AuthUserAddRequest) -> Proce
     # No token of an earlier user of that name is good.
     user = StoredUser(born=secrets.randbits(BORN_BITS))
     if request.options is None or not request.options.no_password:
-        yield from _set_password(user, request.password)
+        yield from _set_password(user, request.password, request.hashedPassword)
     key = _user_key(request.name)
-    if not (yield from _change(api, [_unchanged(key, 0)], [_put(key, user.encode())])):
+    if not (yield from _change(api, call, [_unchanged(key, 0)], [_put(key, user.encode())])):
         raise Refusal(*USER_EXISTS)
     return HeaderResponse()
 
 
-def _set_password(user: StoredUser, password: str) -> Part:
-    user.salt = secrets.token_bytes(16)
+def _set_password(user: StoredUser, password: str, hashed: str) -> Part:
+    """`hashed` counts only without a `password`."""
+    if hashed and not password:
+        user.salt, user.password = b"", _decode_hash(hashed)
+        return
+    user.salt = secrets.token_bytes(SALT_BYTES)
     user.password = yield Job(partial(hash_password, password, user.salt))
+
+
+def _decode_hash(hashed: str) -> bytes:
+    try:
+        decoded = base64.b64decode(hashed, validate=True)
+    except ValueError:
+        raise Refusal(*NO_BCRYPT) from None
+    if not BCRYPT.fullmatch(decoded):
+        raise Refusal(*NO_BCRYPT)
+    return decoded
 
 
 def change_password(
     api: EtcdService, call: Call, request: AuthUserChangePasswordRequest
 ) -> Procedure:
+    """As in etcd, no password is right after a change to the empty one, and a user with
+    `no_password` gets none."""
     while True:
-        user, revision = yield from _find_user(api, request.name)
-        yield from _set_password(user, request.password)
+        user, revision = yield from _find_user(api, call, request.name)
+        if not request.password and not request.hashedPassword:
+            user.salt = secrets.token_bytes(SALT_BYTES) if user.password else user.salt
+            user.password = b""
+        elif user.password or user.salt:
+            yield from _set_password(user, request.password, request.hashedPassword)
         user.born += 1
-        if (yield from _store_user(api, request.name, user, revision)):
+        if (yield from _store_user(api, call, request.name, user, revision)):
             return HeaderResponse()
 
 
-def _find_user(api: EtcdService, name: str) -> Part:
-    found, revision = yield from _read(api, _user_key(name))
+def _find_user(api: EtcdService, call: Call, name: str) -> Part:
+    found, revision = yield from _read(api, call, _user_key(name))
     if found is None:
         raise Refusal(*USER_NOT_FOUND)
     return StoredUser.decode(found), revision
 
 
-def _store_user(api: EtcdService, name: str, user: StoredUser, revision: int) -> Part:
+def _store_user(api: EtcdService, call: Call, name: str, user: StoredUser, revision: int) -> Part:
     key = _user_key(name)
-    return (yield from _change(api, [_unchanged(key, revision)], [_put(key, user.encode())]))
+    return (yield from _change(api, call, [_unchanged(key, revision)], [_put(key, user.encode())]))
 
 
 def delete_user(api: EtcdService, call: Call, request: AuthUserDeleteRequest) -> Procedure:
-    if api.users.enabled and request.name == ROOT:
-        raise Refusal(*INVALID_CHANGE)
-    yield from _find_user(api, request.name)
-    yield from _change(api, [], [_delete(_user_key(request.name))])
+    yield from _find_user(api, call, request.name)
+    yield from _change(api, call, [], [_delete(_user_key(request.name))])
     return HeaderResponse()
 
 
 def get_user(api: EtcdService, call: Call, request: AuthUserGetRequest) -> Procedure:
-    user, _ = yield from _find_user(api, request.name)
+    user, _ = yield from _find_user(api, call, request.name)
     return AuthUserGetResponse(roles=user.roles)
 
 
 def list_users(api: EtcdService, call: Call, request: AuthUserListRequest) -> Procedure:
-    return AuthUserListResponse(users=list((yield from _list(api, USERS))))
+    return AuthUserListResponse(users=list((yield from _list(api, call, USERS))))
 
 
 def grant_role(api: EtcdService, call: Call, request: AuthUserGrantRoleRequest) -> Procedure:
     while True:
-        user, revision = yield from _find_user(api, request.user)
-        if request.role != ROOT and (yield from _read(api, _role_key(request.role)))[0] is None:
+        user, revision = yield from _find_user(api, call, request.user)
+        if (
+            request.role != ROOT
+            and (yield from _read(api, call, _role_key(request.role)))[0] is None
+        ):
             raise Refusal(*ROLE_NOT_FOUND)
         if request.role in user.roles:
             return HeaderResponse()
         user.roles = sorted([*user.roles, request.role])
-        if (yield from _store_user(api, request.user, user, revision)):
+        if (yield from _store_user(api, call, request.user, user, revision)):
             return HeaderResponse()
 
 
 def revoke_role(api: EtcdService, call: Call, request: AuthUserRevokeRoleRequest) -> Procedure:
-    if api.users.enabled and request.name == request.role == ROOT:
-        raise Refusal(*INVALID_CHANGE)
     while True:
-        user, revision = yield from _find_user(api, request.name)
+        user, revision = yield from _find_user(api, call, request.name)
         if request.role not in user.roles:
             raise Refusal(*NOT_GRANTED)
         user.roles = [each for each in user.roles if each != request.role]
-        if (yield from _store_user(api, request.name, user, revision)):
+        if (yield from _store_user(api, call, request.name, user, revision)):
             return HeaderResponse()
 
 
@@ -273,37 +309,35 @@ def add_role(api: EtcdService, call: Call, request: AuthRoleAddRequest) -> Proce
     if not request.name:
         raise Refusal(*ROLE_EMPTY)
     key = _role_key(request.name)
-    if not (yield from _change(api, [_unchanged(key, 0)], [_put(key, b"")])):
+    if not (yield from _change(api, call, [_unchanged(key, 0)], [_put(key, b"")])):
         raise Refusal(*ROLE_EXISTS)
     return HeaderResponse()
 
 
-def _find_role(api: EtcdService, name: str) -> Part:
-    found, revision = yield from _read(api, _role_key(name))
+def _find_role(api: EtcdService, call: Call, name: str) -> Part:
+    found, revision = yield from _read(api, call, _role_key(name))
     if found is None:
         raise Refusal(*ROLE_NOT_FOUND)
     return StoredRole.decode(found), revision
 
 
 def get_role(api: EtcdService, call: Call, request: AuthRoleGetRequest) -> Procedure:
-    role, _ = yield from _find_role(api, request.role)
+    role, _ = yield from _find_role(api, call, request.role)
     everything = Permission(permType=PermissionType.READWRITE, range_end=b"\0")
     return AuthRoleGetResponse(perm=[everything] if request.role == ROOT else role.permissions)
 
 
 def list_roles(api: EtcdService, call: Call, request: AuthRoleListRequest) -> Procedure:
-    return AuthRoleListResponse(roles=list((yield from _list(api, ROLES))))
+    return AuthRoleListResponse(roles=list((yield from _list(api, call, ROLES))))
 
 
 def delete_role(api: EtcdService, call: Call, request: AuthRoleDeleteRequest) -> Procedure:
     """First from its users, so that a new role of that name grants them nothing."""
-    if api.users.enabled and request.role == ROOT:
-        raise Refusal(*INVALID_CHANGE)
-    yield from _find_role(api, request.role)
+    yield from _find_role(api, call, request.role)
     while True:
         compares: list[Compare] = []
         changes: list[RequestOp] = []
-        holders = yield from _list(api, USERS, partial(_has_role, request.role))
+        holders = yield from _list(api, call, USERS, partial(_has_role, request.role))
         for name, row in islice(holders.items(), BRANCH_MAX):
             user = StoredUser.decode(value_of(row))
             user.roles = [each for each in user.roles if each != request.role]
@@ -312,7 +346,7 @@ def delete_role(api: EtcdService, call: Call, request: AuthRoleDeleteRequest) ->
         is_last = len(changes) < BRANCH_MAX
         if is_last:
             changes.append(_delete(_role_key(request.role)))
-        if (yield from _change(api, compares, changes)) and is_last:
+        if (yield from _change(api, call, compares, changes)) and is_last:
             return HeaderResponse()
 
 
@@ -328,21 +362,21 @@ def grant_permission(
         raise Refusal(*PERMISSION_NOT_GIVEN)
     if not wanted.key or (wanted.range_end not in (b"", b"\0") and wanted.key >= wanted.range_end):
         raise Refusal(*INVALID_CHANGE)
-    return _change_permissions(api, request.name, wanted.key, wanted.range_end, [wanted])
+    return _change_permissions(api, call, request.name, wanted.key, wanted.range_end, [wanted])
 
 
 def revoke_permission(
     api: EtcdService, call: Call, request: AuthRoleRevokePermissionRequest
 ) -> Procedure:
-    return _change_permissions(api, request.role, request.key, request.range_end, [])
+    return _change_permissions(api, call, request.role, request.key, request.range_end, [])
 
 
 def _change_permissions(
-    api: EtcdService, name: str, key: bytes, range_end: bytes, given: list[Permission]
+    api: EtcdService, call: Call, name: str, key: bytes, range_end: bytes, given: list[Permission]
 ) -> Procedure:
     """Replace what the role has for this range."""
     while True:
-        role, revision = yield from _find_role(api, name)
+        role, revision = yield from _find_role(api, call, name)
         others = [
             each for each in role.permissions if (each.key, each.range_end) != (key, range_end)
         ]
@@ -350,7 +384,7 @@ def _change_permissions(
             raise Refusal(*PERMISSION_NOT_GRANTED)
         role.permissions = sorted([*others, *given], key=_key_of_permission)
         stored = _put(_role_key(name), role.encode())
-        if (yield from _change(api, [_unchanged(_role_key(name), revision)], [stored])):
+        if (yield from _change(api, call, [_unchanged(_role_key(name), revision)], [stored])):
             return HeaderResponse()
 
 

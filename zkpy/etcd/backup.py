@@ -58,7 +58,7 @@ _Entries: TypeAlias = Callable[[], Iterable[tuple[bytes, bytes]]]
 
 def save(api: EtcdService, call: Call, request: SnapshotRequest) -> Procedure:
     """Send the file, then its SHA-256, which `etcdctl` writes behind it."""
-    yield api.read(RangeRequest(key=b"\0"))  # then all acknowledged writes are there
+    yield api.read(call, RangeRequest(key=b"\0"))  # then all acknowledged writes are there
     keys = api.keys.keyspace(ETCD)
     make = partial(DatabaseFile, keys.revision, keys.table.copy(), keys.leases.copy())
     file: DatabaseFile = yield Job(make)

@@ -7,7 +7,7 @@ A method is a function of an `Api`, a `Call` and a request.  What it returns say
     steps        a generator, for all that takes several requests:
 
         def unlock(api, call, request):
-            answer = yield api.write(DeleteRangeRequest(key=request.key))
+            answer = yield api.write(call, DeleteRangeRequest(key=request.key))
             return HeaderResponse(header=answer.header)
 
 Procedure may yield
@@ -95,6 +95,10 @@ class Call(ABC):
         self.token = token
         self.subject = subject
         self.needs_leader = needs_leader
+        self.asked: Message | None = None
+        """The request of a call that has only one."""
+        self.user = ""
+        """The user that the token or the certificate has named, once it is checked."""
         self.running: Stream | Procedure | int | None = None
         """What has to end with the call; a number is that of a request to the core."""
 

@@ -50,12 +50,16 @@ VERSION: Final = "3.6.0"
 STORAGE_VERSION: Final = "3.6.0"
 HASHED_KEYS: Final = 1000
 """Keys read for a hash at once."""
+EMPTY_HASH: Final = crc32(b"key")
+"""The hash of no keys.  Tools take 0 for a member that has not answered."""
 NOT_FOUND: Final = 5
 UNIMPLEMENTED: Final = 12
 MEMBERS: Final = "zkpy: change the members of the ensemble with `zkpy reconfig`"
 
 
-def list_members(api: EtcdService, call: Call, request: MemberListRequest) -> MembersResponse:
+def list_members(api: EtcdService, call: Call, request: MemberListRequest) -> Procedure:
+    if request.linearizable:
+        yield api.confirm(call, request)
     return MembersResponse(header=ResponseHeader(), members=api.members())
 
 
@@ -74,13 +78,13 @@ def alarm(api: EtcdService, call: Call, request: AlarmRequest) -> Procedure:
     key = ALARMS + b"%d" % request.memberID
     known = AlarmMember(memberID=request.memberID, alarm=AlarmType.NOSPACE)
     if request.action == AlarmAction.DEACTIVATE:
-        gone: DeleteRangeResponse = yield api.write(DeleteRangeRequest(key=key), ETCD_AUTH)
+        gone: DeleteRangeResponse = yield api.write(call, DeleteRangeRequest(key=key), ETCD_AUTH)
         return AlarmResponse(alarms=[known] if gone.deleted else [])
     if request.alarm == AlarmType.NONE:
         return AlarmResponse()
     if request.alarm != AlarmType.NOSPACE:
         raise Refusal(UNIMPLEMENTED, "zkpy: the only alarm is NOSPACE")
-    yield api.write(PutRequest(key=key, value=known.encode()), ETCD_AUTH)
+    yield api.write(call, PutRequest(key=key, value=known.encode()), ETCD_AUTH)
     return AlarmResponse(alarms=[known])
 
 
@@ -130,25 +134,25 @@ def watch_health(api: EtcdService, call: Call, request: HealthCheckRequest) -> P
 
 
 def hash_all(api: EtcdService, call: Call, request: HashRequest) -> Procedure:
-    revision, checksum = yield from _hash(api, 0)
+    revision, checksum = yield from _hash(api, call, 0)
     return HashResponse(hash=checksum)
 
 
 def hash_keys(api: EtcdService, call: Call, request: HashKVRequest) -> Procedure:
-    revision, checksum = yield from _hash(api, request.revision)
+    revision, checksum = yield from _hash(api, call, request.revision)
     return HashKVResponse(
         hash=checksum, compact_revision=api.status.compacted, hash_revision=revision
     )
 
 
-def _hash(api: EtcdService, revision: int) -> Part:
+def _hash(api: EtcdService, call: Call, revision: int) -> Part:
     """The revision and a checksum of all keys then, which is the same at each member."""
     wanted = RangeRequest(
         key=b"\0", range_end=b"\0", limit=HASHED_KEYS, revision=revision, serializable=True
     )
     checksum = 0
     while True:
-        part: RangeResponse = yield api.read(wanted)
+        part: RangeResponse = yield api.read(call, wanted)
         assert part.header is not None
         wanted.revision = wanted.revision or part.header.revision
         for rows in in_parts(part.kvs):
@@ -156,5 +160,5 @@ def _hash(api: EtcdService, revision: int) -> Part:
                 checksum = crc32(row, checksum)
             yield Pass()
         if not part.more:
-            return wanted.revision, checksum
+            return wanted.revision, checksum or EMPTY_HASH
         wanted.key = key_of(part.kvs[-1]) + b"\0"

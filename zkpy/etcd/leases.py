@@ -7,6 +7,7 @@ from zkpy.base.steps import batched
 from zkpy.etcd.api import EtcdService
 from zkpy.etcd.calls import Call, Pass, Procedure, Stream, Waiter
 from zkpy.replica.keys.requests import LeaseTime
+from zkpy.state.keys.keyspaces import ETCD
 from zkpy.state.keys.refusals import Refusal
 from zkpy.state.keys.row import key_of
 from zkpy.wire.etcd import (
@@ -28,7 +29,7 @@ LISTED_AT_ONCE: Final = 500
 
 
 def grant(api: EtcdService, call: Call, request: LeaseGrantRequest) -> int:
-    return api.write(LeaseGrantRequest(TTL=request.TTL, ID=request.ID or new_id(api.rng)))
+    return api.write(call, LeaseGrantRequest(TTL=request.TTL, ID=request.ID or new_id(api.rng)))
 
 
 def new_id(rng: random.Random) -> int:
@@ -36,11 +37,13 @@ def new_id(rng: random.Random) -> int:
 
 
 def revoke(api: EtcdService, call: Call, request: LeaseRevokeRequest) -> int:
-    return api.write(request)
+    return api.write(call, request)
 
 
 def time_to_live(api: EtcdService, call: Call, request: LeaseTimeToLiveRequest) -> Procedure:
-    time: LeaseTime = yield api.keys.time_to_live(request.ID, api.now)
+    time: LeaseTime = yield api.keys.time_to_live(
+        request.ID, api.now, ETCD, api.judge(call, request)
+    )
     response = LeaseTimeToLiveResponse(ID=request.ID, TTL=time.ttl, grantedTTL=time.granted)
     api.sign(response)  # with the revision of these keys
     if request.keys:
@@ -49,6 +52,7 @@ def time_to_live(api: EtcdService, call: Call, request: LeaseTimeToLiveRequest) 
 
 
 def list_leases(api: EtcdService, call: Call, request: LeaseLeasesRequest) -> Procedure:
+    yield api.confirm(call, request)
     header = ResponseHeader(revision=api.status.revision)
     found: list[LeaseStatus] = []
     for leases in batched(api.keys.leases(), LISTED_AT_ONCE):
@@ -72,14 +76,9 @@ class KeepAlive(Stream):
 
     def receive(self, request: LeaseKeepAliveRequest) -> None:
         api = self._api
-        try:
-            api.permit(self._call, request)
-        except Refusal as refusal:
-            self._refuse(refusal)
-            return
         # A revision from before: the lease may end with the next one.
         header = ResponseHeader(revision=api.status.revision)
-        number = api.keys.renew(request.ID, api.now)
+        number = api.keys.renew(request.ID, api.now, ETCD, api.judge(self._call, request))
         self._open[number] = None
         api.waiting[number] = _Renewal(self, number, header)
 

@@ -75,12 +75,12 @@ def lock(api: EtcdService, call: Call, request: LockRequest) -> Procedure:
         return LockResponse(header=header, key=key)
     is_owner = False
     try:
-        yield from _wait_for_turn(api, request.name, created)
-        found = yield api.read(RangeRequest(key=key))
+        yield from _wait_for_turn(api, call, request.name, created)
+        found = yield api.read(call, RangeRequest(key=key))
         is_owner = bool(found.kvs)
     finally:
         if not is_owner:
-            api.write(DeleteRangeRequest(key=key))
+            api.keys.write(_only(key), api.now)  # the server tidies up, whatever the rights are now
     if not is_owner:
         raise Refusal(UNKNOWN, EXPIRED)
     return LockResponse(header=found.header, key=key)
@@ -89,8 +89,7 @@ def lock(api: EtcdService, call: Call, request: LockRequest) -> Procedure:
 @as_a_client
 def unlock(api: EtcdService, call: Call, request: UnlockRequest) -> Procedure:
     delete = DeleteRangeRequest(key=request.key)
-    api.permit(call, delete)
-    answer = yield api.write(delete)
+    answer = yield api.write(call, delete)
     return HeaderResponse(header=answer.header)
 
 
@@ -104,11 +103,11 @@ def campaign(api: EtcdService, call: Call, request: CampaignRequest) -> Procedur
     is_elected = False
     try:
         if before is not None:
-            yield from _wait_for_turn(api, request.name, created)
+            yield from _wait_for_turn(api, call, request.name, created)
         is_elected = True
     finally:
         if not is_elected:
-            api.write(_if_leading(leader, RequestOp(request_delete_range=_only(key))))
+            api.keys.write(_if_leading(leader, RequestOp(request_delete_range=_only(key))), api.now)
     return CampaignResponse(header=header, leader=leader)
 
 
@@ -119,8 +118,7 @@ def proclaim(api: EtcdService, call: Call, request: ProclaimRequest) -> Procedur
         raise Refusal(UNKNOWN, NO_LEADER_KEY)
     put = PutRequest(key=leader.key, value=request.value, lease=leader.lease)
     change = _if_leading(leader, RequestOp(request_put=put))
-    api.permit(call, change)
-    answer = yield api.write(change)
+    answer = yield api.write(call, change)
     if not answer.succeeded:
         raise Refusal(UNKNOWN, NOT_LEADER)
     return HeaderResponse(header=answer.header)
@@ -132,15 +130,13 @@ def resign(api: EtcdService, call: Call, request: ResignRequest) -> Procedure:
     if leader is None:
         raise Refusal(UNKNOWN, NO_LEADER_KEY)
     delete = _if_leading(leader, RequestOp(request_delete_range=_only(leader.key)))
-    api.permit(call, delete)
-    answer = yield api.write(delete)
+    answer = yield api.write(call, delete)
     return HeaderResponse(header=answer.header)
 
 
 @as_a_client
 def leader(api: EtcdService, call: Call, request: LeaderRequest) -> Procedure:
-    api.permit(call, _oldest(request.name))
-    found = yield api.read(_oldest(request.name))
+    found = yield api.read(call, _oldest(request.name))
     if not found.kvs:
         raise Refusal(UNKNOWN, NO_LEADER)
     return LeaderResponse(header=found.header, kv=found.kvs[0])
@@ -149,9 +145,8 @@ def leader(api: EtcdService, call: Call, request: LeaderRequest) -> Procedure:
 @as_a_client
 def observe(api: EtcdService, call: Call, request: LeaderRequest) -> Procedure:
     """Each leader, and each value that it proclaims."""
-    api.permit(call, _oldest(request.name))
     while True:
-        found = yield api.read(_oldest(request.name))
+        found = yield api.read(call, _oldest(request.name))
         revision = found.header.revision
         if found.kvs:
             yield from _say(api, call, found.kvs[0], revision)
@@ -176,6 +171,7 @@ def _follow(api: EtcdService, call: Call, key: bytes, revision: int) -> Part:
 
 
 def _say(api: EtcdService, call: Call, kv: bytes, revision: int) -> Part:
+    api.permit(call, RangeRequest(key=key_of(kv)))
     response = LeaderResponse(header=ResponseHeader(revision=revision), kv=kv)
     api.sign(response)
     call.send(response)
@@ -187,9 +183,8 @@ def _enter(api: EtcdService, call: Call, name: bytes, lease: int, value: bytes) 
     """Add the candidate's key, or find the one that it has.
 
     Returns the key, its first revision, the header, and the key before it, or None."""
-    if not lease:
-        lease = new_id(api.rng)
-        yield api.write(LeaseGrantRequest(TTL=TTL_S, ID=lease))
+    needs_lease = not lease
+    lease = lease or new_id(api.rng)
     key = name + b"/%x" % lease
     get = RequestOp(request_range=RangeRequest(key=key))
     oldest = RequestOp(request_range=_oldest(name))
@@ -199,8 +194,10 @@ def _enter(api: EtcdService, call: Call, name: bytes, lease: int, value: bytes) 
         success=[put, oldest],
         failure=[get, oldest],
     )
-    api.permit(call, enter)
-    answer: TxnResponse = yield api.write(enter)
+    if needs_lease:
+        yield api.confirm(call, enter)  # a refused candidate must leave no lease behind
+        yield api.write(call, LeaseGrantRequest(TTL=TTL_S, ID=lease))
+    answer: TxnResponse = yield api.write(call, enter)
     header, (own, first) = answer.header, answer.responses
     assert header is not None and first.response_range is not None
     created = header.revision
@@ -208,15 +205,15 @@ def _enter(api: EtcdService, call: Call, name: bytes, lease: int, value: bytes) 
         row = own.response_range.kvs[0]
         created = Fields(row).created
         if value and Fields(row).value != value:
-            yield api.write(TxnRequest(compare=[_is_from(key, created)], success=[put]))
+            yield api.write(call, TxnRequest(compare=[_is_from(key, created)], success=[put]))
     owner = first.response_range.kvs[0]
     return key, created, header, None if key_of(owner) == key else key_of(owner)
 
 
-def _wait_for_turn(api: EtcdService, name: bytes, created: int) -> Part:
+def _wait_for_turn(api: EtcdService, call: Call, name: bytes, created: int) -> Part:
     """Until no candidate is left that came before."""
     while True:
-        found = yield api.read(_last_before(name, created))
+        found = yield api.read(call, _last_before(name, created))
         if not found.kvs:
             return
         key, revision = key_of(found.kvs[0]), found.header.revision

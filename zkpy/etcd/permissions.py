@@ -1,16 +1,17 @@
 """Who may send which request, while users are switched on.
 
-A request without a row needs no user.  The rows are those of etcd 3.6.14.  It has one more, for the
-list of members, but Patroni asks for that before it logs in.
+Each kind of request has a row in `CHECKS`.  The rules are those of etcd 3.6.14.
 """
 
 from collections.abc import Callable
+from hashlib import blake2b
 from typing import Any, Final
 
-from zkpy.etcd.users import Users
-from zkpy.replica.keys.checks import check
+from zkpy.etcd.users import ROOT, Users
 from zkpy.replica.keys.requests import KeyRequests
+from zkpy.replica.keys.rights import ANY_KEY, LeaseUse
 from zkpy.state.keys.keyspaces import ETCD
+from zkpy.state.keys.refusals import Refusal
 from zkpy.wire import etcd, etcd_admin
 from zkpy.wire.etcd import (
     DeleteRangeRequest,
@@ -26,6 +27,19 @@ from zkpy.wire.etcd import (
 )
 from zkpy.wire.etcd_admin import AlarmAction, AlarmRequest, AuthRoleGetRequest, AuthUserGetRequest
 
+INVALID_CHANGE: Final = (3, "etcdserver: invalid auth management")
+LOGIN_REQUIRED: Final = (
+    16,
+    "zkpy: this server requires a login (enforce.auth.enabled or sessionRequireClientSASLAuth), but"
+    " etcd's users are off: connect with a client certificate, or switch the users on while the"
+    " server runs without that setting",
+)
+WOULD_LOCK_OUT: Final = (
+    9,
+    "zkpy: this server requires a login (enforce.auth.enabled or sessionRequireClientSASLAuth), so"
+    " without users this client could not call it any more: remove that setting first",
+)
+
 
 class Caller:
     """A user who asks for something.  The methods raise Refusal."""
@@ -36,8 +50,17 @@ class Caller:
         self.users = users
         self.keys = keys
         self.name = name
-        self._endable: set[int] = set()
+        self._endable: dict[int, None] = {}
         """Leases that have been checked: many puts of a transaction may name the same."""
+
+    def lease_use(self) -> LeaseUse | None:
+        """The leases that the checked request may end or attach keys to."""
+        if not self._endable:
+            return None
+        if self.users.has_role(self.name, ROOT):
+            return LeaseUse(ANY_KEY, list(self._endable))
+        digest = blake2b(self.name.encode(), digest_size=7).digest()
+        return LeaseUse(int.from_bytes(digest) + 1, list(self._endable))
 
     def read(self, request: RangeRequest | WatchCreateRequest) -> None:
         self.users.check_read(self.name, request.key, request.range_end)
@@ -72,7 +95,7 @@ class Caller:
         their end."""
         if lease and lease not in self._endable:
             self._check_lease(lease, writes=True)
-            self._endable.add(lease)
+            self._endable[lease] = None
 
     def _check_lease(self, lease: int, *, writes: bool) -> None:
         held = self.keys.keyspace(ETCD).leases.get(lease)
@@ -93,11 +116,28 @@ class Caller:
         if request.keys:
             self._check_lease(request.ID, writes=False)
 
+    def take_steps(self, request: object) -> None:
+        """The method reads and writes keys, and each of these requests is checked."""
+
     def be_known(self, request: object) -> None:
         self.users.require_user(self.name)
 
     def be_root(self, request: object) -> None:
         self.users.require_root(self.name)
+
+    def delete_user(self, request: etcd_admin.AuthUserDeleteRequest) -> None:
+        self._keep_root(request.name == ROOT)
+
+    def delete_role(self, request: etcd_admin.AuthRoleDeleteRequest) -> None:
+        self._keep_root(request.role == ROOT)
+
+    def revoke_role(self, request: etcd_admin.AuthUserRevokeRoleRequest) -> None:
+        self._keep_root(request.name == request.role == ROOT)
+
+    def _keep_root(self, ends_root: bool) -> None:
+        self.users.require_root(self.name)
+        if ends_root:
+            raise Refusal(*INVALID_CHANGE)
 
     def see_alarms(self, request: AlarmRequest) -> None:
         if request.action == AlarmAction.GET:
@@ -116,7 +156,9 @@ class Caller:
 
 Check = Callable[[Caller, Any], None]
 
-CHECKS: Final[dict[type, Check]] = {
+CHECKS: Final[dict[type, Check | None]] = {
+    etcd_admin.AuthenticateRequest: None,
+    etcd_admin.HealthCheckRequest: None,
     RangeRequest: Caller.read,
     WatchCreateRequest: Caller.read,
     PutRequest: Caller.put,
@@ -129,9 +171,24 @@ CHECKS: Final[dict[type, Check]] = {
     LeaseLeasesRequest: Caller.be_known,
     LeaseLeasesResponse: Caller.see_leases,
     etcd_admin.StatusRequest: Caller.be_known,
+    etcd_admin.MemberListRequest: Caller.be_known,
     AlarmRequest: Caller.see_alarms,
     AuthUserGetRequest: Caller.see_user,
     AuthRoleGetRequest: Caller.see_role,
+    etcd_admin.AuthUserDeleteRequest: Caller.delete_user,
+    etcd_admin.AuthRoleDeleteRequest: Caller.delete_role,
+    etcd_admin.AuthUserRevokeRoleRequest: Caller.revoke_role,
+    **dict.fromkeys(
+        (
+            etcd_admin.LockRequest,
+            etcd_admin.UnlockRequest,
+            etcd_admin.CampaignRequest,
+            etcd_admin.ProclaimRequest,
+            etcd_admin.LeaderRequest,
+            etcd_admin.ResignRequest,
+        ),
+        Caller.take_steps,
+    ),
     **dict.fromkeys(
         (
             etcd.CompactionRequest,
@@ -149,13 +206,10 @@ CHECKS: Final[dict[type, Check]] = {
             etcd_admin.AuthDisableRequest,
             etcd_admin.AuthStatusRequest,
             etcd_admin.AuthUserAddRequest,
-            etcd_admin.AuthUserDeleteRequest,
             etcd_admin.AuthUserChangePasswordRequest,
             etcd_admin.AuthUserGrantRoleRequest,
-            etcd_admin.AuthUserRevokeRoleRequest,
             etcd_admin.AuthUserListRequest,
             etcd_admin.AuthRoleAddRequest,
-            etcd_admin.AuthRoleDeleteRequest,
             etcd_admin.AuthRoleListRequest,
             etcd_admin.AuthRoleGrantPermissionRequest,
             etcd_admin.AuthRoleRevokePermissionRequest,
@@ -163,12 +217,4 @@ CHECKS: Final[dict[type, Check]] = {
         Caller.be_root,
     ),
 }
-
-
-def permit(users: Users, keys: KeyRequests, token: str, subject: str, request: object) -> None:
-    """Raise Refusal if the caller may not have this request carried out, or, as etcd does first, if
-    it is unsound."""
-    check(request, keys.limits.etcd_operations_max)
-    rule = CHECKS.get(type(request))
-    if rule is not None:
-        rule(Caller(users, keys, users.find(token, subject)), request)
+"""None: every client may send this request, and its token is not looked at."""

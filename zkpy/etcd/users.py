@@ -9,17 +9,13 @@ They are keys of a space of their own, so every member has them:
     alarms/MEMBER   see `zkpy.etcd.alarms`
 
 `Users` is what a member knows of them.  It answers for each request whether the caller may do it.
-
-A token is `name.born.expiry.signature`.  `born` is the revision of the user's password, so a new
-password ends all tokens.  Every member accepts a token, until its expiry or, at the member that
-used it last, as long as it is in use.
 """
 
-import base64
 import hashlib
 import hmac
+import re
 from bisect import bisect_right
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 from zkpy.state.keys.refusals import Refusal
@@ -34,25 +30,24 @@ ENABLED: Final = b"enabled"
 SECRET: Final = b"secret"
 USERS: Final = b"users/"
 ROLES: Final = b"roles/"
-TOKEN_MS: Final = 300_000
-"""A token ends so long after its last use, as in etcd."""
-TOKENS_MAX: Final = 100_000
-"""Tokens whose last use a member remembers."""
 
 _INVALID_ARGUMENT: Final = 3
 _PERMISSION_DENIED: Final = 7
 _FAILED_PRECONDITION: Final = 9
-_UNAUTHENTICATED: Final = 16
 USER_EMPTY: Final = (_INVALID_ARGUMENT, "etcdserver: user name is empty")
 USER_NOT_FOUND: Final = (_FAILED_PRECONDITION, "etcdserver: user name not found")
 DENIED: Final = (_PERMISSION_DENIED, "etcdserver: permission denied")
-INVALID_TOKEN: Final = (_UNAUTHENTICATED, "etcdserver: invalid auth token")
 
 _SCRYPT_COST: Final = 2**14
+BCRYPT: Final = re.compile(rb"\$2[aby]\$(0[4-9]|1[0-6])\$[./A-Za-z0-9]{53}")
+"""A hash as etcd makes it.  With a cost above 16, each login would take many seconds."""
+_BCRYPT_BYTES: Final = 72
+"""bcrypt ignores the rest of a password."""
 
 
 class StoredUser(Message):
-    """`password` is a hash; empty for a user who only comes with a certificate.  `born` changes
+    """`password` is a hash: scrypt's with a `salt`, otherwise bcrypt's.  If it is empty, no
+    password is right.  A user who was added with `no_password` has no salt either.  `born` changes
     with the password."""
 
     password: Field[bytes, 1] = b""
@@ -68,6 +63,18 @@ class StoredRole(Message):
 def hash_password(password: str, salt: bytes) -> bytes:
     """Takes some 50 ms, and 16 MiB."""
     return hashlib.scrypt(password.encode(), salt=salt, n=_SCRYPT_COST, r=8, p=1, dklen=32)
+
+
+def is_password_of(user: StoredUser, password: str) -> bool:
+    """It takes as long for a user without a password, so that names cannot be guessed."""
+    if user.salt or not user.password:
+        return hmac.compare_digest(hash_password(password, user.salt), user.password)
+    import bcrypt
+
+    try:
+        return bcrypt.checkpw(password.encode()[:_BCRYPT_BYTES], user.password)
+    except ValueError:  # the hash is damaged
+        return False
 
 
 class Ranges:
@@ -123,26 +130,20 @@ class _Known:
 
 
 class Users:
-    """All users.  `wall_clock` is in ms, and the same for all members, more or less."""
+    """The users, as one state of their keyspace has them."""
 
-    def __init__(self, wall_clock: Callable[[], int]) -> None:
+    def __init__(self) -> None:
         self.enabled = False
+        self.secret = b""
         self._rows = SortedRows()
         self._users: dict[str, _Known] = {}
-        """Those that have asked since the last change.  To decode all may take long."""
-        self._secret = b""
-        self._wall_clock = wall_clock
-        self._used: dict[str, int] = {}
-        """Token -> when it was last used here."""
+        """The users that have asked since the last change.  To decode all may take long."""
 
     def load(self, rows: SortedRows) -> None:
         """Take over all keys of the space, in a table that changes no more."""
         self._rows, self._users = rows, {}
-        secret = self._value_of(SECRET)
-        if secret != self._secret:
-            self._used.clear()
         self.enabled = self._value_of(ENABLED) == b"1"
-        self._secret = secret
+        self.secret = self._value_of(SECRET)
 
     def _value_of(self, key: bytes) -> bytes:
         row = self._rows.get(key)
@@ -156,43 +157,12 @@ class Users:
             self._users[name] = user = _Known(stored, [*map(StoredRole.decode, roles)])
         return user
 
-    # --- tokens
-
-    def issue_token(self, name: str, user: StoredUser) -> str:
-        expiry = self._wall_clock() + TOKEN_MS
-        text = f"{base64.urlsafe_b64encode(name.encode()).decode()}.{user.born}.{expiry}"
-        return f"{text}.{self._sign(text)}"
-
-    def _sign(self, text: str) -> str:
-        return hmac.new(self._secret, text.encode(), hashlib.sha256).hexdigest()
-
-    def _name_of(self, token: str) -> str:
-        """The token's user; raises Refusal."""
-        text, _, signature = token.rpartition(".")
-        if not self._secret or not hmac.compare_digest(
-            signature.encode("latin-1", "replace"), self._sign(text).encode()
-        ):
-            raise Refusal(*INVALID_TOKEN)
-        coded, born, expiry = text.split(".")
-        name, now = base64.urlsafe_b64decode(coded).decode(), self._wall_clock()
+    def born_of(self, name: str) -> int:
+        """A random number that changes with the user's password; -1 without such a user."""
         user = self._user(name)
-        ends = max(int(expiry), self._used.get(token, 0) + TOKEN_MS)
-        if user is None or user.stored.born != int(born) or ends < now:
-            self._used.pop(token, None)
-            raise Refusal(*INVALID_TOKEN)
-        if len(self._used) >= TOKENS_MAX:
-            self._used = {each: at for each, at in self._used.items() if at + TOKEN_MS > now}
-        if len(self._used) < TOKENS_MAX:
-            self._used[token] = now
-        return name
+        return -1 if user is None else user.stored.born
 
     # --- who may do what; all raise Refusal
-
-    def find(self, token: str, subject: str) -> str:
-        """The caller's name, by token or certificate; "" for none."""
-        if token:
-            return self._name_of(token)
-        return subject
 
     def require_user(self, name: str) -> None:
         if not name:

@@ -2,19 +2,26 @@
 
 A watch of the core remembers how far it was read.  It is read when the client has read what it was
 sent before.  So a slow client costs no memory, and holds up no other.
+
+Go's client joins fragments in one buffer for the whole stream, and resumes a watch behind the
+revision of its last event or progress.  So the fragments of a message are sent together, and
+progress names the present revision, once no watch of the stream has unread events.
+
+A watch ends when its user may not read its range any more, before it delivers another event.
 """
 
+from collections import deque
 from typing import Final
 
 from librt.strings import BytesWriter
 
 from zkpy.etcd.api import EtcdService, ProgressTeller, WatchReader, size_of_event
 from zkpy.etcd.calls import Call, Stream, Waiter
-from zkpy.replica.keys.requests import REQUEST_BYTES_MAX
+from zkpy.replica.keys.requests import REQUEST_BYTES_MAX, REQUEST_BYTES_MIN
 from zkpy.replica.keys.watches import WatchNews
 from zkpy.state.keys.history import Change
 from zkpy.state.keys.keyspaces import ETCD
-from zkpy.state.keys.refusals import COMPACTED, Refusal
+from zkpy.state.keys.refusals import COMPACTED, UNAVAILABLE, Refusal
 from zkpy.wire.etcd import (
     FilterType,
     ResponseHeader,
@@ -28,6 +35,8 @@ NO_WATCH: Final = -1
 """The id in messages about no watch, or about all."""
 WATCHES_MAX: Final = 100_000
 """Watches of one stream."""
+QUEUED_BYTES_MAX: Final = 16 * 1024 * 1024
+"""Requests of a stream that may wait behind one whose rights are not known yet."""
 FRAGMENT_BYTES: Final = REQUEST_BYTES_MAX + 512 * 1024
 """A longer message is split if the client can join it, as in etcd."""
 CODES: Final = {
@@ -37,9 +46,11 @@ CODES: Final = {
     16: "Unauthenticated",
 }
 """Statuses as Go prints them: they are a part of the reason for a refusal."""
+_NEVER: Final = 1 << 62
 _WATCH_ID: Final = 2 << 3
 """The tag of the id in `WatchResponse`."""
 _IS_FRAGMENT: Final = b"\x38\x01"
+TOO_MANY_QUEUED: Final = (UNAVAILABLE, "zkpy: too many requests wait for this member to catch up")
 EMPTY_RANGE: Final = "mvcc: watcher range is empty"
 DUPLICATE_ID: Final = "mvcc: duplicate watch ID provided on the WatchStream"
 
@@ -47,7 +58,7 @@ DUPLICATE_ID: Final = "mvcc: duplicate watch ID provided on the WatchStream"
 class _Watch:
     """A watch as the client asked for it; `number` is the core's."""
 
-    __slots__ = ("has_begun", "id", "is_quiet", "number", "packed_id", "parts", "request")
+    __slots__ = ("id", "is_quiet", "judged", "number", "packed_id", "previous_after", "request")
 
     def __init__(self, watch_id: int, number: int, request: WatchCreateRequest) -> None:
         self.id = watch_id
@@ -60,11 +71,20 @@ class _Watch:
         self.request = request
         self.is_quiet = True
         """No event since progress was told."""
-        self.parts: list[bytes] = []
-        """The beginning of a message with very many events.  These are several messages, whose
-        bytes together are one with all events and the last header."""
-        self.has_begun = False
-        """Whether the client waits for the rest of such a message."""
+        self.judged = 0
+        """The version of the rights that has last permitted the watch."""
+        self.previous_after = 0 if request.prev_kv else _NEVER
+        """Events after this revision come with their previous values."""
+
+
+class _Confirmation(Waiter):
+    """Waits until a current state has judged a new watch."""
+
+    def __init__(self, stream: "WatchStream") -> None:
+        self.stream = stream
+
+    def answered(self, answer: object) -> None:
+        self.stream.confirmed(answer)
 
 
 class WatchStream(Stream, Waiter, WatchReader, ProgressTeller):
@@ -82,9 +102,37 @@ class WatchStream(Stream, Waiter, WatchReader, ProgressTeller):
         self._is_asked = False
         """Whether the client waits to hear how far all watches are."""
         self._next_id = 0
+        self._confirming = 0
+        """The number of the request to the core that `_queued` waits for."""
+        self._queued: deque[WatchRequest] = deque()
+        self._queued_bytes = 0
         api.watch_streams[self] = None
 
     def receive(self, request: WatchRequest) -> None:
+        """Requests are answered in order: clients match new watches with their ids by that."""
+        api, wanted = self._api, request.create_request
+        if wanted is not None:
+            wanted.key = wanted.key or b"\0"
+            if not self._confirming and not api.admits(self._call, wanted):
+                self._confirming = api.confirm(self._call, wanted)
+                api.waiting[self._confirming] = _Confirmation(self)
+        if not self._confirming:
+            self._take(request)
+            return
+        self._queued.append(request)
+        self._queued_bytes += REQUEST_BYTES_MIN + len(request.encode())
+        if self._queued_bytes > QUEUED_BYTES_MAX:
+            self._call.finish(*TOO_MANY_QUEUED)
+
+    def confirmed(self, answer: object) -> None:
+        """The state is current now, unless there is no leader."""
+        self._confirming = self._queued_bytes = 0
+        if isinstance(answer, Refusal) and answer.code not in CODES:
+            self._call.finish(answer.code, answer.message)
+        while self._queued and self._call.running is self:
+            self._take(self._queued.popleft())
+
+    def _take(self, request: WatchRequest) -> None:
         if request.create_request is not None:
             self._create(request.create_request)
         elif request.cancel_request is not None:
@@ -100,6 +148,7 @@ class WatchStream(Stream, Waiter, WatchReader, ProgressTeller):
 
     def close(self) -> None:
         del self._api.watch_streams[self]
+        self._api.waiting.pop(self._confirming, None)
         self._api.telling.pop(self, None)
         for number in self._by_number:
             del self._api.watches[number]
@@ -108,13 +157,10 @@ class WatchStream(Stream, Waiter, WatchReader, ProgressTeller):
     # --- requests
 
     def _create(self, request: WatchCreateRequest) -> None:
-        request.key = request.key or b"\0"
-        try:
-            self._api.permit(self._call, request)
-        except Refusal as refusal:
-            self._refuse(f"rpc error: code = {CODES[refusal.code]} desc = {refusal.message}")
-            return
-        if request.start_revision < 0:
+        reason = self._why_not(request)
+        if reason:
+            self._refuse(reason)
+        elif request.start_revision < 0:
             self._refuse(COMPACTED[1])
         elif request.range_end not in (b"", b"\0") and request.key >= request.range_end:
             self._refuse(EMPTY_RANGE)
@@ -125,6 +171,14 @@ class WatchStream(Stream, Waiter, WatchReader, ProgressTeller):
         else:
             self._add(request)
 
+    def _why_not(self, request: WatchCreateRequest) -> str:
+        """The reason why the caller may not watch this range now, or ""."""
+        try:
+            self._api.permit(self._call, request)
+        except Refusal as refusal:
+            return f"rpc error: code = {CODES[refusal.code]} desc = {refusal.message}"
+        return ""
+
     def _refuse(self, reason: str) -> None:
         self._send(
             WatchResponse(watch_id=NO_WATCH, created=True, canceled=True, cancel_reason=reason)
@@ -134,6 +188,8 @@ class WatchStream(Stream, Waiter, WatchReader, ProgressTeller):
         watch_id = request.watch_id or self._free_id()
         number = self._api.watch(request.key, request.range_end, request.start_revision)
         watch = _Watch(watch_id, number, request)
+        if request.prev_kv and request.start_revision == self._api.keys.keyspace(ETCD).compacted:
+            watch.previous_after = request.start_revision  # the values before it are compacted
         self._by_id[watch_id] = self._by_number[number] = watch
         if request.progress_notify:
             self._notified[watch_id] = watch
@@ -177,6 +233,8 @@ class WatchStream(Stream, Waiter, WatchReader, ProgressTeller):
 
     def _tell(self, watch: _Watch) -> None:
         """Send a part of what there is, if the client reads."""
+        if not self._keeps_right(watch):
+            return
         has_room = self._call.has_room
         if has_room:
             news = self._api.read_watch(watch.number)
@@ -190,7 +248,7 @@ class WatchStream(Stream, Waiter, WatchReader, ProgressTeller):
                 )
                 self._send(over)
                 return
-            if news.changes or watch.has_begun:
+            if news.changes:
                 self._tell_changes(watch, news)
             if not news.more:
                 return
@@ -198,41 +256,35 @@ class WatchStream(Stream, Waiter, WatchReader, ProgressTeller):
         waiting = self._api.passing if has_room else self._api.stalled
         waiting[self._call] = self
 
+    def _keeps_right(self, watch: _Watch) -> bool:
+        """Cancel the watch unless the present state permits it."""
+        version = self._api.update_rights()
+        reason = "" if watch.judged == version else self._why_not(watch.request)
+        watch.judged = version
+        if reason:
+            self._drop(watch)
+            self._send(WatchResponse(watch_id=watch.id, canceled=True, cancel_reason=reason))
+        return not reason
+
     def _tell_changes(self, watch: _Watch, news: WatchNews) -> None:
         """Thousands of watches may hear of one change, so what they share is packed once."""
         request, api, changes = watch.request, self._api, news.changes
         if request.filters:
             unwanted = [each == FilterType.NODELETE for each in request.filters]
             changes = [each for each in changes if (each.after is None) not in unwanted]
-            if not changes and (news.begun or not watch.has_begun):
+            if not changes:
                 return
-            packed = api.pack_changes(news.revision, changes, request.prev_kv)
+            packed = api.pack_changes(news.revision, changes, watch.previous_after)
         else:
-            packed = api.pack_news(news, request.prev_kv)
+            packed = api.pack_news(news, watch.previous_after)
         watch.is_quiet = False
-        watch.has_begun = news.begun > 0
-        if request.fragment:
-            self._send_fragments(watch, news, changes, packed)
-        elif watch.has_begun:
-            watch.parts += packed
-        elif watch.parts:
-            parts, watch.parts = watch.parts, []
-            self._send_packed([*parts, *packed], watch.packed_id)
-        else:
-            self._send_packed(packed, watch.packed_id)
-
-    def _send_fragments(
-        self, watch: _Watch, news: WatchNews, changes: list[Change], packed: list[bytes]
-    ) -> None:
-        """For a client that joins them."""
-        api, with_previous = self._api, watch.request.prev_kv
-        if sum([len(part) for part in packed]) >= FRAGMENT_BYTES:
-            *fragments, rest = split(changes, with_previous)
+        if request.fragment and sum([len(part) for part in packed]) >= FRAGMENT_BYTES:
+            *fragments, rest = split(changes, watch.previous_after)
             for some in fragments:
-                before = api.pack_changes(news.revision, some, with_previous)
+                before = api.pack_changes(news.revision, some, watch.previous_after)
                 self._send_packed(before, _IS_FRAGMENT + watch.packed_id)
-            packed = api.pack_changes(news.revision, rest, with_previous)
-        self._send_packed(packed, (_IS_FRAGMENT if news.begun else b"") + watch.packed_id)
+            packed = api.pack_changes(news.revision, rest, watch.previous_after)
+        self._send_packed(packed, watch.packed_id)
 
     def _send_packed(self, packed: list[bytes], tail: bytes) -> None:
         if len(packed) > 1:
@@ -250,13 +302,16 @@ class WatchStream(Stream, Waiter, WatchReader, ProgressTeller):
     def tell_progress(self, room: int) -> int:
         """Say it for each watch that wants to hear of it, and has had no event since.  If the
         client has asked, say how far all watches are, if there are any and all are up to date."""
+        revision = self._api.keys.revision(ETCD)
         if self._is_asked:
             self._is_asked = False
             begun = [self._has_begun(each) for each in self._by_id.values()]
             if begun and all(begun) and not self._behind:
-                self._send(WatchResponse(watch_id=NO_WATCH))
+                self._send(
+                    WatchResponse(header=ResponseHeader(revision=revision), watch_id=NO_WATCH)
+                )
         due, self._due = self._due[:room], self._due[room:]
-        header = self._api.pack_changes(self._api.status.revision, [], False)[0] if due else b""
+        header = self._api.pack_changes(revision, [], _NEVER)[0] if due else b""
         for watch in due:
             is_up_to_date = watch.number in self._by_number and watch.number not in self._behind
             if watch.is_quiet and is_up_to_date and self._has_begun(watch):
@@ -268,19 +323,19 @@ class WatchStream(Stream, Waiter, WatchReader, ProgressTeller):
 
     def _has_begun(self, watch: _Watch) -> bool:
         """Else its client would go on from a revision before its start."""
-        return watch.request.start_revision <= self._api.status.revision
+        return watch.request.start_revision <= self._api.keys.revision(ETCD)
 
     def _send(self, response: WatchResponse) -> None:
         self._api.sign(response)
         self._call.send(response)
 
 
-def split(changes: list[Change], with_previous: bool) -> list[list[Change]]:
+def split(changes: list[Change], previous_after: int) -> list[list[Change]]:
     """Fragments below the limit, or with one event that is longer."""
     fragments: list[list[Change]] = [[]]
     size = 0
     for change in changes:
-        more = size_of_event(change, with_previous)
+        more = size_of_event(change, previous_after)
         if fragments[-1] and size + more >= FRAGMENT_BYTES:
             fragments.append([])
             size = 0

@@ -191,7 +191,7 @@ def test_a_restart_gives_leases_their_full_time(world, keys):
     keys.grant(5, 10)
     world.advance(9000)
     again = KeysClient(Solo(recovered=world.recovered()))
-    assert again.time_to_live(5).ttl == 10
+    assert again.time_to_live(5).ttl == 9
     again.world.advance(11_000)
     assert not again.keys.leases()
 

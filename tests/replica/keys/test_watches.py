@@ -5,7 +5,7 @@ import random
 import pytest
 
 from zkpy.replica.keys import watches as module
-from zkpy.replica.keys.watches import KeyWatches, prefix_of
+from zkpy.replica.keys.watches import KeyWatches
 from zkpy.state.keys import keyspaces
 from zkpy.state.keys.keyspaces import ETCD, Keyspaces
 from zkpy.wire import etcd as pb
@@ -14,21 +14,6 @@ from zkpy.wire.txn import TxnHeader
 KEYS = [b"a", b"a\0", b"a/1", b"a/2", b"a/2/x", b"b", b"\xff", b"\xff\xff1"]
 RANGES = [(b"\0", b"\0"), (b"a/", b"a0"), (b"a", b"b"), (b"a/1", b"a/3"), (b"\xff", b"\0")]
 RANGES += [(b"b", b"\0"), *[(key, b"") for key in KEYS]]
-
-
-@pytest.mark.parametrize(
-    ("start", "end", "prefix"),
-    [
-        (b"a", b"b", b"a"),
-        (b"a\xff", b"b", b"a\xff"),
-        (b"\0", None, b""),
-        (b"a", b"c", None),
-        (b"\xff", None, None),
-        (b"ab", b"b", None),
-    ],
-)
-def test_ranges_of_one_prefix_are_known(start, end, prefix):
-    assert prefix_of(start, end) == prefix
 
 
 class Client:

@@ -3,6 +3,8 @@
 requests.py      writes, reads and questions about leases, from the call to the answer
 checks.py        refuses malformed requests before anything is sent
 work_limit.py    refuses requests that would keep a member busy for too long
+rights.py        judges a request by the state where it takes effect
+intervals.py     finds the watched ranges that contain a key
 watches.py       what has changed, for each watch
 roles.py         the way of a request to the leader
 leader_role.py   what the leader does with such a request

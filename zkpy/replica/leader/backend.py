@@ -18,6 +18,7 @@ from zkpy.base.membership import Configuration, parse_configuration
 from zkpy.replica.backend import SESSION, Backend
 from zkpy.replica.elapsed import ElapsedTime
 from zkpy.replica.keys.leader_role import LeaderKeys
+from zkpy.replica.keys.rights import RightsChanges, read_stamp
 from zkpy.replica.keys.roles import FIRST_KEYS_NUMBER
 from zkpy.replica.leader.expiry import SessionExpiry
 from zkpy.replica.leader.pending import Pending
@@ -195,6 +196,7 @@ class LeaderBackend(Backend):
             state, self._submit_keys, self._others, self._header_of, self._read_now
         )
         self.keys = self._leader_keys
+        self._rights = RightsChanges(state.zxid)
         self._expiry.inherit(state.sessions.copy(), state.sessions.timeout_of, now)
         if membership.enabled:
             self._maybe_add_addresses(membership.static)
@@ -301,12 +303,18 @@ class LeaderBackend(Backend):
         if self._low_space and header.origin != LEADER:
             self._refuse(header)
             return
+        stamp = read_stamp(txn)
+        if self._rights.is_outdated(txn.space, stamp, self._pending.key_acls_zxid):
+            self._refuse(header, ErrorCode.BAD_VERSION)
+            return
         header.time_ms = self._wall_ms if self._wall_at == self.now else self._read_clock()
         data = txns.encode(header, txn)
         if len(data) > self._entry_bytes_max:
             self._refuse(header, ErrorCode.BAD_ARGUMENTS)
             return
-        self._leader_keys.proposed(self._zab.propose(_TXN, data, (header, txn)), txn)
+        zxid = self._zab.propose(_TXN, data, (header, txn))
+        self._leader_keys.proposed(zxid, txn)
+        self._rights.note(txn, stamp, zxid)
 
     def _header_of(self, number: int) -> TxnHeader:
         """The header of an own client's write to a keyspace."""

@@ -70,6 +70,10 @@ class NodeView:
 
 
 _UNSEALED: Final = 1 << 62
+_KEY_ACLS: Final = "/zkpy/kv"
+"""The ACLs at and below this znode protect Consul's keys."""
+_ABOVE_KEY_ACLS: Final = "/zkpy"
+"""When a session ends, only the parents of its ephemerals have a change here."""
 
 
 @mypyc_attr(acyclic=True)  # see setup.py
@@ -107,6 +111,8 @@ class Pending:
         """The last zxid that was applied."""
         self._owned: dict[int, dict[str, None]] = {}
         """Owner -> its paths in the overlay."""
+        self.key_acls_zxid = 0
+        """The last transaction that may change the rights to Consul's keys."""
         self.opening: dict[int, CreateSessionTxn] = {}
         """Sessions whose createSession is proposed.  A member with a faster disk may have opened
         such a session already, and its requests arrive here before it is in the tree."""
@@ -215,6 +221,8 @@ class Pending:
         for change in self._changes:
             change.zxid = zxid
             change.before = None
+            if change.path.startswith(_KEY_ACLS) or change.path == _ABOVE_KEY_ACLS:
+                self.key_acls_zxid = zxid
         self._changes.clear()
 
     def applied(self, zxid: int, changes: list[Change]) -> None:

@@ -45,4 +45,10 @@ LEASE_NOT_FOUND: Final = (_NOT_FOUND, "etcdserver: requested lease not found")
 LEASE_EXISTS: Final = (_FAILED_PRECONDITION, "etcdserver: lease already exists")
 LEASE_TOO_LONG: Final = (_OUT_OF_RANGE, "etcdserver: too large lease TTL")
 NO_LEADER: Final = (UNAVAILABLE, "etcdserver: no leader")
-LEADER_CHANGED: Final = (UNAVAILABLE, "etcdserver: leader changed")
+MAY_BE_DONE: Final = (
+    UNAVAILABLE,
+    "etcdserver: request timed out, possibly due to previous leader failure",
+)
+"""The answer to a write that was on its way when the leader changed.  etcd's "leader changed" would
+tell clients that they may safely send it again."""
+TIMED_OUT: Final = (UNAVAILABLE, "etcdserver: request timed out")
