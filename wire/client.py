@@ -42,7 +42,7 @@ from zkpy.wire.codes import XID_AUTH, XID_NOTIFICATION, XID_PING, KeeperState, O
 from zkpy.wire.errors import LocalProtocolError, RemoteProtocolError
 from zkpy.wire.hot_records import GetDataRequest, SetDataRequest
 from zkpy.wire.jute import Record, refuse_end
-from zkpy.wire.operations import LONG, LONG_BYTES, REPLIES, REQUESTS, decode_long
+from zkpy.wire.operations import REPLIES, REQUESTS
 from zkpy.wire.records import ConnectRequest, ConnectResponse, WatcherEvent
 
 FOUR_LETTER_WORDS: Final = (
@@ -145,8 +145,7 @@ class AdminText:
 @mypyc_attr(acyclic=True, free_list_len=1)  # see setup.py
 @dataclass(init=False, slots=True)
 class Request:
-    """`body` is None for operations without one, and for opcodes that are not in REQUESTS.  A
-    server may get a `LongRequest` in place of the operation's record."""
+    """`body` is None for operations without one, and for opcodes that are not in REQUESTS."""
 
     xid: int
     opcode: int
@@ -401,8 +400,6 @@ def _receive_requests(conn: ClientConnection, data: bytes) -> list[Event]:
                 body, behind = GetDataRequest.decode(data, pos + 12, end)
             elif opcode == _SET_DATA:
                 body, behind = SetDataRequest.decode(data, pos + 12, end)
-            elif size > LONG_BYTES and opcode in LONG:
-                body = decode_long(opcode, data, pos + 12, end)
             elif (decode := _REQUEST_DECODERS.get(opcode)) is not None:
                 body, behind = decode(data, pos + 12, end)
             if behind != end:

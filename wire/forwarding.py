@@ -49,7 +49,7 @@ from librt.strings import (
 from zkpy.wire.codes import OpCode
 from zkpy.wire.errors import RemoteProtocolError
 from zkpy.wire.jute import read_ustring, refuse_end, write_ustring
-from zkpy.wire.operations import LONG, LONG_BYTES, REQUESTS, decode_long
+from zkpy.wire.operations import REQUESTS
 from zkpy.wire.records import OpenSession
 
 _BODIES: Final = {
@@ -275,9 +275,7 @@ def _unpack_forward(data: bytes) -> Forward:
             raise ValueError("a forwarded write with a wrong length")
         decode_body = _BODIES.get(opcode)
         request: object = None
-        if size > LONG_BYTES and opcode in LONG:
-            request = decode_long(opcode, data, body, stop)
-        elif decode_body is not None:
+        if decode_body is not None:
             request, behind = decode_body(data, body, stop)
             if behind != stop:
                 raise refuse_end(behind, stop)

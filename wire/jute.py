@@ -241,12 +241,7 @@ def _read_texts(raw: bytes, pos: i64, end: i64) -> tuple[list[str], i64]:
     """As `_vector_of` would, but faster: a list of children may have 200,000."""
     texts: list[str] = []
     size, pos = read_size(raw, pos, end)
-    return texts, read_texts(raw, pos, end, texts, size)
-
-
-def read_texts(raw: bytes, pos: i64, end: i64, texts: list[str], count: i64) -> i64:
-    """Append so many texts; returns the position behind them."""
-    for _ in range(count):
+    for _ in range(size):
         text, pos = read_ustring(raw, pos, end)
         texts.append(text)
-    return pos
+    return texts, pos

@@ -3,21 +3,18 @@
 A multi holds operations, as MultiOperationRecord and MultiResponse of ZooKeeper write them:
 
     multi = (MultiHeader(type, done=0, err) + record of that type)* MultiHeader(-1, 1, -1)
-
-A multi or setWatches may have 100,000 items.  A server decodes those in parts: see `LongRequest`.
 """
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from functools import partial
-from typing import Any, Final
+from typing import Final
 
 from librt.strings import BytesWriter, read_i32_be
 from mypy_extensions import i64
 
 from zkpy.wire.codes import OpCode
 from zkpy.wire.errors import RemoteProtocolError
-from zkpy.wire.jute import Record, read_int64, read_size, read_texts, refuse_end
+from zkpy.wire.jute import Record
 from zkpy.wire.records import (
     AddWatchRequest,
     AuthPacket,
@@ -62,10 +59,6 @@ from zkpy.wire.records import (
 )
 
 MULTI_END: Final = MultiHeader(-1, True, -1).encode()
-LONG_BYTES: Final = 32 * 1024
-"""A shorter request is decoded within a millisecond."""
-DECODED_AT_ONCE: Final = 2000
-"""Items of a longer one that are decoded in one step."""
 
 
 @dataclass(init=False, slots=True)
@@ -109,106 +102,17 @@ class MultiRequest(Record):
     @classmethod
     def decode(cls, raw: bytes, pos: i64, end: i64) -> tuple["MultiRequest", i64]:
         ops: list[tuple[int, Record]] = []
-        _, pos = _read_operations(raw, pos, end, ops, end + 1)
-        return MultiRequest(ops), pos
-
-
-def _read_operations(
-    raw: bytes, pos: i64, end: i64, ops: list[tuple[int, Record]], count: i64
-) -> tuple[bool, i64]:
-    """Append `count` operations at most; returns whether the multi ends, and the position."""
-    for _ in range(count):
-        if end - pos < len(MULTI_END):
-            raise RemoteProtocolError("a multi has no end")
-        opcode: int = read_i32_be(raw, pos)  # not `MultiHeader.decode`: there may be 20,000
-        is_done = raw[pos + 4] != 0
-        pos += len(MULTI_END)
-        if is_done:
-            return True, pos
-        decode = _PART_DECODERS.get(opcode, UnreadOperation.decode)
-        body, pos = decode(raw, pos, end)
-        ops.append((opcode, body))
-    return False, pos
-
-
-class LongRequest(Record):
-    """Stands for the body of a request until all of its items are decoded."""
-
-    __slots__ = ("_end", "_parts", "_raw", "_record", "_start")
-
-    def __init__(self, opcode: int, raw: bytes, pos: int, end: int) -> None:
-        self._raw, self._start, self._end = raw, pos, end
-        self._parts = _IN_PARTS[opcode](raw, pos, end)
-        self._record: Record | None = None
-
-    def write(self, out: BytesWriter) -> None:
-        out.write(self._raw[self._start : self._end])
-
-    def decode_more(self) -> Record | None:
-        """Decode the next part; returns the body after the last one.  Raises RemoteProtocolError
-        if it is malformed."""
-        if self._record is None:
-            decoded = next(self._parts)
-            if decoded is not None:
-                self._record, behind = decoded
-                if behind != self._end:
-                    raise refuse_end(behind, self._end)
-        return self._record
-
-
-def decode_long(opcode: int, raw: bytes, pos: int, end: int) -> Record:
-    """The body of a request in `LONG`, or a `LongRequest` if it has more than one part."""
-    long = LongRequest(opcode, raw, pos, end)
-    return long.decode_more() or long
-
-
-_Parts = Iterator[tuple[Record, int] | None]
-"""None after each part; at last a record and the position behind it."""
-
-
-class _ReceivedMulti(MultiRequest):
-    """Keeps its bytes, for a learner that forwards it."""
-
-    __slots__ = ("_data",)
-
-    def __init__(self, ops: list[tuple[int, Record]], data: bytes) -> None:
-        self.ops = ops
-        self._data = data
-
-    def write(self, out: BytesWriter) -> None:
-        out.write(self._data)
-
-
-def _decode_multi(raw: bytes, pos: int, end: int) -> _Parts:
-    ops: list[tuple[int, Record]] = []
-    start = pos
-    while True:
-        is_done, pos = _read_operations(raw, pos, end, ops, DECODED_AT_ONCE)
-        yield (_ReceivedMulti(ops, raw[start:pos]), pos) if is_done else None
-
-
-def _decode_watches(record: Any, count: int, raw: bytes, pos: int, end: int) -> _Parts:
-    """A zxid and `count` vectors of paths."""
-    zxid, pos = read_int64(raw, pos, end)
-    lists: list[list[str]] = [[] for _ in range(count)]
-    for paths in lists:
-        size, pos = read_size(raw, pos, end)
-        while size > DECODED_AT_ONCE:
-            pos = read_texts(raw, pos, end, paths, DECODED_AT_ONCE)
-            size -= DECODED_AT_ONCE
-            yield None
-        pos = read_texts(raw, pos, end, paths, size)
-    yield record(zxid, *lists), pos
-
-
-_IN_PARTS: Final[dict[int, Callable[[bytes, int, int], _Parts]]] = {
-    int(OpCode.MULTI): _decode_multi,
-    int(OpCode.MULTI_READ): _decode_multi,
-    int(OpCode.SET_WATCHES): partial(_decode_watches, SetWatches, 3),
-    int(OpCode.SET_WATCHES2): partial(_decode_watches, SetWatches2, 5),
-}
-LONG: Final = frozenset(_IN_PARTS)
-"""Operations whose requests may have many items."""
+        while True:
+            if end - pos < len(MULTI_END):
+                raise RemoteProtocolError("a multi has no end")
+            opcode: int = read_i32_be(raw, pos)  # not `MultiHeader.decode`: there may be 20,000
+            is_done = raw[pos + 4] != 0
+            pos += len(MULTI_END)
+            if is_done:
+                return MultiRequest(ops), pos
+            decode = _PART_DECODERS.get(opcode, UnreadOperation.decode)
+            body, pos = decode(raw, pos, end)
+            ops.append((opcode, body))
 
 
 @dataclass(init=False, slots=True)

@@ -28,7 +28,7 @@ A kind is never renumbered and a field never moves, since logs outlive releases.
 `wire.peer` before you add a kind.
 """
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from struct import Struct
 from typing import Final, TypeAlias
@@ -181,8 +181,6 @@ class MultiTxn:
     """All of them under one zxid; or ErrorTxn for each, if one of them was refused."""
 
     txns: "tuple[Txn, ...]"
-    encoded: tuple[bytes, ...] = field(default=(), compare=False, repr=False)
-    """All of them as `encode_operations` has made them, part by part; or nothing."""
 
 
 @dataclass(init=False, slots=True)
@@ -259,22 +257,6 @@ def decode(data: bytes) -> tuple[TxnHeader, Txn]:
         return _decode_header(data), _decode_body(data, _HEADER_BYTES, len(data), _DECODERS)
     except _MALFORMED as error:
         raise RemoteProtocolError(_explain(data, error)) from None
-
-
-def decode_in_parts(data: bytes, count: int) -> Iterator[tuple[TxnHeader, Txn] | None]:
-    """As `decode`, but first None after each `count` operations of a multi that has more."""
-    if data[_HEADER_BYTES : _HEADER_BYTES + 1] != bytes([_MULTI]):
-        yield decode(data)
-        return
-    txns: list[Txn] = []
-    pos, end = _HEADER_BYTES + 5, len(data)
-    try:
-        while (pos := _decode_operations(data, pos, end, txns, count)) < end:
-            yield None
-        decoded = _decode_header(data), _multi_of(txns, read_i32_be(data, _HEADER_BYTES + 1))
-    except _MALFORMED as error:
-        raise RemoteProtocolError(_explain(data, error)) from None
-    yield decoded
 
 
 def _decode_header(data: bytes) -> TxnHeader:
@@ -403,19 +385,11 @@ def _encode_create_session(out: BytesWriter, t: CreateSessionTxn) -> None:
 def _encode_multi(out: BytesWriter, t: MultiTxn) -> None:
     out.append(_MULTI)
     write_i32_be(out, len(t.txns))
-    for some in t.encoded or (encode_operations(t.txns),):
-        out.write(some)
-
-
-def encode_operations(txns: Iterable[Txn]) -> bytes:
-    """Some operations of a multi."""
-    out = BytesWriter()
-    for txn in txns:
+    for txn in t.txns:
         part = BytesWriter()
         _encode_body(part, txn)
         write_i32_be(out, len(part))
         out.write(part.getvalue())
-    return out.getvalue()
 
 
 def _count_acl(acl: tuple[ACL, ...]) -> int:
@@ -528,23 +502,14 @@ def _decode_error(data: bytes, pos: int, end: int) -> ErrorTxn:
 
 def _decode_multi(data: bytes, pos: int, end: int) -> MultiTxn:
     txns: list[Txn] = []
-    _decode_operations(data, pos + 4, end, txns, end)
-    return _multi_of(txns, read_i32_be(data, pos))
-
-
-def _decode_operations(data: bytes, pos: int, end: int, txns: list[Txn], count: int) -> int:
-    """Append `count` operations of a multi at most; returns the position behind them."""
-    while pos < end and count:
+    count: int = read_i32_be(data, pos)
+    pos += 4
+    while pos < end:
         size = read_i32_be(data, pos)
         pos += 4
         stop = _end_of(pos, size, end)
         txns.append(_decode_body(data, pos, stop, _PART_DECODERS))
         pos = stop
-        count -= 1
-    return pos
-
-
-def _multi_of(txns: list[Txn], count: int) -> MultiTxn:
     if count != len(txns):
         raise ValueError(f"{len(txns)} operations instead of {count}")
     return MultiTxn(tuple(txns))

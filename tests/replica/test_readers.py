@@ -200,8 +200,8 @@ def test_a_reader_does_not_wait_for_entries_that_follow_a_request():
     assert int(next(paths)[1:]) < 10
 
 
-def test_a_long_multi_is_applied_in_parts_and_seen_whole():
-    crew = Crew(operations_at_once=3)
+def test_a_long_multi_is_seen_whole():
+    crew = Crew(changes_per_pass=6)
     writer, reader = (seat.connect() for seat in crew.readers)
     for path in ("/parent", "/other"):
         writer.create(path)
@@ -210,10 +210,9 @@ def test_a_long_multi_is_applied_in_parts_and_seen_whole():
     names = [f"/parent/{number}" for number in range(15)]
     ops = [(OpCode.CREATE, CreateRequest(name, b"", list(OPEN_ACL), 0)) for name in names]
     multi = writer.send(OpCode.MULTI, MultiRequest(ops))
-    parts, asked = 0, []
+    asked = []
     while multi not in [reply.xid for reply in writer.replies]:
         crew.advance(1)
-        parts += crew.readers[1].replica.deadline() <= crew.main.now
         client = curious.pop()
         other = reader.send(OpCode.GET_DATA, GetDataRequest("/other", False))
         asked.append(
@@ -222,7 +221,6 @@ def test_a_long_multi_is_applied_in_parts_and_seen_whole():
         crew.readers[1].step()
         assert reader.reply(other).error == 0, "it is answered at once"
     crew.advance(100)
-    assert parts >= 3
     lists = [client.reply(xid) for client, xid in asked]
     shown = dict.fromkeys((reply.zxid > before, len(reply.body.children)) for reply in lists)
     assert set(shown) <= {(False, 0), (True, len(names))} and (True, len(names)) in shown
@@ -230,7 +228,7 @@ def test_a_long_multi_is_applied_in_parts_and_seen_whole():
 
 def test_a_sync_ends_with_an_entry_behind_a_long_multi():
     """Both come in one frame after a change of the role; the second holds no transaction."""
-    crew = Crew(1, operations_at_once=3)
+    crew = Crew(1, changes_per_pass=6)
     (seat,) = crew.readers
     client = seat.connect()
     sync = client.send(OpCode.SYNC, SyncRequest("/"))

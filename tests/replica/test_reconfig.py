@@ -72,36 +72,18 @@ def test_each_reconfig_fires_a_watch_though_the_version_stays(world, client):
     assert watching.watch_events == [(CHANGED, CONFIG)] * 2
 
 
-def test_many_watchers_of_the_configuration_are_told_in_parts():
-    world = Solo(membership=parse_configuration(ONE), operations_at_once=2)
-    client, *watchers = (world.connect() for _ in range(20))
-    client.ask(OpCode.AUTH, records.AuthPacket(0, "digest", b"super:test"))
-    for each in watchers:
-        each.get(CONFIG, watch=True)
-    asked = client.send(OpCode.RECONFIG, reconfig(TWO))
-    while not watchers[0].watch_events:
-        world.step()
-    assert not watchers[-1].watch_events and len(client.replies) == 1
-    read = watchers[-1].send(OpCode.GET_DATA, records.GetDataRequest(CONFIG, False))
-    world.advance(100)
-    assert all(each.watch_events == [(CHANGED, CONFIG)] for each in watchers)
-    assert watchers[-1].events[-1] is watchers[-1].reply(read)
-    assert text_of(watchers[-1].reply(read)) == text_of(client.reply(asked))
-    assert not client.ask(OpCode.RECONFIG, reconfig(leaving="2")).error
-    restarted = Solo(world.recovered(), membership=parse_configuration(ONE))
-    assert not restarted.failures
-
-
 def test_a_read_of_keys_is_answered_though_the_leader_stops_serving_clients_meanwhile():
     """With `leaderServes=no`, it serves none while the voter set is a joint one."""
-    world = Solo(membership=parse_configuration(ONE), leader_serves=False, operations_at_once=2)
+    world = Solo(membership=parse_configuration(ONE), leader_serves=False, changes_per_pass=4)
     replica, client, writer = world.replica, world.connect(), world.connect()
     client.ask(OpCode.AUTH, records.AuthPacket(0, "digest", b"super:test"))
     write = OpCode.SET_DATA, records.SetDataRequest("/", b"", -1)
-    writer.send(OpCode.MULTI, MultiRequest([write] * 20))
+    for _ in range(6):  # each of them fills a pass
+        writer.send(OpCode.MULTI, MultiRequest([write] * 4))
     client.send(OpCode.RECONFIG, reconfig(TWO))
     writer.send(*write)
-    while replica.zab.member.window.committed < replica.zxid + 3:
+    last = replica.zab.member.window.last
+    while replica.zab.member.window.committed < last:
         world.step()
     world.disk_works = False  # the set stays a joint one
     number = replica.keys.read(RangeRequest(key=b"a"), world.now)

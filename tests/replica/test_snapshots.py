@@ -76,8 +76,8 @@ class Room:
 
 @pytest.mark.patches
 def test_a_leader_sends_a_snapshot_to_a_learner(state):
-    zab, spent = Room(), []
-    snapshots = SentSnapshots(zab, Limits(), spent)
+    zab = Room()
+    snapshots = SentSnapshots(zab, Limits())
     snapshots.begin(2, state)
     first = snapshots._writers[2]
     snapshots.begin(2, state)
@@ -86,12 +86,11 @@ def test_a_leader_sends_a_snapshot_to_a_learner(state):
     zab.room = None
     snapshots.advance()
     assert is_copied(second) and not snapshots.busy
-    assert [len(nodes) > 0 for *_, nodes in spent] == [True, True], "later passes free the copies"
 
 
 @pytest.mark.patches
 def test_the_copy_continues_while_the_learner_is_behind(state):
-    snapshots = SentSnapshots(Room(), Limits(), [])
+    snapshots = SentSnapshots(Room(), Limits())
     snapshots.begin(2, state)
     assert snapshots.busy
     for _ in range(3):

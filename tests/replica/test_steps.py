@@ -2,7 +2,7 @@
 
 from itertools import pairwise
 
-from zkpy.replica.core import APPLY_CHANGES_MAX
+from zkpy.base.limits import Limits
 from zkpy.replica.leader.backend import SCAN_NODES
 from zkpy.replica.leader.expiry import DUE_AT_ONCE
 from zkpy.replica.zookeeper.events import WATCHES_AT_ONCE
@@ -53,7 +53,7 @@ def test_a_long_set_watches_leaves_room_for_other_clients(world, client):
     small = other.send(OpCode.EXISTS, ExistsRequest("/there", False))
     assert passes_until(world, other, small) == 1
     assert returning.replies == []
-    assert passes_until(world, returning, behind) == 3, "one more to decode it"
+    assert passes_until(world, returning, behind) == 2
     assert [reply.xid for reply in returning.replies] == [asked, behind]
     events = returning.watch_events
     assert events[0] == (EventType.NODE_DATA_CHANGED, "/new")
@@ -105,7 +105,7 @@ def test_sessions_that_end_together_are_removed_in_several_passes(world, client)
         world.step()
         assert client.replies[-1].xid == small
         most, before = max(most, before - len(tree.nodes)), len(tree.nodes)
-    assert most * 2 <= 2 * (APPLY_CHANGES_MAX + 1001)
+    assert most * 2 <= 2 * (Limits().changes_per_pass + 1001)
     assert len(tree.nodes) == 4
 
 

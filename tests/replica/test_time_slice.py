@@ -125,21 +125,8 @@ def test_a_reader_process_applies_slow_entries_in_several_passes():
     assert seat.replica.state.digest == crew.main.replica.digest
 
 
-def test_short_multis_of_one_pass_count_as_a_long_one():
-    world = Solo(operations_at_once=10)
-    clients = [world.connect() for _ in range(5)]
-    window = world.replica.zab.member.window
-    before = window.last
-    for each in clients:
-        each.send(OpCode.MULTI, MultiRequest([WRITE] * 4))
-    assert window.last == before + 2
-    world.run()
-    world.advance(10)
-    assert [each.replies[0].zxid for each in clients] == list(range(before + 1, before + 6))
-
-
 def test_a_session_with_many_ephemerals_ends_while_short_multis_keep_coming():
-    world = Solo(operations_at_once=10, ephemerals_at_once=2)
+    world = Solo(changes_per_pass=20, ephemerals_at_once=2)
     leaving, *busy = (world.connect() for _ in range(20))
     for number in range(10):
         leaving.create(f"/{number}", flags=CreateMode.EPHEMERAL)
@@ -151,23 +138,6 @@ def test_a_session_with_many_ephemerals_ends_while_short_multis_keep_coming():
         world.step()
         world.now += 1
     assert leaving.closed
-
-
-def test_multis_that_wait_are_not_handled_again_behind_each_one():
-    """That would take seconds for some thousands, and in one step when a member leaves."""
-    world = Solo(operations_at_once=10)
-    client = world.connect()
-    for _ in range(COUNT):
-        client.send(OpCode.MULTI, MultiRequest([WRITE] * 4))
-    last = world.replica.backend._behind[-1]
-    while not client.replies[5:]:
-        world.step()
-        world.now += 1
-    assert world.replica.backend._behind[-1] is last
-    world.replica.link_down(2, world.now)
-    world.run()
-    world.advance(100)
-    assert [reply.xid for reply in client.replies] == list(range(1, COUNT + 1))
 
 
 def test_a_large_parent_fires_the_same_events_as_a_small_one():
@@ -183,7 +153,7 @@ def test_a_large_parent_fires_the_same_events_as_a_small_one():
 
 @pytest.mark.parametrize("at_once", [2, 1000])
 def test_a_quota_is_exact_however_writes_and_passes_mix(at_once):
-    world = Solo(rules=Rules(enforce_quota=True), operations_at_once=at_once)
+    world = Solo(rules=Rules(enforce_quota=True), changes_per_pass=2 * at_once)
     client, limits = world.connect(), "/zookeeper/quota/q/zookeeper_limits"
     for path in ("/q", "/zookeeper/quota/q", limits):
         client.create(path, b"countHardLimit=60")

@@ -6,7 +6,6 @@ import pytest
 
 from tests.state.anew import recounted
 from tests.state.driver import Driver
-from zkpy.state.apply import Applied
 from zkpy.state.tree import LARGE_PARENT_BYTES
 from zkpy.wire.records import OPEN_ACL
 from zkpy.wire.txn import CloseSessionTxn, CreateTxn, DeleteTxn, MultiTxn, SetDataTxn
@@ -39,17 +38,6 @@ def test_many_creates_and_the_end_of_their_session_keep_few_copies():
     assert driver.state.digest == recounted(driver.state).digest
 
 
-def test_many_large_parents_get_their_data_back_in_parts():
-    driver, parents = Driver(), [f"/{each}" for each in range(10)]
-    for path in parents:
-        driver.create(path, LARGE)
-    state = driver.state
-    multi = MultiTxn(tuple(driver.create_txn(f"{path}/child", b"") for path in parents))
-    parts = state.apply_in_parts(state.zxid + 1, driver.header(1), multi, Applied([]), 3)
-    assert [len(state.tree.aside) for _ in parts] == [2, 5, 8, 6, 3, 0]
-    assert state.digest == recounted(state).digest
-
-
 def draw(rng, driver):
     """An operation that fits the tree."""
     tree = driver.state.tree
@@ -62,9 +50,8 @@ def draw(rng, driver):
     return SetDataTxn(path, rng.choice((None, LARGE, LARGE + b"y")), driver.stat(path).version + 1)
 
 
-@pytest.mark.parametrize("at_once", [1, 3, None])
 @pytest.mark.parametrize("number", range(10))
-def test_a_multi_ends_as_its_single_operations_would(seed, number, at_once):
+def test_a_multi_ends_as_its_single_operations_would(seed, number):
     rng = random.Random(f"{seed} {number}")
     single, together = with_large_parents(), with_large_parents()
     zxid, header = single.state.zxid + 1, single.header(1)
@@ -74,10 +61,7 @@ def test_a_multi_ends_as_its_single_operations_would(seed, number, at_once):
         single.state.zxid = zxid - 1
         stats.append(single.state.apply(zxid, header, txns[-1]).stat)
     multi, state = MultiTxn(tuple(txns)), together.state
-    if at_once is None:
-        applied = state.apply(zxid, header, multi)
-    else:
-        list(state.apply_in_parts(zxid, header, multi, applied := Applied([]), at_once))
+    applied = state.apply(zxid, header, multi)
     assert [result.stat for result in applied.results] == stats
     assert dict(state.tree.nodes.items()) == dict(single.state.tree.nodes.items())
     assert (state.digest, state.data_bytes) == (single.state.digest, single.state.data_bytes)

@@ -1,13 +1,8 @@
 """The table of sessions, compared with a dictionary."""
 
-from zkpy.state.sessions import SHELF_BITS, SessionTable
+from zkpy.state.sessions import SessionTable
 
-IDS = [
-    server << 56 | shelf << SHELF_BITS | place
-    for server in (-128, 1, 127)
-    for shelf in range(2)
-    for place in (0, 1, (1 << SHELF_BITS) - 1)
-]
+IDS = [server << 56 | number for server in (-128, 1, 127) for number in range(6)]
 
 
 def content(table):
@@ -36,8 +31,8 @@ def test_sessions_may_close_while_they_are_listed():
     table = SessionTable()
     for session in IDS:
         table.add(session, 1, bytes(16))
-    listed = iter(table)
-    assert next(listed) == IDS[0]
+    listed = table.items()
+    assert next(listed)[0] == IDS[0]
     for session in IDS[:-1]:
         table.remove(session)
-    assert list(listed) == IDS[-1:]
+    assert list(dict(listed)) == IDS[-1:]

@@ -128,9 +128,9 @@ class Limits:
     nothing else during a request, so a much higher value can cause elections."""
     ephemerals_at_once: int = 500
     """A session with more of them ends in several transactions (`replica.leader.session_ends`)."""
-    operations_at_once: int = 1000
-    """A multi with more of them is checked and applied in parts, with other clients served in
-    between: about 5 ms for each part.  Where clients watch, half as many are applied so."""
+    changes_per_pass: int = 2000
+    """After this many changes and events, a pass applies no further entry.  Long reads pause after
+    as much work."""
     snap_entries: int = key("snapCount", config_values.raised(2, "transactions"), "100000")
     """The server takes a snapshot after at most this number of transactions. Each member picks a
     random number between half of it and all of it, so that members do not take snapshots at the

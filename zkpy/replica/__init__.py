@@ -1,13 +1,13 @@
 """One member of the ensemble, without IO: state, zab, clients and the work of each role, composed.
 
 core.py              Replica: inputs with `now`, outputs as data
+applying.py          the one loop that applies committed entries
 client_server.py     what Replica and the Reader of a reader process do alike for their clients
 backend.py           the interface of the part that depends on the role
 learner.py           the backend of followers and observers, and of members without a leader
 read_only.py         the backend of a member that serves reads without a quorum
 elapsed.py           how much time has passed since a transaction, although wall clocks jump
 snapshots.py         snapshots of the state: made for the disk and for learners, and received
-spent.py             frees large structures in parts
 membership.py        conversion between voter sets (zab) and configurations (clients)
 members_in_files.py  the members that the servers' files name, and the change that follows
 status.py            facts and counters for monitoring

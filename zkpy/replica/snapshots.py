@@ -88,11 +88,11 @@ class OwnSnapshots:
             else:
                 self._make_slice(self._writer)
 
-    def abandon(self) -> object:
-        """Drop the snapshot under way, because its state has been replaced.  Returns what may take
-        long to free."""
+    def abandon(self) -> None:
+        """Drop the snapshot under way, because its state is wrong or has been replaced."""
         writer, self._writer = self._writer, None
-        return None if writer is None else writer.give_up()
+        if writer is not None:
+            writer.give_up()
 
     def take_steps(self) -> list[SnapshotStep]:
         steps, self._steps = self._steps, []
@@ -124,9 +124,8 @@ class OwnSnapshots:
 class SentSnapshots:
     """SNAPs sent to learners: one slice per learner and pass, while the learner keeps up."""
 
-    def __init__(self, zab: Zab, limits: Limits, spent: list[object]) -> None:
+    def __init__(self, zab: Zab, limits: Limits) -> None:
         self._zab = zab
-        self._spent = spent
         self._slice_nodes = limits.snapshot_slice_nodes
         self._writers: dict[int, SnapshotWriter] = {}
 
@@ -156,7 +155,7 @@ class SentSnapshots:
     def _forget(self, sid: int) -> None:
         writer = self._writers.pop(sid, None)
         if writer is not None:
-            self._spent.append(writer.give_up())
+            writer.give_up()
 
     def _send_slice(self, sid: int, writer: SnapshotWriter) -> None:
         chunk = writer.next_chunk(self._slice_nodes)
@@ -175,7 +174,7 @@ class ReceivedSnapshot:
         """None after damage too: the rest of that snapshot is ignored."""
         self._state: ReplicatedState | None = None
         self.counting: Iterator[None] | None = None
-        """Completes the state in parts after `finish`, and counts the znodes below quotas."""
+        """The steps after `finish`: they check the state, and count the znodes below quotas."""
 
     def begin(self) -> None:
         self._reader, self._state, self.counting = SnapshotReader(), None, None
@@ -202,7 +201,7 @@ class ReceivedSnapshot:
         self._state = state
 
     def count_more(self) -> bool:
-        """Do a part, if one is left; returns whether the state has become complete.
+        """Take a step, if one is left; returns whether the state has become complete.
         CorruptionError if the snapshot is incomplete or has another digest."""
         counting, self.counting = self.counting, None
         if counting is not None and next(counting, True) is None:
@@ -217,11 +216,9 @@ class ReceivedSnapshot:
         assert state is not None and state.zxid == zxid, "another snapshot was adopted"
         return state
 
-    def abort(self) -> object:
-        """Returns what has come so far, which may take long to free."""
-        spent = [self._reader, self._state, self.counting]
+    def abort(self) -> None:
+        """Drop what has come so far."""
         self._reader = self._state = self.counting = None
-        return spent
 
 
 def load_state(recovered: Recovered) -> ReplicatedState:

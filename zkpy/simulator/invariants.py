@@ -307,7 +307,7 @@ class Invariants(Watcher):
 
     def stepped(self, member: Member) -> None:
         seen, replica = self.seen[member.sid], member.replica
-        zxid = replica.zxid  # `state` would end the multi that is applied in parts
+        zxid = replica.zxid
         if replica.zab.role is Role.LEADING:
             self._note_made(member, seen)
         if zxid != seen.applied:

@@ -72,8 +72,8 @@ class Setup:
     """A leader's proposals wait to form batches, as on a real server."""
     ephemerals_at_once: int = 500
     """A session with more of them ends in several transactions."""
-    operations_at_once: int = 1000
-    """A multi with more of them is checked and applied in parts."""
+    changes_per_pass: int = 2000
+    """After this many changes and events, a pass applies no further entry."""
     look_ns: int = 0
     """The time that passes between two looks of a member at the clock of its `TimeSlice`."""
     local_sessions: bool = False
@@ -137,7 +137,7 @@ class Setup:
             session_timeout_min_ms=2 * self.tick_ms,
             session_timeout_max_ms=20 * self.tick_ms,
             ephemerals_at_once=self.ephemerals_at_once,
-            operations_at_once=self.operations_at_once,
+            changes_per_pass=self.changes_per_pass,
             snap_entries=self.snap_entries,
             snapshot_slice_nodes=self.snapshot_slice_nodes,
             window_bytes_max=self.window_bytes,

@@ -136,8 +136,8 @@ def draw_plan(seed: int, choice: Choice = DRAWN) -> Plan:
     if random.Random(f"{seed} batches").random() < BATCHES_CHANCE:
         setup = attrs.evolve(setup, batches=True)
     at_once = random.Random(f"{seed} ends").choice((1, 2, 500))
-    in_parts = random.Random(f"{seed} parts").choice((1, 2, 1000))
-    setup = attrs.evolve(setup, ephemerals_at_once=at_once, operations_at_once=in_parts)
+    per_pass = random.Random(f"{seed} parts").choice((2, 4, 2000))
+    setup = attrs.evolve(setup, ephemerals_at_once=at_once, changes_per_pass=per_pass)
     setup = attrs.evolve(setup, look_ns=random.Random(f"{seed} looks").choice((0, STEP_NS)))
     if random.Random(f"{seed} local").random() < LOCAL_CHANCE:
         setup = attrs.evolve(setup, local_sessions=len(setup.ids) > 1)

@@ -10,7 +10,6 @@ acl.py        who may do what
 x500.py       names in ACLs of the scheme x509
 lifetimes.py  ephemerals, containers and TTL znodes
 sessions.py   open sessions
-shelves.py    the table that holds them, and leases
 quota.py      limits on branches, and their usage
 digest.py     a number that is equal on all members at the same zxid
 snapshot.py   the whole state as bytes, and back

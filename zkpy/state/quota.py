@@ -81,10 +81,8 @@ class QuotaTable:
     quotas: dict[str, Quota] = field(default_factory=dict)
     _inner: dict[str, list[str]] | None = None
     """Path of a quota -> paths of the next quotas below it; None when it must be rebuilt."""
-    _changed: list[str] = field(default_factory=list)
-    """Znodes of quotas that the present transaction has changed."""
     _counted: dict[str, tuple[int, int]] = field(default_factory=dict)
-    """Znodes and bytes of branches that are about to get a quota."""
+    """The znodes and bytes that `rebuild` has counted for a branch."""
 
     def _above(self, path: str) -> list[str]:
         if not self.quotas:
@@ -167,21 +165,11 @@ class QuotaTable:
 
     def _follow(self, changes: list[Change], tree: DataTree) -> int:
         touched: dict[str, None] = {}
-        self.count(changes, touched)
-        return self.settle(changes, tree, touched)
-
-    def count(self, changes: list[Change], touched: dict[str, None]) -> None:
-        """Count changes; adds the paths of the quotas concerned to `touched`."""
         if self.quotas:
             for path, before, after in changes:
                 self._count(path, before, after, touched)
-        self._changed += [path for path, _, _ in changes if path.startswith(_PREFIX)]
-
-    def settle(self, changes: list[Change], tree: DataTree, touched: dict[str, None]) -> int:
-        """The second half of `follow`, when all changes of a transaction are counted."""
-        changed, self._changed = self._changed, []
-        for path in changed:
-            if path.endswith((_SUFFIX, _STATS_SUFFIX)):
+        for path, _, _ in changes:
+            if path.startswith(_PREFIX) and path.endswith((_SUFFIX, _STATS_SUFFIX)):
                 if path.endswith(_SUFFIX):
                     self._set_limits(path, tree)
                 touched[_root_of(path)] = None
@@ -233,19 +221,6 @@ class QuotaTable:
             return
         used = self._counted.pop(root, None) or list(tree.measure(root))[-1]
         quota.used_count, quota.used_bytes = used
-
-    def new_root(self, path: str) -> str:
-        """The branch that gets its first quota when `path` is created; else empty."""
-        if not path.startswith(_PREFIX) or not path.endswith(_SUFFIX):
-            return ""
-        root = _root_of(path)
-        return "" if root in self.quotas or paths.is_within(root, paths.ZOOKEEPER) else root
-
-    def count_first(self, root: str, tree: DataTree) -> Iterator[None]:
-        """Count a branch before it gets its first quota, with pauses, in which nothing changes."""
-        for counted in tree.nodes.measure(root):
-            self._counted[root] = counted
-            yield
 
 
 def _root_of(path: str) -> str:

@@ -9,10 +9,8 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from zkpy.state.digest import term_of_session
-from zkpy.state.shelves import Shelves
 
 PASSWORD_BYTES: Final = 16
-SHELF_BITS: Final = 12
 _SECRET: Final = 0xB3415C00
 # java.util.Random: a linear congruential generator of 48 bits, of which it gives the upper 32.
 _MULTIPLIER: Final = 0x5DEECE66D
@@ -43,36 +41,40 @@ class Session:
         self.password = password
 
 
-class SessionTable(Shelves[Session]):
-    """Session id (signed int64, as on the wire) -> Session.  Ids in a row share a shelf."""
+class SessionTable:
+    """Session id (signed int64, as on the wire) -> Session."""
 
-    __slots__ = ("ending",)
+    __slots__ = ("_open", "ending")
 
     def __init__(self) -> None:
-        Shelves.__init__(self)
+        self._open: dict[int, Session] = {}
         self.ending: dict[int, None] = {}
-        """Sessions that have lost some of their ephemerals, and are to be closed.  They are not in
-        a snapshot: none begins meanwhile."""
+        """Sessions that have lost some of their ephemerals, and are to be closed.  A snapshot
+        cannot say that, so none begins meanwhile."""
 
-    def _shelf_of(self, id: int) -> int:
-        return id >> SHELF_BITS
+    def __len__(self) -> int:
+        return len(self._open)
+
+    def __contains__(self, session: int) -> bool:
+        return session in self._open
 
     def __iter__(self) -> Iterator[int]:
-        for session, _ in self.items():
-            yield session
+        """The ids of the sessions that are open now, in order."""
+        return iter(sorted(self._open))
+
+    def get(self, session: int) -> Session | None:
+        return self._open.get(session)
 
     def items(self) -> Iterator[tuple[int, Session]]:
-        """In order of ids.  The table may change meanwhile."""
-        for at in sorted(self._shelves):
-            for session in sorted(self._shelves.get(at, ())):
-                held = self.get(session)
-                if held is not None:
-                    yield session, held
+        """The sessions in the order of their ids.  The table may change meanwhile."""
+        for session in sorted(self._open):
+            held = self._open.get(session)
+            if held is not None:
+                yield session, held
 
     def copy(self) -> "SessionTable":
         other = SessionTable()
-        other._shelves, other._count = self._share(), self._count
-        other._shared = self._shared.copy()
+        other._open = self._open.copy()
         return other
 
     def timeout_of(self, session: int) -> int | None:
@@ -81,12 +83,13 @@ class SessionTable(Shelves[Session]):
 
     def add(self, session: int, timeout_ms: int, password: bytes) -> int:
         """Open a session; returns its digest term."""
-        self.put(session, Session(timeout_ms, password))
+        assert session not in self._open, f"session {session:#x} exists"
+        self._open[session] = Session(timeout_ms, password)
         return term_of_session(session, timeout_ms, password)
 
     def remove(self, session: int) -> int:
         """Close a session; returns the digest term that goes with it."""
-        gone = self.pop(session)
+        gone = self._open.pop(session, None)
         assert gone is not None, f"session {session:#x} does not exist"
         self.ending.pop(session, None)
         return term_of_session(session, gone.timeout_ms, gone.password)

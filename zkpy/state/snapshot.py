@@ -102,16 +102,17 @@ class SnapshotWriter:
         return all(copy.complete for copy in self._copies)
 
     def copy(self, nodes: int) -> None:
-        """Copy as much as a slice of so many znodes does; `next_chunk` does it too."""
+        """Copy as much as a slice of `nodes` znodes does; `next_chunk` does it too."""
         for copy in self._copies:
             if not copy.complete:
                 copy.advance(nodes * COPIED_PER_ENCODED)
                 return
 
-    def give_up(self) -> object:
-        """Drop the snapshot; no more chunks follow.  Returns what may take long to free."""
+    def give_up(self) -> None:
+        """Drop the snapshot; no more chunks follow."""
         self._sections.clear()
-        return [copy.give_up() for copy in self._copies]
+        for copy in self._copies:
+            copy.give_up()
 
     def next_chunk(self, nodes: int) -> bytes | None:
         """The next chunk, of at most `nodes` rows; None when the snapshot is complete."""

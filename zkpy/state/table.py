@@ -253,13 +253,12 @@ class Copy(Generic[V]):
             count -= len(part.rows)
             self.take(part)
 
-    def give_up(self) -> object:
-        """Drop the copy.  Returns what may take long to free."""
-        spent, self._pieces = self._pieces, deque()
+    def give_up(self) -> None:
+        """Drop the copy."""
+        self._pieces.clear()
         if self._waiting:
             self._waiting.clear()
             self._copies.remove(self)
-        return spent
 
     def rows(self) -> Iterator[tuple[str, V]]:
         """All rows, once; those not copied yet are copied now."""

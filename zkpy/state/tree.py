@@ -36,7 +36,7 @@ _SCANNED: Final = 4
 
 
 def _count_children(children: dict[str, Names], prefix: str) -> int:
-    """Those of all parents that begin so."""
+    """The number of children of all parents whose paths have this prefix."""
     return sum([len(names) for parent, names in children.items() if parent.startswith(prefix)])
 
 
@@ -79,8 +79,7 @@ class DataTree:
     # Reads.
 
     def data_of(self, path: str) -> bytes | None:
-        """The data of a znode, also while it has a stand-in."""
-        return zn.data_of(self.aside.get(path) or self.nodes[path])
+        return zn.data_of(self.nodes[path])
 
     def children_of(self, path: str) -> Names:
         """The names below `path`, oldest first; not to be changed by the caller."""
@@ -225,10 +224,7 @@ class DataTree:
 
     def put_all_back(self, changes: list[Change]) -> None:
         """End a transaction that has set znodes aside."""
-        self.put_some_back(changes, len(self.aside))
-
-    def put_some_back(self, changes: list[Change], count: int) -> None:
-        for path in list(islice(self.aside, count)):
+        for path in list(self.aside):
             self._put_back(path, changes)
 
     def set_usage(self, path: str, text: bytes, changes: list[Change]) -> int:

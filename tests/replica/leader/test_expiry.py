@@ -5,7 +5,6 @@ from hypothesis import strategies as st
 
 from zkpy.replica.leader.expiry import (
     DUE_AT_ONCE,
-    EXTENDED_AT_ONCE,
     INHERITED_AT_ONCE,
     SessionExpiry,
 )
@@ -23,7 +22,7 @@ def due(expiry, now):
 
 
 def count_tracked(expiry):
-    return sum(map(len, expiry._shelves))
+    return len(expiry._tracked)
 
 
 def test_live_sessions_do_not_use_up_the_share_of_those_that_expire():
@@ -112,7 +111,7 @@ def test_a_pause_extends_the_time_heard_by_connections():
     assert expiry.due(10_000, lambda session: 3000) == [ANN]
 
 
-MANY = range(1, 4 * EXTENDED_AT_ONCE)
+MANY = range(1, 2000)
 
 
 def tracking_many():
@@ -129,35 +128,19 @@ def expire(expiry, now, heard=heard_nothing):
     return expired
 
 
-def test_many_sessions_are_extended_in_parts_and_by_the_whole_pause():
-    expiry, asked = tracking_many(), []
+def test_many_sessions_are_extended_by_the_whole_pause():
+    expiry = tracking_many()
 
     def heard(session):
-        asked.append(session)
         return 3000
 
     expiry.extend(60_000, heard)
-    assert 0 < len(asked) < 2 * EXTENDED_AT_ONCE
     assert expire(expiry, 63_500, heard) == []
     assert {expiry.time_left(session, 63_500) for session in MANY} == {3500}
     assert sorted(expire(expiry, 68_000, heard)) == list(MANY)
 
 
-def test_the_time_left_includes_an_extension_that_is_still_to_come():
-    expiry = tracking_many()
-    expiry.extend(60_000, heard_nothing)
-    assert {expiry.time_left(session, 61_000) for session in MANY} == {3000}
-
-
-def test_a_session_that_is_heard_from_before_its_part_is_not_extended():
-    expiry = tracking_many()
-    expiry.extend(60_000, heard_nothing)
-    expiry.touch(ANN, 61_000)
-    assert expire(expiry, 61_000, lambda session: 61_000 if session == BOB else 0) == []
-    assert [expiry.time_left(session, 61_000) for session in (ANN, BOB, 3)] == [4000, 4000, 3000]
-
-
-def test_a_second_pause_adds_to_an_extension_that_is_still_to_come():
+def test_a_second_pause_adds_to_the_first():
     expiry = tracking_many()
     for pause_ms in (60_000, 10_000):
         expiry.extend(pause_ms, heard_nothing)
@@ -183,16 +166,6 @@ def test_closed_sessions_leave_no_memory():
         expiry.forget(session)
     assert expiry.by_deadline() == {86_401_000: [ANN]}
     assert expiry._buckets == {86_401_000: {ANN: None}} and len(expiry._times) <= 2
-
-
-def test_inherited_parts_share_a_bucket_until_it_is_full():
-    timeouts = {each: TICK * (1 + each % 2) for each in range(4 * INHERITED_AT_ONCE)}
-    expiry = SessionExpiry(TICK)
-    expiry.inherit(list(timeouts), timeouts.get, 0)
-    due(expiry, 0)
-    assert list(expiry.by_deadline()) == [2 * TICK, 3 * TICK]
-    due(expiry, 0)
-    assert max(map(len, expiry.by_deadline().values())) == INHERITED_AT_ONCE
 
 
 def test_a_session_tracked_again_has_its_full_timeout():

@@ -31,7 +31,7 @@ SMALL = OpCode.EXISTS, ExistsRequest("/", False)
 
 @pytest.fixture
 def world():
-    return Solo(operations_at_once=AT_ONCE)
+    return Solo(changes_per_pass=2 * AT_ONCE)
 
 
 def versions(reply):
@@ -115,7 +115,7 @@ def test_a_refusal_in_a_late_part_is_the_whole_answer(world, client):
 
 
 def test_in_a_reader_process_a_write_waits_for_it_and_later_reads_for_the_write():
-    crew = Crew(operations_at_once=AT_ONCE)
+    crew = Crew(changes_per_pass=2 * AT_ONCE)
     seat = crew.readers[1]
     writer, client, other = crew.readers[0].connect(), seat.connect(), seat.connect()
     asked = client.send(*READ)
@@ -130,7 +130,7 @@ def test_in_a_reader_process_a_write_waits_for_it_and_later_reads_for_the_write(
 
 
 def test_a_reader_process_that_lags_too_long_begins_it_anew():
-    crew = Crew(operations_at_once=AT_ONCE, sync_ticks=1)
+    crew = Crew(changes_per_pass=2 * AT_ONCE, sync_ticks=1)
     writer, client = (seat.connect() for seat in crew.readers)
     asked = client.send(*READ)
     crew.readers[1].step()
@@ -142,7 +142,7 @@ def test_a_reader_process_that_lags_too_long_begins_it_anew():
 
 
 def test_a_reader_process_applies_all_that_has_waited_before_the_next_one():
-    crew = Crew(operations_at_once=AT_ONCE)
+    crew = Crew(changes_per_pass=2 * AT_ONCE)
     seat = crew.readers[1]
     writer, first, second = crew.main.connect(), seat.connect(), seat.connect()
     first.send(*READ)

@@ -1,22 +1,19 @@
-"""The events of a change with many watchers are sent in parts, each before a reply shows it."""
+"""Changes with many watchers, and the backlog that they leave in a reader process."""
 
 import struct
 from itertools import pairwise
 
 import pytest
-from zkpy.replica.long_txns import TOLD
 
 from tests.replica.test_long_txns import create, wait
 from tests.replica.test_readers import Crew
-from zkpy.base.zxid import COUNTER_MAX
-from zkpy.replica.core import APPLY_CHANGES_MAX
 from zkpy.replica.keys.roles import ENDED
-from zkpy.replica.zookeeper.links import LINKS_PER_PASS
+from zkpy.replica.zookeeper.events import EVENT_WORK
 from zkpy.simulator.single_server import Solo
 from zkpy.state.keys.keyspaces import ETCD
 from zkpy.wire import forwarding
-from zkpy.wire.client import Reply, Request, WatchEvent
-from zkpy.wire.codes import XID_PING, CreateMode, EventType, OpCode, WatchMode
+from zkpy.wire.client import Request, WatchEvent
+from zkpy.wire.codes import XID_PING, EventType, OpCode, WatchMode
 from zkpy.wire.etcd import PutRequest, RangeRequest
 from zkpy.wire.forwarding import LeaseTimes
 from zkpy.wire.operations import MultiRequest
@@ -24,7 +21,6 @@ from zkpy.wire.reader import Kind
 from zkpy.wire.records import (
     AddWatchRequest,
     ExistsRequest,
-    GetChildrenRequest,
     GetDataRequest,
     SetDataRequest,
     SetWatches,
@@ -34,15 +30,13 @@ AT_ONCE = 2
 COUNT = 20
 WRITE = OpCode.SET_DATA, SetDataRequest("/", b"new", -1)
 WATCH = OpCode.GET_DATA, GetDataRequest("/", True)
-LIST = OpCode.GET_CHILDREN, GetChildrenRequest("/", True)
 OTHER = OpCode.EXISTS, ExistsRequest("/zookeeper", False)
 CHANGED = EventType.NODE_DATA_CHANGED, "/"
-CHILDREN = EventType.NODE_CHILDREN_CHANGED, "/"
 
 
 @pytest.fixture
 def world():
-    return Solo(operations_at_once=AT_ONCE)
+    return Solo(changes_per_pass=2 * AT_ONCE)
 
 
 def watching(world, request, count=COUNT):
@@ -51,12 +45,6 @@ def watching(world, request, count=COUNT):
         each.ask(*request)
         each.events.clear()
     return watchers
-
-
-def until_first_event(world, watchers):
-    while not watchers[0].events:
-        world.step()
-    assert not watchers[-1].events
 
 
 @pytest.mark.parametrize(
@@ -80,7 +68,6 @@ def test_each_watcher_has_its_event_before_a_reply_with_that_zxid(world, client,
         assert wait(world, bystander, bystander.send(*OTHER)) == 1
         told.append(sum(len(each.watch_events) for each in watchers))
     world.run()
-    assert max(after - before for before, after in pairwise(told)) <= TOLD * AT_ONCE
     assert world.replica.clients.watches.told[CHANGED[0]].count == 1
     for each in watchers:
         assert each.watch_events == [CHANGED]
@@ -88,77 +75,21 @@ def test_each_watcher_has_its_event_before_a_reply_with_that_zxid(world, client,
         assert len(each.replies) == 2 * (len(told) - 1)
 
 
-def test_a_watcher_that_is_told_reads_at_once_and_its_new_watch_stays():
-    """The second create is no news to it."""
-    world = Solo(operations_at_once=2 * AT_ONCE)  # the multi itself is short
-    client = world.connect()
-    watchers = watching(world, LIST)
-    multi = client.send(OpCode.MULTI, MultiRequest([create("/a"), create("/b")]))
-    until_first_event(world, watchers)
-    first = watchers[0]
-    assert wait(world, first, first.send(*LIST)) == 1
-    assert first.replies[0].body.children == ["zookeeper", "a", "b"] and not client.replies
-    wait(world, client, multi)
-    assert all(each.watch_events == [CHILDREN] for each in watchers)
-    client.create("/c")
-    assert first.watch_events == [CHILDREN] * 2
-
-
-def test_watchers_that_leave_half_way_disturb_no_other(world, client):
-    watchers = watching(world, WATCH)
-    written = client.send(*WRITE)
-    until_first_event(world, watchers)
-    for each in watchers[::2]:
-        world.replica.client_down(each.link, world.now)
-    wait(world, client, written)
-    assert all(each.watch_events == [CHANGED] for each in watchers[1::2])
-    watches = world.replica.clients.watches
-    assert watches.count == watches.pair_count == watches.path_count == 0
-
-
-def test_after_a_role_that_ends_half_way_the_others_get_their_events_when_they_return(
-    world, client
-):
-    watchers, other = watching(world, WATCH), world.connect()
-    again = SetWatches(world.replica.zxid, ["/"], [], [])
-    client.send(*WRITE)
-    until_first_event(world, watchers)
-    world.replica.zab._entries_max = (world.replica.zxid & COUNTER_MAX) + 1
-    other.send(*create("/last"))
-    world.advance(100)
-    assert all(each.closed for each in watchers) and not watchers[-1].events
-    back = world.connect()
-    assert not back.ask(OpCode.SET_WATCHES, again).error and back.watch_events == [CHANGED]
-
-
-def test_a_session_that_has_expired_is_not_answered_meanwhile(world):
-    owner = world.connect(timeout_ms=4000)
-    owner.create("/e", flags=CreateMode.EPHEMERAL)
-    watchers = watching(world, LIST)
-    while not watchers[0].events:
-        world.now += 100
-        world.replica.handle_timer(world.now)
-        world.step()
-    assert not watchers[-1].events and not owner.closed
-    owner.send(*OTHER)
-    world.advance(100)
-    assert owner.closed and len(owner.replies) == 1
-    assert all(each.watch_events == [CHILDREN] for each in watchers)
-
-
-def test_a_reader_process_sends_them_in_parts_too():
-    crew = Crew(operations_at_once=AT_ONCE)
-    writer, watchers = crew.readers[0].connect(), watching(crew.readers[1], WATCH)
-    writer.send(*WRITE)
-    crew.readers[0].step()
-    crew.run_main()
-    crew.readers[1].step()
-    assert watchers[0].events and not watchers[-1].events
-    watchers[-1].send(*WATCH)
-    for _ in range(COUNT):
-        crew.advance(1)
-    assert [type(each) for each in watchers[-1].events] == [WatchEvent, Reply]
-    assert all(each.watch_events == [CHANGED] for each in watchers)
+def test_watchers_beyond_the_limit_on_events_lose_their_connections_and_keep_their_sessions():
+    world = Solo(request_work_max=5 * COUNT * EVENT_WORK)
+    watch = OpCode.ADD_WATCH, AddWatchRequest("/", WatchMode.PERSISTENT_RECURSIVE)
+    watchers, writer, late = watching(world, watch), world.connect(), world.connect()
+    assert not writer.ask(OpCode.MULTI, MultiRequest([WRITE] * 5)).error
+    assert all(each.watch_events == [CHANGED] * 5 and not each.closed for each in watchers)
+    late.ask(OpCode.EXISTS, ExistsRequest("/late", True))
+    again = SetWatches(world.replica.zxid, [], ["/late"], [])
+    assert not writer.ask(OpCode.MULTI, MultiRequest([*[WRITE] * 5, create("/late")])).error
+    assert all(each.closed for each in [*watchers, late]) and not writer.closed
+    assert "raise maxRequestWork" in world.failures[0]
+    back = world.connect(session_id=late.granted.session_id, password=late.granted.password)
+    back.ask(OpCode.SET_WATCHES, again)
+    assert back.watch_events == [(EventType.NODE_CREATED, "/late")]
+    assert not world.replica.clients.watches.count
 
 
 def test_the_events_of_many_writes_take_several_passes():
@@ -172,40 +103,11 @@ def test_the_events_of_many_writes_take_several_passes():
         world.step()
         told.append(len(watchers[0].events) * len(watchers))
     most = max(after - before for before, after in pairwise(told))
-    assert most <= 2 * (APPLY_CHANGES_MAX + len(watchers))
-
-
-def test_clients_that_have_waited_for_all_events_take_turns():
-    world = Solo(operations_at_once=100)
-    watch = OpCode.ADD_WATCH, AddWatchRequest("/", WatchMode.PERSISTENT)
-    watchers = watching(world, watch, 2 * LINKS_PER_PASS)
-    writer = world.connect()
-    written = writer.send(*WRITE)
-    until_first_event(world, watchers)
-    for each in watchers:
-        each.send(*OTHER)
-    wait(world, writer, written)
-    assert len(world.replica.clients.requests.resting) == LINKS_PER_PASS
-    world.run()
-    assert all([type(one) for one in each.events] == [WatchEvent, Reply] for each in watchers)
-
-
-def test_a_client_that_reads_amid_one_multi_has_the_events_of_the_next(world, client):
-    """It also reads between the last event and the reply."""
-    watcher = world.connect()
-    multi = OpCode.MULTI, MultiRequest([WRITE] * COUNT)
-    client.send(*multi)
-    while not client.replies:
-        watcher.send(*OTHER)
-        world.step()
-    watcher.ask(*WATCH)
-    wait(world, client, client.send(*multi))
-    world.run()
-    assert watcher.watch_events == [CHANGED]
+    assert most <= 2 * (world.replica.options.limits.changes_per_pass + len(watchers))
 
 
 def test_a_reader_process_shows_the_writes_behind_a_change_with_many_events():
-    crew = Crew(operations_at_once=AT_ONCE)
+    crew = Crew(changes_per_pass=2 * AT_ONCE)
     writer, client = (seat.connect() for seat in crew.readers)
     watching(crew.readers[1], WATCH)
     writer.send(*WRITE)
@@ -221,18 +123,19 @@ def test_a_reader_process_shows_the_writes_behind_a_change_with_many_events():
 
 
 def behind_many_events():
-    """The second reader has begun the events of a write, and has not applied the create of `/a`
+    """The second reader has sent the events of a write, and has not applied the create of `/a`
     behind it, which the first one has answered."""
-    crew = Crew(operations_at_once=AT_ONCE)
+    crew = Crew(changes_per_pass=2 * AT_ONCE)
     writer, seat = crew.readers[0].connect(), crew.readers[1]
-    watchers = watching(seat, WATCH)
-    writer.send(*WRITE)
+    watchers = watching(seat, (OpCode.ADD_WATCH, AddWatchRequest("/", WatchMode.PERSISTENT)))
+    for _ in range(5):  # each of them fills a pass
+        writer.send(*WRITE)
     created = writer.send(*create("/a"))
-    while len(writer.replies) < 2:
+    while len(writer.replies) < 6:
         crew.readers[0].step()
         crew.run_main()
     seat.step()
-    assert watchers[0].events and not watchers[-1].events
+    assert watchers[-1].events and "/a" not in seat.replica.state.tree.nodes
     return crew, watchers, writer.reply(created).zxid
 
 
@@ -258,12 +161,13 @@ def test_a_request_to_a_reader_process_waits_for_no_entry_that_came_after_it():
 
 @pytest.mark.parametrize("is_long", [False, True])
 def test_a_reader_process_serves_watchers_between_two_changes_with_many_events(is_long):
-    crew = Crew(1, operations_at_once=AT_ONCE)
+    crew = Crew(1, changes_per_pass=2 * AT_ONCE)
     (seat,), writer = crew.readers, crew.main.connect()
     watchers = watching(seat, (OpCode.ADD_WATCH, AddWatchRequest("/", WatchMode.PERSISTENT)))
     read = OpCode.GET_DATA, GetDataRequest("/", False)
     asked = 0
     for _ in range(2 * COUNT):
+        writer.ask(*WRITE)
         writer.ask(*WRITE)
         crew.run_main()
         seat.step()
@@ -275,7 +179,7 @@ def test_a_reader_process_serves_watchers_between_two_changes_with_many_events(i
 
 def behind_a_share():
     """A reader that needs many passes for the entries that it has, and a client of it."""
-    crew = Crew(1, operations_at_once=AT_ONCE)
+    crew = Crew(1, changes_per_pass=2 * AT_ONCE)
     writer, client = crew.main.connect(), crew.readers[0].connect()
     for _ in range(5 * COUNT):
         writer.ask(*WRITE)
@@ -308,7 +212,6 @@ def test_a_client_that_comes_from_another_reader_process_waits_for_what_it_has_s
     crew.readers[1].run = lambda: None
     client = crew.readers[1].connect(last_zxid_seen=zxid)
     crew.readers[1].step()
-    assert not watchers[-1].events
     catch_up(crew)
     assert client.granted.session_id and not client.closed
 
@@ -319,7 +222,7 @@ def test_a_reader_process_goes_on_with_its_backlog_in_the_next_role():
     replica.clients.enter(replica.backend, True)
     crew.run_main()
     seat.step()
-    assert all(each.closed for each in watchers) and not watchers[-1].events
+    assert all(each.closed for each in watchers)
     seat.run = lambda: None
     client = seat.connect(last_zxid_seen=zxid)
     assert seat.replica.state.zxid < zxid
@@ -356,7 +259,7 @@ def test_a_stale_read_of_keys_waits_for_the_backlog_of_a_reader_process():
 
 
 def test_a_reader_process_shows_a_long_multi_that_another_has_answered():
-    crew = Crew(operations_at_once=AT_ONCE)
+    crew = Crew(changes_per_pass=2 * AT_ONCE)
     writer, client = (seat.connect() for seat in crew.readers)
     writer.send(OpCode.MULTI, MultiRequest([WRITE] * COUNT))
     while not writer.replies:

@@ -70,7 +70,7 @@ def test_waiting_requests_count_towards_the_share(world):
 
 
 def test_long_reads_and_held_requests_of_the_old_role_are_not_answered():
-    world = Solo(operations_at_once=2)
+    world = Solo(changes_per_pass=4)
     reader, hasty, silent = world.connect(), world.connect(), world.raw()
     read = OpCode.GET_DATA, GetDataRequest("/", False)
     reader.send(OpCode.MULTI_READ, MultiRequest([read] * 100))

@@ -8,6 +8,7 @@ import pytest
 from tests.replica import lone_leader as ask
 from tests.replica.lone_leader import ANN, ANONYMOUS, BOB, JANE, SUPER, Preparing, Seat
 from zkpy.base.errors import ZkError
+from zkpy.base.steps import finish
 from zkpy.replica.zookeeper.reads import Reads
 from zkpy.replica.zookeeper.watches import Kind, WatchTable
 from zkpy.wire import operations, records
@@ -58,7 +59,7 @@ def stat(created, **facts):
 
 def whole(reply):
     """The body, also of a read that may be long."""
-    return reply if isinstance(reply, bytes) else list(reply)[-1]
+    return reply if isinstance(reply, bytes) else finish(reply)
 
 
 def refused(read, *arguments):

@@ -2,7 +2,6 @@
 
 import asyncio
 import base64
-from itertools import pairwise
 
 import pytest
 
@@ -18,8 +17,7 @@ from zkpy.state.keys import consul_rules
 from zkpy.state.keys.keyspaces import CONSUL
 from zkpy.wire.codes import OpCode
 from zkpy.wire.consul import ConsulRequest, Operation, Verb
-from zkpy.wire.operations import MultiRequest
-from zkpy.wire.records import ACL, OPEN_ACL, CreateRequest
+from zkpy.wire.records import ACL, CreateRequest
 
 LOOPS = ["uvloop"]
 
@@ -110,17 +108,6 @@ async def test_many_keys_are_read_and_their_deletion_wakes_queries(tmp_path):
         assert (await concerned)[0] == 404
         await put(port, "b", 1)
         assert (await other)[0] == 200
-
-
-async def test_the_port_leaves_a_long_multi_in_its_parts(tmp_path):
-    async with serving(tmp_path) as port:
-        await until(lambda: port.has("/zkpy/catalog"))
-        port.driver.after_pass.append(lambda: sizes.append(len(port.replica._state.tree.nodes)))
-        sizes, at_once = [], port.replica.options.limits.operations_at_once
-        creates = [CreateRequest(f"/{each}", b"", [*OPEN_ACL], 0) for each in range(3 * at_once)]
-        multi = OpCode.MULTI, MultiRequest([(OpCode.CREATE, each) for each in creates])
-        await send_requests(port.driver, Login((), timeout_ms=10_000), [multi, CLOSE])
-        assert max(after - before for before, after in pairwise(sizes)) <= 2 * at_once
 
 
 async def test_a_lock_belongs_to_a_session_until_its_end(tmp_path):

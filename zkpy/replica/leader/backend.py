@@ -7,7 +7,6 @@ A standalone server is an ensemble of one voter, so this is its backend too.
 import random
 from collections import deque
 from collections.abc import Callable, Iterator
-from functools import partial
 from hmac import compare_digest
 from itertools import islice
 from typing import Any, Final, cast
@@ -44,7 +43,6 @@ from zkpy.wire import forwarding
 from zkpy.wire import txn as txns
 from zkpy.wire.codes import ErrorCode, OpCode
 from zkpy.wire.forwarding import Identities
-from zkpy.wire.operations import MultiRequest
 from zkpy.wire.records import DeleteContainerRequest
 from zkpy.wire.txn import (
     LEADER,
@@ -64,7 +62,6 @@ SCAN_STEP_MS: Final = 2
 """The time between two such steps."""
 _TXN: Final = int(EntryKind.TXN)
 _RECONFIG: Final = int(OpCode.RECONFIG)
-_MULTI: Final = int(OpCode.MULTI)
 _CLOSE_SESSION: Final = int(OpCode.CLOSE_SESSION)
 _NEED_ROOM: Final = frozenset(
     int(op)
@@ -169,12 +166,6 @@ class LeaderBackend(Backend):
             quota_refusals=counts.quota_refusals,
             tell=notices.append,
         )
-        self._long_multi: Iterator[None] | None = None
-        """A multi that is checked in parts: see `_check_in_parts`."""
-        self._operations = 0
-        """Those of all multis of this pass."""
-        self._behind: deque[tuple[int, Callable[[], None]]] = deque()
-        """Writes and syncs that came after it, each with its server."""
         self._reconfigs: list[tuple[TxnHeader, object, Identities]] = []
         """Reconfigs that wait for the one before them."""
         self._syncs: deque[tuple[int, int, int, int]] = deque()
@@ -197,7 +188,7 @@ class LeaderBackend(Backend):
         )
         self.keys = self._leader_keys
         self._rights = RightsChanges(state.zxid)
-        self._expiry.inherit(state.sessions.copy(), state.sessions.timeout_of, now)
+        self._expiry.inherit(list(state.sessions), state.sessions.timeout_of, now)
         if membership.enabled:
             self._maybe_add_addresses(membership.static)
 
@@ -211,14 +202,10 @@ class LeaderBackend(Backend):
         """
         if not self._zab.serving:
             return
-        if self._long_multi is not None:
-            later = partial(self.submit, header, opcode, body, identities)
-            self._behind.append((header.origin, later))
-            return
         if self._low_space and opcode in _NEED_ROOM:
             self._refuse(header)
             return
-        if opcode == _RECONFIG and self._must_wait(header, body, identities):
+        if opcode == _RECONFIG and self._waits_for_reconfig(header, body, identities):
             return
         if (
             opcode == _CLOSE_SESSION
@@ -228,17 +215,7 @@ class LeaderBackend(Backend):
             self._ends.begin(header)
             self._end_more()
             return
-        if opcode == _MULTI and self._is_long(body):
-            self._long_multi = self._check_in_parts(header, body, identities)
-            return
         self._append(header, opcode, self._preparer.prepare(header, opcode, body, identities))
-
-    def _is_long(self, multi: object) -> bool:
-        """Whether it has too many operations for this pass, with the multis before it."""
-        if not isinstance(multi, MultiRequest):
-            return True
-        self._operations += len(multi.ops)
-        return self._operations > self._limits.operations_at_once
 
     def _append(self, header: TxnHeader, opcode: int, txn: Txn) -> None:
         """Append what was just prepared to the log."""
@@ -254,34 +231,6 @@ class LeaderBackend(Backend):
         if type(txn) is CreateSessionTxn:
             self._expiry.track(header.session, txn.timeout_ms, header.origin, self.now)
             self._drop_waiting(header.session)
-
-    def _check_in_parts(
-        self, header: TxnHeader, body: object, identities: Identities
-    ) -> Iterator[None]:
-        """Check a long multi, with a pause after each part, in which reads are served.
-
-        Later writes are checked against its changes, so they wait; and so do syncs, which a server
-        answers after the earlier writes of their connections."""
-        count = self._limits.operations_at_once
-        txn = yield from self._preparer.prepare_in_parts(header, body, identities, count)
-        if self._zab.serving:  # keys of this pass may have taken the epoch's last zxid
-            self._append(header, _MULTI, txn)
-
-    def _check_more(self) -> None:
-        """Check the next part of a long multi; after the last one, accept what came behind it."""
-        assert self._long_multi is not None
-        for _ in self._long_multi:
-            return
-        self._long_multi = None
-        self._remove_due_znodes()  # the next long one may be behind this one
-        if self._ends.under_way:
-            self._end_more()
-        self._accept_waiting()
-
-    def _accept_waiting(self) -> None:
-        """Up to the next long multi."""
-        while self._behind and self._long_multi is None:
-            self._behind.popleft()[1]()
 
     def _propose(self, header: TxnHeader, txn: Txn, data: bytes) -> int:
         self._last_size = size = len(data)
@@ -344,7 +293,7 @@ class LeaderBackend(Backend):
             for header in dropped:  # no client reads it, but its server counts outstanding writes
                 self._refuse(header)
 
-    def _must_wait(self, header: TxnHeader, body: object, identities: Identities) -> bool:
+    def _waits_for_reconfig(self, header: TxnHeader, body: object, identities: Identities) -> bool:
         """Whether a reconfig waits for the one before it, which is answered but not yet complete.
 
         So a client may send the next one right after the answer.  Later requests of the connection
@@ -508,7 +457,6 @@ class LeaderBackend(Backend):
                 self._zab.send(server, forwarding.encode(forwarding.Claimed(link, session, 0)))
 
     def gone(self, sid: int) -> None:
-        self._behind = deque([each for each in self._behind if each[0] != sid])
         self._syncs = deque(each for each in self._syncs if each[2] != sid)
         self._ends.gone(sid)
         self._without_room.pop(sid, None)
@@ -573,9 +521,6 @@ class LeaderBackend(Backend):
         if not self._zab.serving:
             return
         is_of_keys = number > FIRST_KEYS_NUMBER
-        if self._long_multi is not None and not is_of_keys:
-            self._behind.append((server, partial(self._note_sync, server, number)))
-            return
         log, token = self._zab.member.window, self._zab.confirm_leadership()
         # A read of keys waits for no write under way, since no client has been told of its effect.
         barrier = log.committed if is_of_keys else log.last
@@ -583,7 +528,7 @@ class LeaderBackend(Backend):
         self.progress()
 
     def progress(self) -> None:
-        if self._ends.under_way and self._long_multi is None:
+        if self._ends.under_way:
             self._end_more()
         if self._reconfigs and not self._zab.changing_voters:
             waiting, self._reconfigs = self._reconfigs, []
@@ -636,8 +581,7 @@ class LeaderBackend(Backend):
         if self._plan is not None and self.now >= self._plan_at:
             self._plan_at = self.now + self._limits.tick_ms // 2
             self._follow_files(self._plan)
-        if self._long_multi is None:  # it may prolong the lives of znodes
-            self._remove_due_znodes()
+        self._remove_due_znodes()
 
     def paused(self, pause_ms: int) -> None:
         """Extend all sessions, because what clients sent meanwhile is still unread (C11)."""
@@ -645,8 +589,6 @@ class LeaderBackend(Backend):
         self._leader_keys.paused(pause_ms)
 
     def deadline(self) -> int | None:
-        if self._long_multi is not None:
-            return self.now
         earliest = self._scan_at
         for due in (self._expiry.deadline(), self._leader_keys.deadline()):
             if due is not None and due < earliest:
@@ -683,16 +625,10 @@ class LeaderBackend(Backend):
         return len(self._syncs)
 
     def flush(self) -> None:
-        self._operations = 0
-        self._pending.hold()  # a part of a long multi may have been applied
-        if self._long_multi is not None:
-            self._check_more()
         self._leader_keys.compact()
         self._zab.time_proposals(self.now)
 
     def end(self) -> None:
-        self._long_multi = None
-        self._behind.clear()
         self._leader_keys.end()
 
 

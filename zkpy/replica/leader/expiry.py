@@ -1,16 +1,14 @@
 """When sessions expire: the leader's record of when each was last heard from.
 
 The sessions themselves are replicated (`state.sessions`); this record is not.  A new leader
-gives every session its full timeout (C11), and a role change drops the whole object.  The leader
-begins to track them in parts.  A timeout begins with its part, so earlier touches do not matter.
+gives every session its full timeout (C11), and a role change drops the whole object.  A leader
+that inherits very many sessions takes them over in several passes, or it could miss its first
+pings.  Each timeout begins when its session is taken over, so earlier touches do not matter.
 
 Deadlines are rounded up to the next tick, as in ZooKeeper's ExpiryQueue.  One bucket holds the
 sessions of one tick, and a touch costs one assignment: a session moves to a later bucket only
 when its bucket comes due.  A closed session leaves its bucket at once, because timeouts may last
 days while sessions come and go by the second.
-
-The records are in many small dictionaries, the shelves.  A single one would take 30 ms to grow
-beyond 350,000 rows.  After a standstill, they are extended shelf by shelf.
 """
 
 from collections.abc import Callable, Iterator
@@ -19,7 +17,6 @@ from heapq import heapify, heappop, heappush
 from itertools import islice
 from typing import Final
 
-from zkpy.state.sessions import SessionTable
 from zkpy.wire.txn import LEADER
 
 
@@ -41,27 +38,13 @@ class _Tracked:
 
 
 DUE_AT_ONCE: Final = 32
-"""Sessions that one call of `due` returns.  To close and log so many takes a leader 1 ms, and 4 ms
+"""Sessions that one call of `due` returns.  To close and log them takes a leader 1 ms, and 4 ms
 if each has 500 ephemerals."""
 SEEN_AT_ONCE: Final = 500
-"""Sessions that it looks at.  Most are alive, and only move to a later bucket."""
+"""Sessions that one call of `due` looks at.  Most are alive, and only move to a later bucket."""
 INHERITED_AT_ONCE: Final = 1000
 """Sessions of an earlier role that one step begins to track, in about 1 ms."""
-EXTENDED_AT_ONCE: Final = 2000
-"""After so many sessions, a step extends no further shelf."""
-_SHELVES: Final = 251
-_NEVER: Final = 1 << 61
 _Timeouts = Callable[[int], int | None]
-
-
-def _shelf_of(session: int) -> int:
-    """Ids in a row share a shelf, so the shelves grow one after the other, and not together."""
-    return (session >> 10) % _SHELVES
-
-
-def _extended(heard_ms: int, pause_ms: int, now: int) -> int:
-    """A session that was heard from since the standstill needs no extension."""
-    return max(heard_ms, min(heard_ms + pause_ms, now))
 
 
 def _closed(session: int) -> int | None:
@@ -73,32 +56,26 @@ class SessionExpiry:
 
     def __init__(self, tick_ms: int) -> None:
         self._tick_ms = tick_ms
-        self._shelves: list[dict[int, _Tracked]] = [{} for _ in range(_SHELVES)]
-        self._pauses: dict[int, int] = {}
-        """Shelf -> the ms by which its sessions have still to be extended."""
+        self._tracked: dict[int, _Tracked] = {}
         self._buckets: dict[int, dict[int, None]] = {}
         self._times: list[int] = []
-        """A heap of their keys, and of some that are gone.  Long leases may have a bucket each."""
+        """A heap of the buckets' keys, some of them stale.  Each long lease may have a bucket."""
         self._next: int | None = None
         self._inherited: Iterator[int] = iter(())
         """Sessions that have still to be tracked."""
         self._left = 0
-        """Their number."""
+        """The number of sessions that have still to be tracked."""
         self._timeout_of: _Timeouts = _closed
         self._until = 0
         """See `postpone`."""
 
     def __contains__(self, session: int) -> bool:
         """Whether an open session is still alive.  No session expires before all are tracked."""
-        return self._find(session) is not None or self._left > 0
+        return self._tracked.get(session) is not None or self._left > 0
 
-    def _find(self, session: int) -> _Tracked | None:
-        return self._shelves[_shelf_of(session)].get(session)
-
-    def inherit(self, sessions: list[int] | SessionTable, timeout_of: _Timeouts, now: int) -> None:
-        """Track these sessions, which have no owner; if they are many, `due` goes on with that.
-        `sessions` must not change.  `timeout_of` gives None for one that is
-        closed meanwhile."""
+    def inherit(self, sessions: list[int], timeout_of: _Timeouts, now: int) -> None:
+        """Track the sessions of an earlier role, which have no owner.  If they are many, `due` goes
+        on with that.  `timeout_of` gives None for a session that has been closed meanwhile."""
         self._inherited, self._left, self._timeout_of = iter(sessions), len(sessions), timeout_of
         self._inherit_more(now)
 
@@ -106,7 +83,7 @@ class SessionExpiry:
         for session in list(islice(self._inherited, INHERITED_AT_ONCE)):
             self._left -= 1
             timeout_ms = self._timeout_of(session)
-            if timeout_ms is not None and self._find(session) is None:
+            if timeout_ms is not None and self._tracked.get(session) is None:
                 self.track(session, timeout_ms, LEADER, max(now, self._until - timeout_ms))
         if self._left:
             self._next = now
@@ -116,36 +93,35 @@ class SessionExpiry:
     def track(self, session: int, timeout_ms: int, owner: int, now: int) -> None:
         """Track a session from now on; an older record of it is replaced."""
         self.forget(session)
-        self._shelves[_shelf_of(session)][session] = tracked = _Tracked(timeout_ms, now, owner)
+        self._tracked[session] = tracked = _Tracked(timeout_ms, now, owner)
         self._schedule(session, tracked)
 
     def touch(self, session: int, now: int) -> bool:
         """The session was heard from at `now`, which may lie in the past.  Returns whether it is
         tracked."""
-        tracked = self._find(session)
+        tracked = self._tracked.get(session)
         if tracked is not None and now > tracked.heard_ms:
             tracked.heard_ms = now
         return tracked is not None
 
     def owner_of(self, session: int) -> int | None:
-        tracked = self._find(session)
+        tracked = self._tracked.get(session)
         return tracked.owner if tracked is not None else None
 
     def is_on(self, session: int, server: int) -> bool:
         """Whether the session is tracked, and that server has its connection."""
-        tracked = self._find(session)
+        tracked = self._tracked.get(session)
         return tracked is not None and tracked.owner == server
 
     def time_left(self, session: int, now: int) -> int | None:
         """How many ms the session has left, if nothing more is heard; None if it is not tracked."""
-        tracked = self._find(session)
+        tracked = self._tracked.get(session)
         if tracked is None:
             return None
-        heard_ms = _extended(tracked.heard_ms, self._pauses.get(_shelf_of(session), 0), now)
-        return max(heard_ms + tracked.timeout_ms - now, 0)
+        return max(tracked.heard_ms + tracked.timeout_ms - now, 0)
 
     def forget(self, session: int) -> None:
-        tracked = self._shelves[_shelf_of(session)].pop(session, None)
+        tracked = self._tracked.pop(session, None)
         if tracked is not None:
             bucket = self._buckets[tracked.bucket]
             del bucket[session]
@@ -159,31 +135,18 @@ class SessionExpiry:
         """Let no session expire before `until`, unless its client comes back earlier and is tracked
         anew."""
         self._until = until
-        for shelf in self._shelves:
-            for tracked in shelf.values():
-                tracked.heard_ms = max(tracked.heard_ms, until - tracked.timeout_ms)
+        for tracked in self._tracked.values():
+            tracked.heard_ms = max(tracked.heard_ms, until - tracked.timeout_ms)
 
     def extend(self, pause_ms: int, heard: Callable[[int], int]) -> None:
         """Extend all deadlines after this process stood still, because what clients sent meanwhile
-        is still unread.  If they are many, `due` goes on with that.
+        is still unread.
 
         `heard` as for `due`: without it, an older message of a connection here would replace the
         extended time later.
         """
-        for at, shelf in enumerate(self._shelves):
-            if shelf:
-                self._pauses[at] = self._pauses.get(at, 0) + pause_ms
-        self._extend_more(heard, _NEVER)
-
-    def _extend_more(self, heard: Callable[[int], int], now: int) -> None:
-        room = EXTENDED_AT_ONCE
-        while self._pauses and room > 0:
-            at, pause_ms = self._pauses.popitem()
-            room -= len(self._shelves[at])
-            for session, tracked in self._shelves[at].items():
-                tracked.heard_ms = _extended(max(tracked.heard_ms, heard(session)), pause_ms, now)
-        if self._pauses:
-            self._next = 0
+        for session, tracked in self._tracked.items():
+            tracked.heard_ms = max(tracked.heard_ms, heard(session)) + pause_ms
 
     def deadline(self) -> int | None:
         """When `due` should be called next."""
@@ -197,9 +160,8 @@ class SessionExpiry:
         `heard(session)` is when its connection to this server last sent something, 0 if it has
         none.  It is asked only when a bucket comes due, so that a request costs nothing here.
         """
-        if self._left or self._pauses:
+        if self._left:
             self._inherit_more(now)
-            self._extend_more(heard, now)
             return []
         expired: list[int] = []
         room, times = SEEN_AT_ONCE, self._times
@@ -222,21 +184,17 @@ class SessionExpiry:
         return {at: list(self._buckets[at]) for at in sorted(self._buckets)}
 
     def _settle(self, session: int, now: int, heard_ms: int, expired: list[int]) -> None:
-        shelf = self._shelves[_shelf_of(session)]
-        tracked = shelf[session]
+        tracked = self._tracked[session]
         tracked.heard_ms = max(tracked.heard_ms, heard_ms)
         if tracked.heard_ms + tracked.timeout_ms > now:
             self._schedule(session, tracked)
         else:
-            del shelf[session]
+            del self._tracked[session]
             expired.append(session)
 
     def _schedule(self, session: int, tracked: _Tracked) -> None:
         deadline = tracked.heard_ms + tracked.timeout_ms
         bucket = (deadline // self._tick_ms + 1) * self._tick_ms
-        if self._left and len(self._buckets.get(bucket, ())) >= INHERITED_AT_ONCE:
-            # Further parts get buckets 1 ms apart.  A single one would take long to grow.
-            bucket += self._left // INHERITED_AT_ONCE
         tracked.bucket = bucket
         if bucket not in self._buckets:
             self._buckets[bucket] = {}

@@ -107,8 +107,6 @@ class Pending:
         """Those of the transaction being prepared."""
         self._growths: dict[str, tuple[int, int]] = {}
         """What `growth` has found since the tree changed last: each write below a quota asks."""
-        self._applied = 0
-        """The last zxid that was applied."""
         self._owned: dict[int, dict[str, None]] = {}
         """Owner -> its paths in the overlay."""
         self.key_acls_zxid = 0
@@ -202,18 +200,11 @@ class Pending:
             if known is not None:
                 self._growths[root] = known[0] + more - less, known[1] + longer - shorter
 
-    def hold(self) -> None:
-        """The tree may change: forget what was computed from it."""
-        self._growths.clear()
-
     def undo(self) -> None:
         """Drop everything put since the last `seal`."""
         self._growths.clear()
         for change in reversed(self._changes):
-            before = change.before
-            if before is not None and before.zxid <= self._applied:  # since `hold`
-                before = None
-            self._show(change.path, change, before)
+            self._show(change.path, change, change.before)
         self._changes.clear()
 
     def seal(self, zxid: int) -> None:
@@ -230,7 +221,6 @@ class Pending:
 
         `changes` names the same paths that were put for it.
         """
-        self._applied = zxid
         if self._growths:
             self._growths.clear()
         for path, _, _ in changes:

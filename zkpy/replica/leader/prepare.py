@@ -10,7 +10,7 @@ answer from an old state.
 """
 
 import random
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from itertools import islice
@@ -30,10 +30,8 @@ from zkpy.state.sessions import PASSWORD_BYTES, password_of
 from zkpy.state.znode import COUNTER_MAX, next_version
 from zkpy.wire import operations, records
 from zkpy.wire.codes import CreateMode, ErrorCode, OpCode, Perm
-from zkpy.wire.errors import RemoteProtocolError
 from zkpy.wire.forwarding import Identities
 from zkpy.wire.hot_records import SetDataRequest
-from zkpy.wire.jute import Record
 from zkpy.wire.records import ACL, OPEN_ACL, OpenSession
 from zkpy.wire.txn import (
     LEADER,
@@ -48,7 +46,6 @@ from zkpy.wire.txn import (
     SetDataTxn,
     Txn,
     TxnHeader,
-    encode_operations,
 )
 
 PASSWORDS: Final = 64
@@ -413,61 +410,16 @@ class Preparer:
         self, header: TxnHeader, body: operations.MultiRequest, identities: Identities
     ) -> Txn:
         """Apply all operations or none; the reply has a result for each."""
-        _check_operations(body)
+        if any(opcode not in _PREPARE_IN_MULTI for opcode, _ in body.ops):
+            raise ZkError(ErrorCode.MARSHALLING_ERROR)  # a read among the writes
         txns: list[Txn] = []
-        refusal = self._prepare_some(header, body.ops, identities, txns)
-        if refusal:
-            return _failed_multi(len(txns), refusal, len(body.ops))
-        return MultiTxn(tuple(txns))
-
-    def _prepare_some(
-        self,
-        header: TxnHeader,
-        ops: list[tuple[int, Record]],
-        identities: Identities,
-        txns: list[Txn],
-    ) -> int:
-        """Append the transactions of some operations of a multi.  If one is refused, returns its
-        error, and all of the multi is undone."""
-        for opcode, operation in ops:
+        for opcode, operation in body.ops:
             try:
                 txns.append(_PREPARE_IN_MULTI[opcode](self, header, operation, identities))
             except ZkError as refusal:
-                self.refuse(refusal.code)
-                return refusal.code
-        return 0
-
-    def prepare_in_parts(
-        self, header: TxnHeader, body: object, identities: Identities, count: int
-    ) -> Generator[None, None, Txn]:
-        """As `prepare`, for a multi, with a pause after each `count` operations.  Meanwhile nothing
-        else may be prepared."""
-        txns: list[Txn] = []
-        try:
-            while isinstance(body, operations.LongRequest):  # another process has forwarded it
-                body = _decode_more(body)
-                yield
-            assert isinstance(body, operations.MultiRequest)
-            self._check_session(header)
-            _check_operations(body)
-            if len(body.ops) > 8 * count:  # that has taken as long as half a part
-                yield
-            encoded: list[bytes] = []
-            for start in range(0, len(body.ops), count):
-                some = body.ops[start : start + count]
-                refused = self._prepare_some(header, some, identities, txns)
-                if refused:
-                    return _failed_multi(len(txns), refused, len(body.ops))
-                encoded.append(encode_operations(txns[start:]))
-                self._pending.hold()
-                yield
-            multi = MultiTxn(tuple(txns), tuple(encoded))
-            txns.clear()
-            yield  # the caller proposes it in the next step
-            self._check_session(header)  # it may be on another server by now (C12)
-        except ZkError as refusal:
-            return self.refuse(refusal.code)
-        return multi
+                self.refuse(refusal.code)  # this undoes the earlier operations
+                return _failed_multi(len(txns), refusal.code, len(body.ops))
+        return MultiTxn(tuple(txns))
 
     # --- membership ---
 
@@ -540,8 +492,6 @@ def _bad_arguments(ensemble: EnsembleView) -> Iterator[None]:
 
 def makes_ephemeral(opcode: int, body: object) -> bool:
     """Whether a write creates an ephemeral znode, which needs a global session."""
-    while isinstance(body, operations.LongRequest):  # from a reader process, which has checked it
-        body = _decode_more(body)
     if isinstance(body, operations.MultiRequest):
         return any(makes_ephemeral(*each) for each in body.ops)
     if opcode not in (OpCode.CREATE, OpCode.CREATE2):  # others go by the opcode, not by flags
@@ -556,19 +506,6 @@ def _next(current: int, expected: int) -> int:
     if expected != current and expected != ANY_VERSION:
         raise ZkError(ErrorCode.BAD_VERSION)
     return next_version(current)
-
-
-def _decode_more(body: operations.LongRequest) -> Record:
-    try:
-        return body.decode_more() or body
-    except RemoteProtocolError:  # only a broken learner forwards such a request
-        raise ZkError(ErrorCode.MARSHALLING_ERROR) from None
-
-
-def _check_operations(body: operations.MultiRequest) -> None:
-    """Refuse reads among writes."""
-    if any(opcode not in _PREPARE_IN_MULTI for opcode, _ in body.ops):
-        raise ZkError(ErrorCode.MARSHALLING_ERROR)
 
 
 def _failed_multi(done: int, code: int, count: int) -> Txn:

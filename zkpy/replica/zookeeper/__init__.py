@@ -10,7 +10,7 @@ digest_md5.py       SASL: the exchange of tokens that adds one
 optable.py          one row per opcode
 requests.py         takes requests, and sends their replies
 outstanding.py      the order of requests on each connection; commits matched to waiting ones
-reads.py            answers from the tree, long ones in parts
+reads.py            answers from the tree, long ones in steps
 long_reads.py       the turns of long ones
 watches.py          which connections get which event
 events.py           what clients are told by their watches

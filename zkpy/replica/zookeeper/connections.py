@@ -15,17 +15,15 @@ from typing import Final
 from zkpy.base.limits import Limits
 from zkpy.base.steps import TimeSlice
 from zkpy.replica.backend import Backend, ReaderProcesses, Upstream
-from zkpy.replica.spent import free_some
 from zkpy.replica.zookeeper.audit import Audit
 from zkpy.replica.zookeeper.authentication import Authentication
 from zkpy.replica.zookeeper.events import WATCHES_AT_ONCE, Events
 from zkpy.replica.zookeeper.handshake import Handshakes
 from zkpy.replica.zookeeper.identities import Authenticator
-from zkpy.replica.zookeeper.links import Body, ClientLink, LinkTable
+from zkpy.replica.zookeeper.links import ClientLink, LinkTable
 from zkpy.replica.zookeeper.local import LocalSessionRules, LocalSessions
-from zkpy.replica.zookeeper.outstanding import Outstanding, Waiting
+from zkpy.replica.zookeeper.outstanding import Outstanding
 from zkpy.replica.zookeeper.requests import Requests
-from zkpy.replica.zookeeper.watches import Firing
 from zkpy.state.apply import Applied, ReplicatedState
 from zkpy.state.digest import Change
 from zkpy.wire.codes import OpCode
@@ -39,7 +37,7 @@ may hold up the large replies of others."""
 FREED_PER_PASS: Final = 4000
 """Requests of an earlier role that one pass frees, in about 1 ms."""
 _LINK_WEIGHT: Final = 10
-"""A link counts as so many requests."""
+"""A link counts as this many requests."""
 
 
 class Clients:
@@ -62,13 +60,11 @@ class Clients:
         self.audit = audit
         """None without an audit log."""
         self.notices: list[str] = []
-        self.spent: list[object] = []
-        """Unused objects, which later passes free: see `zkpy.replica.spent`."""
         self.links = links = LinkTable(limits.frame_bytes_max, self._forget)
         self.failures, self.counts = links.failures, links.counts
         self._authentication = Authentication(authenticator, limits, rng, links)
         self._refusals = self._authentication.refusals
-        self._events = Events(links)
+        self._events = Events(links, limits.request_work_max)
         self.watches = self._events.watches
         self.requests = requests = Requests(
             Outstanding(server_id, incarnation),
@@ -84,7 +80,7 @@ class Clients:
         """None if every session is replicated."""
         if local_sessions is not None:
             self.local = LocalSessions(
-                local_sessions, server_id, limits, rng, links, requests, self.notices, self.spent
+                local_sessions, server_id, limits, rng, links, requests, self.notices
             )
         self.relay: ReaderProcesses | None = None
         """None without reader processes."""
@@ -113,7 +109,6 @@ class Clients:
             for link in self.links.by_session.values():
                 self._upstream.left(link)
         self._backend = backend
-        self.spent.extend([self.links.by_id, self.links.by_session])
         self._former.extend(self.links.drop_all())
         if self.audit is not None:
             self.audit.lose()
@@ -196,7 +191,7 @@ class Clients:
     def has_work(self) -> bool:
         """Whether `begin_pass` has something to do."""
         left = len(self._former) + len(self._events.leaving) + len(self.handshakes.ahead)
-        return left + len(self.spent) > 0 or self.requests.has_work
+        return left > 0 or self.requests.has_work
 
     def deadline(self) -> int | None:
         """When `handle_timer` is due; 0: work waits for the next pass."""
@@ -229,8 +224,6 @@ class Clients:
         """Continue work that earlier passes left."""
         if self._former:
             self._close_former()
-        if self.spent:
-            free_some(self.spent)
         if self._events.leaving:
             self._events.forget_more()
         if self.handshakes.ahead:
@@ -241,25 +234,10 @@ class Clients:
 
     # --- applied transactions ---
 
-    def applied(self, zxid: int, header: TxnHeader, applied: Applied) -> int:
-        """Send the events, then the reply, then the reads that waited for exactly this state.
-        Returns the number of events."""
-        count = 0
-        if self.watches.count:
-            firings = self.watches.trigger(applied.changes)
-            if firings:
-                count = len(firings)
-                self._events.notify(firings, zxid, applied.lost_acls or {})
-        self._answer(zxid, header, applied, None)
-        return count
-
-    def tell(self, zxid: int, applied: Applied, firings: list[Firing]) -> None:
-        """Send some events of a long transaction."""
-        self._events.notify(firings, zxid, applied.lost_acls or {})
-
-    def _answer(
-        self, zxid: int, header: TxnHeader, applied: Applied, made: Body | None
-    ) -> Waiting | None:
+    def applied(self, zxid: int, header: TxnHeader, txn: Txn, applied: Applied) -> int:
+        """Send the events of a transaction, then its reply, then the reads that waited for exactly
+        this state.  Returns the number of events."""
+        events = self._events.announce(zxid, applied) if self.watches.count else 0
         requests = self.requests
         if self.audit is not None:
             self.audit.applied(requests.outstanding, header, applied)
@@ -269,17 +247,14 @@ class Clients:
         elif waiting.request.opcode == _CREATE_SESSION:
             self.handshakes.opened(waiting, applied)
         else:
-            requests.applied(waiting, applied, zxid, made)
+            requests.applied(waiting, applied, zxid)
         if requests.confirmed:
             requests.finish_syncs()
-        return waiting
-
-    def follow_session(self, header: TxnHeader, txn: Txn, changes: list[Change]) -> None:
-        """Note it if a transaction has ended its session, or deleted some ephemerals for that."""
         if type(txn) is CloseSessionTxn:
-            self.session_closed(header.session, changes)
+            self.session_closed(header.session, applied.changes)
         elif self.audit is not None and header.origin == LEADER and type(txn) is MultiTxn:
-            self.audit.session_closed(header.session, changes)
+            self.audit.session_closed(header.session, applied.changes)  # a step of its end
+        return events
 
     def session_closed(self, session: int, changes: list[Change]) -> None:
         """Close the connection of a closed session.  A reply to closeSession is sent already."""

@@ -7,19 +7,22 @@ from zkpy.replica.zookeeper.counts import FRAME_HEAD
 from zkpy.replica.zookeeper.links import ClientLink, LinkTable
 from zkpy.replica.zookeeper.watches import Firing, WatchTable
 from zkpy.state.acl import AclList, allowed
-from zkpy.state.apply import ReplicatedState
+from zkpy.state.apply import Applied, ReplicatedState
 from zkpy.wire.client import encode_event
 from zkpy.wire.codes import EventType, Perm
 
 WATCHES_AT_ONCE: Final = 1000
 """Watched paths that one pass adds for a client, or removes for closed ones: some 2 ms."""
+EVENT_WORK: Final = 2
+"""What an event counts for, in the units of `maxRequestWork`."""
 
 
 class Events:
     """Sends events, and removes the watches of closed connections."""
 
-    def __init__(self, links: LinkTable) -> None:
+    def __init__(self, links: LinkTable, work_max: int) -> None:
         self._links = links
+        self._events_max = work_max // EVENT_WORK
         self.watches = WatchTable()
         self.leaving: deque[int] = deque()
         """Closed connections that still have watches."""
@@ -28,7 +31,7 @@ class Events:
         self._tree = state.tree
 
     def forget(self, link: ClientLink) -> None:
-        """Its watches go in `forget_more`: one step may close hundreds of connections."""
+        """Leave the link's watches to `forget_more`: one pass may close hundreds of connections."""
         if self.watches.count_paths(link.id):
             self.leaving.append(link.id)
 
@@ -40,6 +43,31 @@ class Events:
             if self.watches.forget(self.leaving[0], room):
                 self.leaving.popleft()
             room -= count + 1
+
+    def announce(self, zxid: int, applied: Applied) -> int:
+        """Send the events of a transaction; returns their number.
+
+        A long multi below thousands of recursive watches could take minutes and gigabytes.  It is
+        too late to refuse it, so the watchers beyond a limit lose their connections instead.  They
+        keep their sessions, and catch up as after any lost connection."""
+        firings = self.watches.trigger(applied.changes, self._events_max)
+        if firings:
+            self.notify(firings, zxid, applied.lost_acls or {})
+        if len(firings) >= self._events_max:
+            self._close_flooded()
+        return len(firings)
+
+    def _close_flooded(self) -> None:
+        links = self._links
+        flooded = [links.by_id[each] for each in self.watches.take_flooded() if each in links.by_id]
+        for link in flooded:
+            links.close(link)
+        if flooded:
+            links.failures.append(
+                f"closing the connections of {len(flooded)} watchers, because one transaction has "
+                f"more than {self._events_max:,} events: send shorter multis, or raise "
+                "maxRequestWork"
+            )
 
     def notify(self, firings: list[Firing], zxid: int, lost: dict[str, AclList]) -> None:
         """Send events to connections that may read the path, by its ACL at the change."""

@@ -64,7 +64,6 @@ class LocalSessions(Upstream):
         links: LinkTable,
         requests: Requests,
         notices: list[str],
-        spent: list[object],
     ) -> None:
         self._rules = rules
         self._server_id = server_id
@@ -72,7 +71,6 @@ class LocalSessions(Upstream):
         self._links = links
         self._requests = requests
         self._notices = notices
-        self._spent = spent
         self._sessions: dict[int, _Session] = {}
         self._upgraded: dict[int, _Session] = {}
         """Sessions that became global in this role, until they are closed."""
@@ -93,7 +91,6 @@ class LocalSessions(Upstream):
         self._serving = serving
         if serving:
             # The log in force has their outcome; an upgrade that it lacks was lost with its leader.
-            self._spent.extend([self._upgraded, self._expiry])
             self._upgraded, self._expiry = {}, SessionExpiry(self._tick_ms)
             self._expiry.inherit(list(self._sessions), self._timeout_of, backend.now)
 

@@ -8,10 +8,11 @@ from collections.abc import Callable
 from typing import Final
 
 from zkpy.base.errors import ZkError
+from zkpy.base.steps import Steps
 from zkpy.replica.zookeeper.links import Body, ClientLink, LinkTable
 from zkpy.replica.zookeeper.optable import OPS
 from zkpy.replica.zookeeper.outstanding import Waiting
-from zkpy.replica.zookeeper.reads import Parts, Reads
+from zkpy.replica.zookeeper.reads import Reads
 from zkpy.replica.zookeeper.watches import ALL
 from zkpy.state.apply import ReplicatedState
 from zkpy.wire.client import Request, encode_reply
@@ -30,7 +31,7 @@ class LongReads:
         reply: Callable[[ClientLink, Request, int, Body], None],
         go_on: Callable[[ClientLink], None],
     ) -> None:
-        """`room`: their work in one step, see `Reads.room`.  `go_on` serves the requests behind a
+        """`room` is the work of one pass: see `Reads.room`.  `go_on` serves the requests behind a
         read that has had to wait."""
         self._room = room
         self._links = links
@@ -38,10 +39,10 @@ class LongReads:
         self._go_on = go_on
         self.waiting: dict[int, ClientLink] = {}
         """Connections whose long read needs further passes, in the order of their turns."""
-        self.begun: Parts | None = None
-        """The read of the first one, if it has begun."""
+        self.begun: Steps[Body] | None = None
+        """The read of the first waiting connection, if it has begun."""
         self._zxid = 0
-        """The state that it reads."""
+        """The zxid of the state that `begun` reads."""
 
     def enter(self, state: ReplicatedState, reads: Reads) -> None:
         self._state = state
@@ -57,47 +58,50 @@ class LongReads:
 
     def take(self, link: ClientLink, request: Request) -> None:
         """Answer at once if there is room for all of it.  Otherwise it begins anew in its turn."""
-        if not self._read_part(link, request, self._begin(link, request)):
+        if not self._take_step(link, request, self._begin(link, request)):
             link.queue.append(Waiting(link, request, _READING, 0))
             link.barred = True
             self.waiting[link.id] = link
 
-    def _begin(self, link: ClientLink, request: Request) -> Parts:
+    def _begin(self, link: ClientLink, request: Request) -> Steps[Body]:
         read = OPS[request.opcode].long_read
         assert read is not None
         return read(self._reads, link, request.body)
 
-    def _read_part(self, link: ClientLink, request: Request, parts: Parts) -> bool:
-        """Returns whether the request is answered."""
+    def _take_step(self, link: ClientLink, request: Request, steps: Steps[Body]) -> bool:
+        """Go on with a read if this pass has room; returns whether the request is answered."""
+        if self._reads.room <= 0:
+            return False
         try:
-            body = next(parts) if self._reads.room > 0 else None
+            next(steps)
+        except StopIteration as end:
+            self._reply(link, request, self._state.zxid, end.value)
         except ZkError as refusal:
             self._links.emit(link, encode_reply(request.xid, self._state.zxid, refusal.code))
-            return True
-        if body is not None:
-            self._reply(link, request, self._state.zxid, body)
-        return body is not None
+        else:
+            return False
+        return True
 
     def read_more(self) -> None:
         """Go on, in a new pass.
 
         In a reader process that lags far behind, entries wait no longer.  The read that they
         interrupt begins anew, and has no pauses then, or it might never end."""
-        parts, self.begun = self.begun, None
+        steps, self.begun = self.begun, None
         self._reads.room = self._room
-        if parts is not None and self._zxid != self._state.zxid:
-            parts, self._reads.room = None, ALL
+        if steps is not None and self._zxid != self._state.zxid:
+            steps, self._reads.room = None, ALL
         is_first = True
         while self.waiting:
             link = next(iter(self.waiting.values()))
             request = link.queue[0].request
-            parts = parts or self._begin(link, request)
-            if not self._read_part(link, request, parts):
+            steps = steps or self._begin(link, request)
+            if not self._take_step(link, request, steps):
                 if is_first:  # behind another one, entries have their turn
-                    self.begun, self._zxid = parts, self._state.zxid
+                    self.begun, self._zxid = steps, self._state.zxid
                 break
-            parts, is_first = None, False
+            steps, is_first = None, False
             self._reads.room = min(self._reads.room, self._room)
             del self.waiting[link.id], link.queue[0]
             self._go_on(link)
-        self._reads.room = self._room  # for those that arrive
+        self._reads.room = self._room  # for the reads that arrive in this pass

@@ -1,6 +1,6 @@
 """One row per opcode: what kind of work a request is, and the function that does it.
 
-`Reads` answers READ rows from the tree, and LONG_READ rows in parts if they are long.  WRITE rows
+`Reads` answers READ rows from the tree, and LONG_READ rows in steps if they are long.  WRITE rows
 go through the log, and the reply is made from the result of applying them.  LOCAL rows concern the
 connection (`replica.requests`).  An opcode without a row is answered UNIMPLEMENTED, and the
 connection is closed, as in ZooKeeper.
@@ -13,15 +13,16 @@ from typing import Any, Final
 
 from librt.strings import BytesWriter
 
+from zkpy.base.steps import Steps
 from zkpy.replica.zookeeper.links import Body
-from zkpy.replica.zookeeper.reads import Parts, Reader, Reads
+from zkpy.replica.zookeeper.reads import Reader, Reads
 from zkpy.state.apply import Applied
 from zkpy.wire import operations, records
 from zkpy.wire.codes import OpCode
 from zkpy.wire.jute import write_ustring
 
 ReadHandler = Callable[[Reads, Reader, Any], Body]
-LongReadHandler = Callable[[Reads, Reader, Any], Parts]
+LongReadHandler = Callable[[Reads, Reader, Any], Steps[Body]]
 ReplyBody = Callable[[Applied], bytes]
 
 
@@ -77,19 +78,18 @@ def write_reply(opcode: int, body: object, applied: Applied) -> bytes:
     reply = OPS[opcode].reply
     if reply is not None:
         return reply(applied)
-    return multi_results(body, applied, 0, len(applied.results or ())) + operations.MULTI_END
+    return _multi_reply(body, applied)
 
 
-def multi_results(body: object, applied: Applied, start: int, stop: int) -> bytes:
-    """These items of the reply to a multi, each with the result of its operation.  The header's
-    error is always 0."""
+def _multi_reply(body: object, applied: Applied) -> bytes:
+    """The reply to a multi, with a result for each operation.  The error in its header is 0."""
     assert isinstance(body, operations.MultiRequest) and applied.results is not None
-    results = applied.results[start:stop]
-    if results and applied.results[-1].error:  # all from the refused operation on have an error
+    results = applied.results
+    if results and results[-1].error:  # all from the refused operation on have an error
         errors = [operations.encode_multi_error(result.error) for result in results]
-        return operations.encode_multi(errors, b"")
+        return operations.encode_multi(errors)
     out = BytesWriter()
-    for (opcode, _), result in zip(body.ops[start:stop], results, strict=True):
+    for (opcode, _), result in zip(body.ops, results, strict=True):
         shown_as, has_path, has_stat = _RESULTS[opcode]
         records.MultiHeader(shown_as, False, 0).write(out)
         if has_path:
@@ -98,6 +98,7 @@ def multi_results(body: object, applied: Applied, start: int, stop: int) -> byte
         if has_stat:
             assert result.stat is not None
             out.write(result.stat)
+    out.write(operations.MULTI_END)
     return out.getvalue()
 
 

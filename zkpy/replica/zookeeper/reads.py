@@ -8,11 +8,11 @@ Reads that may be long are generators, which pause when they have used up `Reads
 must be the same when they go on: `LongReads.read_more` sees to that.
 """
 
-from collections.abc import Iterator
 from struct import Struct
 from typing import Final, Protocol
 
 from zkpy.base.errors import ZkError
+from zkpy.base.steps import Steps
 from zkpy.replica.zookeeper.links import Body, body_of, size_of
 from zkpy.replica.zookeeper.watches import ALL, Firing, Kind, WatchTable
 from zkpy.state import paths
@@ -33,10 +33,7 @@ MULTI_READ_BYTES_MAX: Final = 4 * 1024 * 1024
 LISTS_BYTES_MAX: Final = 32 * 1024 * 1024
 """Total bytes of the long replies to getChildren that are kept for other clients."""
 _BYTES_OF_ITEM: Final = 256
-"""So many bytes of names take about as long as an item of a multiRead."""
-
-Parts = Iterator[Body | None]
-"""None for each pause, then the body of the reply."""
+"""This many bytes of names take about as long as an item of a multiRead."""
 
 
 class Reader(Protocol):
@@ -128,16 +125,16 @@ class Reads:
 
     def get_all_children_number(
         self, reader: Reader, body: records.GetAllChildrenNumberRequest
-    ) -> Parts:
+    ) -> Steps[Body]:
         self._readable(body.path, reader)
         count = 0
         for work, so_far in self._tree.count_in_parts(body.path):
             count = so_far
             if self._pauses(work):
-                yield None
-        yield _LENGTH.pack(count)
+                yield
+        return _LENGTH.pack(count)
 
-    def get_ephemerals(self, reader: Reader, body: records.GetEphemeralsRequest) -> Parts:
+    def get_ephemerals(self, reader: Reader, body: records.GetEphemeralsRequest) -> Steps[Body]:
         """The session's ephemerals whose path starts with the given text, as in ZooKeeper.
 
         A prefix of blanks alone selects all; otherwise blanks count.
@@ -152,10 +149,10 @@ class Reads:
             count += more
             blocks.append(b"".join(kept))
             if self._pauses(len(block) // _BYTES_OF_ITEM):
-                yield None
-        yield body_of([_LENGTH.pack(count), *blocks])
+                yield
+        return body_of([_LENGTH.pack(count), *blocks])
 
-    def multi_read(self, reader: Reader, body: operations.MultiRequest) -> Parts:
+    def multi_read(self, reader: Reader, body: operations.MultiRequest) -> Steps[Body]:
         """A result or an error for each item; watch flags are ignored."""
         blocks: list[bytes] = []
         items: list[tuple[int, int, bytes]] = []
@@ -169,8 +166,8 @@ class Reads:
             if self._pauses(1 + len(item[2]) // _BYTES_OF_ITEM):
                 blocks.append(operations.encode_multi(items, b""))
                 items = []
-                yield None
-        yield body_of([*blocks, operations.encode_multi(items)])
+                yield
+        return body_of([*blocks, operations.encode_multi(items)])
 
     def _read_item(self, reader: Reader, opcode: int, operation: Record) -> tuple[int, int, bytes]:
         if opcode != _GET_DATA and opcode != _GET_CHILDREN:

@@ -33,8 +33,6 @@ from zkpy.state.apply import Applied, ReplicatedState
 from zkpy.wire import forwarding
 from zkpy.wire.client import Event, Request, encode_reply
 from zkpy.wire.codes import XID_PING, ErrorCode, OpCode
-from zkpy.wire.errors import RemoteProtocolError
-from zkpy.wire.operations import LongRequest
 from zkpy.wire.records import SetWatches, SetWatches2, SyncRequest
 from zkpy.wire.txn import NO_NUMBER, TxnHeader
 
@@ -51,7 +49,7 @@ REQUESTS_AT_ONCE: Final = 500
 """Requests of one connection that are served in one pass, or that wait for one write.  They take 1
 to 3 ms; a single read from a socket may bring 10,000."""
 WRITE_BYTES_PER_PASS: Final = 1024 * 1024
-"""When another write like the last one would exceed so many bytes, further ones wait for the next
+"""When another write like the last one would exceed this many bytes, further ones wait for the next
 pass.  A follower copies each byte five times on its way to the leader."""
 _BARRIERS: Final = (int(OpCode.AUTH), int(OpCode.SASL))
 """Requests that change the identities of a connection.  They wait for the connection's outstanding
@@ -83,12 +81,12 @@ class Requests:
         self._bytes_max = limits.outstanding_bytes_max
         """While outstanding writes have more bytes than this, new requests wait."""
         self._gate_bytes = self._bytes_max
-        """The same; 0 when this pass has taken enough writes; -1 while a transaction is applied in
-        parts: each request is looked at."""
+        """`_bytes_max`, or 0 when this pass has taken enough writes.  So one comparison tells that
+        a request need not wait."""
         self._taken_bytes = 0
-        """Those of the writes since `begin_pass`."""
+        """The bytes of the writes since `begin_pass`."""
         self.long_reads = LongReads(
-            2 * limits.operations_at_once, links, self._reply, self._after_long_read
+            limits.changes_per_pass, links, self._reply, self._after_long_read
         )
         self._links = links
         self._authentication = authentication
@@ -107,8 +105,7 @@ class Requests:
         self._reads = Reads(state, self._events.watches)
         self.long_reads.enter(state, self._reads)
         self.coming = 0
-        """A zxid that is being applied here or waits for that, and that clients may have seen
-        elsewhere."""
+        """In a reader process: the last zxid of its backlog, which other readers may have shown."""
         self._next_read_zxid = 0
         """The next long read begins when this is applied."""
         self._upstream = upstream
@@ -169,13 +166,11 @@ class Requests:
                 return
 
     def is_overloaded(self, link: ClientLink) -> bool:
-        """Whether too many writes are outstanding, or too many requests of this link wait.  A
-        client could send long requests faster than they are decoded, so one of those is enough."""
+        """Whether too many writes are outstanding, or too many requests of this link wait."""
         return (
             len(link.queue) + len(link.held) > self._waiting_max
             or len(self.outstanding) > self._outstanding_max
             or self.outstanding.bytes > self._bytes_max
-            or (len(link.held) > 1 and any(type(each.body) is LongRequest for each in link.held))
         )
 
     def _resume(self, link: ClientLink) -> None:
@@ -212,9 +207,8 @@ class Requests:
         the server, which then stops reading from other clients, too."""
         return bool(link.queue) and len(self.outstanding) >= self._outstanding_max
 
-    # --- while a transaction is applied in parts (see `zkpy.replica.long_txns`)
-
     def _may_pass(self, link: ClientLink, request: Request) -> bool:
+        """Whether a request is served although the gate is closed for the writes of this pass."""
         if self.outstanding.bytes > self._bytes_max:
             return False
         op = OPS.get(request.opcode)
@@ -237,8 +231,8 @@ class Requests:
             self._serve_resting()
 
     def _serve_resting(self) -> None:
-        """Serve held requests, in a new pass, of clients that read their replies.  Thousands may
-        have waited for a long transaction: they take turns."""
+        """Serve held requests, in a new pass, of clients that read their replies.  If thousands
+        of connections wait, they take turns."""
         if self.outstanding.bytes > self._bytes_max:
             return
         resting = list(islice(self.resting.values(), LINKS_PER_PASS))
@@ -267,20 +261,18 @@ class Requests:
     def hold_back(self, link: ClientLink) -> None:
         """The requests that the connection sends from now on wait for `coming`, except pings and
         writes.  They do not wait for later entries, of which there may always be more."""
-        if not self._shows(self.coming):
+        if self.coming > self._state.zxid:
             link.hold([Request(self.coming, _WAIT, None)])
             self.resting[link.id] = link
 
-    def _shows(self, zxid: int) -> bool:
-        """Whether no read can miss that entry.  Those of a half-applied multi's paths wait."""
-        return zxid <= self._state.zxid
-
     def _wait(self, link: ClientLink, request: Request) -> None:
-        """A write goes on, or it would be lost if its client left: its answer comes behind those
-        entries, and later reads wait for that.  Later bytes bring a wait of their own."""
+        """Hold the connection's next request until the zxid of this wait is applied.
+
+        A write does not wait, or it would be lost if its client left.  Its answer comes behind that
+        zxid anyway, and later reads wait for the answer."""
         opcode = link.held[0].opcode if link.held else _WAIT
         is_write = opcode in OPS and OPS[opcode].work is _WRITE
-        if opcode != _WAIT and not is_write and not self._shows(request.xid):
+        if opcode != _WAIT and not is_write and request.xid > self._state.zxid:
             self._put_off(link, request)
 
     # --- long reads
@@ -310,10 +302,8 @@ class Requests:
         if link.must_authenticate and request.opcode not in _BARRIERS and request.opcode != _WAIT:
             self._authentication.refuse(link, request)
             return
-        op, body = OPS.get(request.opcode), request.body
-        if type(body) is LongRequest:
-            self._decode_more(link, request, body)
-        elif op is not None and op.read is not None and not link.queue:
+        op = OPS.get(request.opcode)
+        if op is not None and op.read is not None and not link.queue:
             self._answer_read(link, request, op)
         elif op is not None and op.work is _WRITE:
             self.write(link, request)
@@ -329,14 +319,6 @@ class Requests:
             )
         else:
             self._serve_local(link, request)
-
-    def _decode_more(self, link: ClientLink, request: Request, body: LongRequest) -> None:
-        try:
-            request.body = body.decode_more() or body
-        except RemoteProtocolError as error:
-            self._links.refuse(link, f"{error} ({OpCode(request.opcode).name} request)")
-            return
-        self._put_off(link, request)
 
     def _put_off(self, link: ClientLink, request: Request) -> None:
         """Go on with a request in the next pass."""
@@ -372,7 +354,7 @@ class Requests:
         outstanding = self.outstanding
         number = outstanding.admit_write(link, request)
         self._taken_bytes += request.size
-        if self._taken_bytes + request.size > WRITE_BYTES_PER_PASS and self._gate_bytes > 0:
+        if self._taken_bytes + request.size > WRITE_BYTES_PER_PASS:
             self._gate_bytes = 0
         if self._audit is not None:
             self._audit.begin(number, link, request)
@@ -423,10 +405,7 @@ class Requests:
         self._links.close(link)
 
     def _ping(self, link: ClientLink, request: Request) -> None:
-        """While events of the last zxid have still to be sent, answer with one before it: after a
-        lost connection, some clients ask only for changes since the answer to their last ping."""
-        zxid = self._state.zxid
-        self._links.emit(link, encode_reply(XID_PING, zxid, 0))
+        self._links.emit(link, encode_reply(XID_PING, self._state.zxid, 0))
 
     def _authenticate(self, link: ClientLink, request: Request) -> None:
         self._authentication.take(link, request)
@@ -522,15 +501,14 @@ class Requests:
         elif self._links.reader_links is not None:
             self._links.reader_links.answer(number, message)
 
-    def applied(self, waiting: Waiting, applied: Applied, zxid: int, made: Body | None) -> None:
-        """Answer a write, then the reads that waited for exactly this state.  `made`: the body of
-        the reply, if it was made in parts."""
+    def applied(self, waiting: Waiting, applied: Applied, zxid: int) -> None:
+        """Answer a write, then the reads that waited for exactly this state."""
         link, request, queue = waiting.link, waiting.request, waiting.link.queue
         assert isinstance(link, ClientLink) and queue[0] is waiting
         queue.pop(0)
         link.wrote = True
         if not applied.error:
-            body = made or write_reply(request.opcode, request.body, applied)
+            body = write_reply(request.opcode, request.body, applied)
             self._reply(link, request, zxid, body)
         elif applied.error != _SESSION_MOVED:
             self._links.emit(link, encode_reply(request.xid, zxid, applied.error))

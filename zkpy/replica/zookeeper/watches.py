@@ -31,8 +31,6 @@ Firing = tuple[int, EventType, str]
 
 
 ALL: Final = 1 << 62
-_FEW_PATHS: Final = 32
-"""`spare` looks at the watches of a connection if it has them on so many paths at most."""
 
 
 class Kind(IntEnum):
@@ -102,8 +100,8 @@ class WatchTable:
         """How many pairs there are of a connection and a path that it watches."""
         self.told: dict[EventType, Summary] = {event: Summary() for event in _EVENTS}
         """How many connections got each event; events without a watch are left out."""
-        self._spared: dict[int, None] = {}
-        """See `spare`."""
+        self._flooded: dict[int, dict[int, None]] = {}
+        """The groups of watchers whose events `trigger` has left out, by their `id`."""
 
     def add(self, kind: Kind, path: str, connection: int) -> None:
         watchers = self._tables[kind].get(path)
@@ -211,14 +209,25 @@ class WatchTable:
     def connection_count(self) -> int:
         return len(self._paths)
 
-    def trigger(self, changes: list[Change]) -> list[Firing]:
-        """The events for these changes, in their order; one-shot watches that fire are removed."""
+    def trigger(self, changes: list[Change], events_max: int = ALL) -> list[Firing]:
+        """The events for these changes, in their order; one-shot watches that fire are removed.
+
+        Beyond `events_max`, events are left out: see `take_flooded`."""
         firings: list[Firing] = []
         if self.count:
             for path, before, after in changes:
                 for kinds, event in _what_fires(before, after):
-                    self._fire(firings, kinds, path, event)
+                    if len(firings) < events_max:
+                        self._fire(firings, kinds, path, event)
+                    else:
+                        for watchers in self._watchers_of(kinds, path, event):
+                            self._flooded[id(watchers)] = watchers
         return firings
+
+    def take_flooded(self) -> list[int]:
+        """The connections for which `trigger` has left out events.  They have to be closed."""
+        flooded, self._flooded = self._flooded, {}
+        return list(dict.fromkeys(chain.from_iterable(flooded.values())))
 
     def _fire(
         self, firings: list[Firing], kinds: tuple[Kind, ...], path: str, event: EventType
@@ -242,7 +251,7 @@ class WatchTable:
     def _watchers_of(
         self, kinds: tuple[Kind, ...], path: str, event: EventType
     ) -> list[dict[int, None]]:
-        """Those with a watch of these kinds on `path`, and with a recursive one on it or above."""
+        """The groups of connections that watch `path` by one of `kinds`, or recursively."""
         found: list[dict[int, None]] = []
         for kind in kinds:
             watchers = self._tables[kind].get(path)
@@ -257,8 +266,6 @@ class WatchTable:
                 break
             path = paths.parent(path)
         return found
-
-    # --- changes with many events: see `zkpy.replica.long_txns`
 
     def _clear(self, kind: Kind, path: str) -> None:
         for connection in self._tables[kind].pop(path) or {}:

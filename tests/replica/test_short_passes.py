@@ -1,4 +1,4 @@
-"""Random requests of several clients, with limits so small that most work is done in parts."""
+"""Random requests of several clients, with limits so small that most work takes several passes."""
 
 import itertools
 import random
@@ -20,7 +20,7 @@ PASSES = 250
 
 def draw_limits(rng):
     clock = itertools.count(0, rng.choice([0, STEP_NS]))
-    return {"operations_at_once": rng.choice([1, 2, 3]), "clock_ns": clock.__next__}
+    return {"changes_per_pass": rng.choice([2, 4, 6]), "clock_ns": clock.__next__}
 
 
 def draw_request(rng):
@@ -49,8 +49,6 @@ def act(world, client, sent, rng):
         client.closed = True
     elif chance < 0.13:
         world.replica.choke_client(client.link, rng.random() < 0.5, world.now)
-    elif chance < 0.16 and type(world) is Solo:
-        assert world.replica.state.is_whole
     else:
         request = draw_request(rng)
         sent[client.send(*request)] = request

@@ -1,0 +1,46 @@
+"""The one loop that applies committed entries, in a member's main process and in its readers.
+
+An entry is applied whole.  Its events, its reply and the reads that waited for exactly this state
+follow before the next entry.  The loop pauses only between two entries, when the pass has had its
+time or has made enough changes; a thousand sessions that end together would otherwise delay all
+clients for seconds.
+"""
+
+from abc import abstractmethod
+from collections.abc import Callable
+
+from zkpy.base.effects import Entry
+from zkpy.base.limits import Limits
+from zkpy.base.steps import TimeSlice
+from zkpy.replica.client_server import ClientServer
+
+
+class Applier(ClientServer):
+    """A process that applies entries and serves clients in between."""
+
+    def __init__(self, limits: Limits, clock_ns: Callable[[], int]) -> None:
+        self._time_slice = TimeSlice(clock_ns)
+        self._changes_max = limits.changes_per_pass
+        self._room = self._changes_max
+        """How many changes and events this pass may still make."""
+
+    @abstractmethod
+    def _apply(self, entry: Entry) -> int:
+        """Apply one entry and tell the clients; returns its changes and events, at least 1."""
+
+    def _renew_room(self) -> None:
+        """Call this once in a pass.  All inputs up to the next call share one time slice."""
+        self._room = self._changes_max
+
+    def _apply_some(self, entries: list[Entry], slices: int = 1) -> int:
+        """Apply the first entries, for up to `slices` time slices; returns how many it applied."""
+        if self._room == self._changes_max:
+            self._time_slice.start(slices)
+        done = 0
+        while done < len(entries) and self._room > 0:
+            entry = entries[done]
+            done += 1
+            work = self._apply(entry)
+            is_late = self._time_slice.is_up(work, len(entry.data))
+            self._room = 0 if is_late else self._room - work
+        return done
