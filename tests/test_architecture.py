@@ -106,7 +106,8 @@ MAY_IMPORT = {
         "zkpy.base.effects",
     }
     | {"zkpy.wire", "zkpy.state", "zkpy.zab", "zkpy.replica.snapshots", "zkpy.replica.membership"}
-    | {"zkpy.storage", "zkpy.offline.zookeeper_files", "zkpy.base.crc"},
+    | {"zkpy.storage", "zkpy.offline.zookeeper_files", "zkpy.base.crc"}
+    | {"zkpy.etcd.users", "zkpy.etcd.bolt_format", "zkpy.consul.catalog.registration_paths"},
     "zkpy.server": ALL_BUT_TOP | {"zkpy.offline", "asyncio_dgram", "h11", "httptools", "uvloop"},
     "zkpy.consul.catalog.dns": {"dns", "zkpy.consul", "zkpy.base.hosts"},
     "zkpy.consul.filters": {"re2", "zkpy.consul"},
@@ -132,6 +133,7 @@ MAY_IMPORT = {
         "zkpy.simulator",
         "zkpy.testing",
     }
+    | {"zkpy.etcd.users"}
     | {"zkpy.offline", "zkpy.offline.zookeeper_files", "kazoo", "click"},
     "zkpy.cli.register": {"zkpy.cli", "zkpy.base.hosts", "zkpy.recipes", "kazoo", "click"},
     "zkpy.__main__": {"zkpy.cli"},

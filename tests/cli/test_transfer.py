@@ -15,7 +15,7 @@ from tests.server.processes import LIMIT_S, Members
 from zkpy import config as configs
 from zkpy.base.errors import ConfigError, StorageError
 from zkpy.cli.main import zkpy
-from zkpy.offline import takeover
+from zkpy.offline import keys_file
 from zkpy.offline.migrate import Source, has_data, switch
 from zkpy.offline.zookeeper_files.directory import load
 from zkpy.offline.zookeeper_files.records import StoredEntry, StoredStat, acl_of
@@ -143,7 +143,7 @@ def test_an_import_that_fails_before_it_writes_leaves_no_mark(members, monkeypat
     def refuse(tree):
         raise StorageError("not this one")
 
-    monkeypatch.setattr(takeover, "to_state", refuse)
+    monkeypatch.setattr(keys_file, "to_state", refuse)
     member = members.all[0]
     refused = run("import", member, "--from", str(TESTDATA))
     assert refused.exit_code == 1 and "not this one" in refused.output
@@ -198,7 +198,7 @@ def test_a_server_does_not_start_after_an_unfinished_import(members):
     (member.data / "importing").touch()
     member.start()
     member.until(lambda lines: lines and not lines[-1])
-    assert any("`zkpy import` did not finish" in line for line in member.lines)
+    assert any("`zkpy restore` did not finish" in line for line in member.lines)
     assert member.end() == 1
     assert run("import", member, "--from", str(TESTDATA)).exit_code == 0
     assert not (member.data / "importing").exists()

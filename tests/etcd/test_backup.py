@@ -5,7 +5,7 @@ import struct
 
 import pytest
 
-from zkpy.etcd.backup import StoredLease
+from zkpy.etcd.bolt_format import StoredLease
 from zkpy.wire.etcd import (
     DeleteRangeRequest,
     LeaseGrantRequest,
@@ -64,7 +64,7 @@ def save(scene):
 
 def test_an_empty_server_has_an_empty_file(scene):
     buckets = save(scene)
-    assert [*buckets] == [b"key", b"lease", b"meta"]
+    assert [*buckets] == [b"key", b"lease", b"meta", b"zkpyAuth"]
     assert buckets[b"key"] == buckets[b"lease"] == []
 
 

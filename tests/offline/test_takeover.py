@@ -10,10 +10,9 @@ from tests.offline.zookeeper_files.test_snapshot import sealed, written
 from zkpy.config import parse, read_properties
 from zkpy.offline import bootstrap
 from zkpy.offline.bootstrap import find_time_to_return
-from zkpy.offline.data import open_storage
+from zkpy.offline.data import open_storage, replayed
 from zkpy.offline.migrate import Source
 from zkpy.offline.takeover import Takeover
-from zkpy.offline.transfer import replayed
 from zkpy.offline.zookeeper_files.convert import to_state
 from zkpy.offline.zookeeper_files.log import LogRewritten
 from zkpy.offline.zookeeper_files.records import FILE_VERSION, LOG_MAGIC, FileHeader

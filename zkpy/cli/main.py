@@ -27,6 +27,7 @@ COMMANDS: Final = {
     "reconfig": "zkpy.cli.reconfig",
     "recover": "zkpy.cli.recover",
     "register": "zkpy.cli.register",
+    "restore": "zkpy.cli.restore",
     "run": "zkpy.cli.run",
     "serve": "zkpy.cli.serve",
     "shell": "zkpy.cli.shell",

@@ -1,10 +1,11 @@
-"""`zkpy snapshot DIR|FILE`: prints a snapshot, znode by znode, or as figures.
+"""`zkpy snapshot DIR|FILE`: checks a snapshot or a backup, and prints what it contains.
 
 It writes nothing and takes no lock, so it can run beside a server.  Before the first line it checks
 the whole file, by its checksums and the digest of its state.  Exit code 1: that failed.
 """
 
 import heapq
+import os
 from collections import Counter
 from collections.abc import Iterator
 from typing import Any, Final
@@ -13,15 +14,22 @@ import click
 
 from zkpy.base.zxid import show as show_id
 from zkpy.cli.formatting import quote_data, show_json, show_time
+from zkpy.etcd.users import ROLES, USERS
+from zkpy.offline.backups.sources import Backup, read_backup
+from zkpy.offline.zookeeper_files.directory import VERSION_DIR
 from zkpy.state import znode as zn
 from zkpy.state.apply import ReplicatedState
-from zkpy.state.keys.keyspaces import SPACES
+from zkpy.state.keys.consul_rules import after_prefix, stored_key
+from zkpy.state.keys.keyspace import Keyspace
+from zkpy.state.keys.keyspaces import CONSUL, ETCD, ETCD_AUTH, SPACES
 from zkpy.state.keys.row import Fields as row_fields
 from zkpy.state.keys.row import key_of
 from zkpy.state.keys.table import ALL
 from zkpy.state.snapshot import load
 from zkpy.storage import OsFileSystem
+from zkpy.storage.identity import IDENTITY_NAME
 from zkpy.storage.inspect import find_snapshots, open_snapshot
+from zkpy.storage.snapshots import SNAPSHOT_PREFIX
 from zkpy.wire.records import STAT
 
 TOP: Final = 10
@@ -37,17 +45,58 @@ Fields = dict[str, Any]
 @click.option("--json", "as_json", is_flag=True, help="One JSON object per line.")
 @click.option("--data", "with_data", is_flag=True, help="Show the data of znodes too.")
 @click.option("--stats", is_flag=True, help="Print only counts, sizes and the largest znodes.")
-def snapshot(path: str, as_json: bool, with_data: bool, stats: bool) -> None:
-    """Print the contents of a snapshot.
+@click.option("--list", "lists", is_flag=True, help="Print the contents of a backup, too.")
+def snapshot(path: str, as_json: bool, with_data: bool, stats: bool, lists: bool) -> None:
+    """Check a snapshot or a backup, and print what it contains.
 
-    DIR is a data directory, of which the newest snapshot is read; FILE is one snapshot.
-    Session passwords are never shown.
+    DIR is a data directory, of which the newest snapshot is read. FILE is one snapshot of it, or a
+    backup that `zkpy restore` takes. Of a backup, only a description is printed unless an option
+    asks for more. Session passwords are never shown.
     """
-    name, state = read_state(path)
+    if is_backup(path):
+        backup = read_backup(path)
+        if not (as_json or with_data or stats or lists):
+            click.echo(describe_backup(path, backup))
+            return
+        name, state = path, backup.state
+    else:
+        name, state = read_state(path)
     lines = [summarise(name, state)] if stats else list_all(name, state, with_data)
     show = show_json if as_json else _show_text
     for fields in lines:
         click.echo(show(fields))
+
+
+def is_backup(path: str) -> bool:
+    """Whether the path is neither a data directory nor one of its snapshots."""
+    if os.path.isdir(path):
+        return os.path.isdir(os.path.join(path, VERSION_DIR)) and IDENTITY_NAME not in os.listdir(
+            path
+        )
+    return os.path.exists(path) and not os.path.basename(path).startswith(SNAPSHOT_PREFIX)
+
+
+def describe_backup(path: str, backup: Backup) -> str:
+    state = backup.state
+    etcd, consul, auth = (state.keys.get(space) for space in (ETCD, CONSUL, ETCD_AUTH))
+    taken = "" if backup.taken_ms is None else f", taken at {show_time(backup.taken_ms)}"
+    lines = [f"{path} is {backup.kind}{taken}. It is complete and intact."]
+    if state.zxid:
+        lines.append(f"  ZooKeeper: {state.node_count:,} znodes, at zxid {show_id(state.zxid)}")
+    if ETCD in state.keys.spaces or ETCD_AUTH in state.keys.spaces:
+        lines.append(
+            f"  etcd: {etcd.table.count:,} keys, {len(etcd.leases):,} leases, "
+            f"{_count(auth, USERS):,} users, {_count(auth, ROLES):,} roles, "
+            f"at revision {etcd.revision}"
+        )
+    if CONSUL in state.keys.spaces:
+        keys = _count(consul, stored_key(b""))
+        lines.append(f"  Consul: {keys:,} keys, at index {consul.revision}")
+    return "\n".join([*lines, *[f"Note: {note}." for note in backup.notes]])
+
+
+def _count(keys: Keyspace, prefix: bytes) -> int:
+    return keys.table.number(prefix, after_prefix(prefix))
 
 
 def read_state(path: str) -> tuple[str, ReplicatedState]:

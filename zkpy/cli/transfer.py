@@ -16,10 +16,10 @@ from zkpy.cli.serve import DATA_DIR, load_config
 Command = Callable[..., None]
 NEXT_THERE: Final = """\
 Copy this directory into the empty dataDir of each ZooKeeper server, or restore it to zkpy by
-`zkpy import --without-logs`."""
+`zkpy restore`."""
 
 
-def _without_collector(command: Command) -> Command:
+def without_collector(command: Command) -> Command:
     """Run a command without garbage collection, which would only slow it down."""
 
     @wraps(command)
@@ -46,10 +46,11 @@ def _without_collector(command: Command) -> Command:
 @click.option(
     "--without-logs",
     is_flag=True,
-    help="Import the snapshot alone, for example one made by `zkpy export`.",
+    help="Import the snapshot alone, for example one made by `zkpy export`. Zxids and revisions "
+    "continue above all that clients have seen, as after `zkpy restore`.",
 )
 @click.option("--dry-run", is_flag=True, help="Only read DIR and print what it contains.")
-@_without_collector
+@without_collector
 def import_(
     zoo_cfg: str,
     source: str,
@@ -63,7 +64,14 @@ def import_(
     Stop all its servers first. The data goes into the data directory that ZOO.CFG names, which must
     be empty. DIR is only read. Use that of the server with the greatest epoch; if several have it,
     the one with the greatest last zxid.
+
+    If --from names a file, it is restored as by `zkpy restore`.
     """
+    if os.path.isfile(source):
+        from zkpy.cli.restore import restore_backup
+
+        restore_backup(configs.load(zoo_cfg), source, logs_from=logs_from, dry_run=dry_run)
+        return
     from zkpy.offline.bootstrap import tell_next
     from zkpy.offline.transfer import take_over
     from zkpy.offline.zookeeper_files.directory import load
@@ -76,7 +84,7 @@ def import_(
     click.echo(str(loaded))
     if dry_run:
         return
-    moved = take_over(config, loaded, not end_sessions, os.urandom(16), begun_ms)
+    moved = take_over(config, loaded, not end_sessions, os.urandom(16), begun_ms, without_logs)
     click.echo(f"{moved}.\n{tell_next(config)}")
 
 
@@ -92,14 +100,14 @@ def import_(
     help="Let clients resume the sessions that began in ZooKeeper, or here with "
     "zookeeperPasswords=true. This waits until the server has stopped.",
 )
-@_without_collector
+@without_collector
 def export(zoo_cfg: str | None, data_dir: str | None, target: str, keep_sessions: bool) -> None:
     """Write the data as a snapshot of Apache ZooKeeper.
 
     ZooKeeper 3.5 to 3.9 starts from it. Without --keep-sessions, all sessions end, and their
     ephemeral znodes with them.
 
-    Beside a running server, this makes a backup, which `zkpy import --without-logs` reads.
+    Beside a running server, this makes a backup, which `zkpy restore` reads.
     """
     from zkpy.offline.transfer import hand_over
 

@@ -1,7 +1,9 @@
 """All keys as a database file of etcd, which `etcdctl snapshot save` asks for.
 
-`etcdutl snapshot restore` makes an etcd of it.  The file has the present keys and leases, as after
-a compaction of all history, but no users: etcd could not check their passwords.
+The file has the present keys and leases, as after a compaction of all history.  It has nothing of
+the other protocols, to which etcd's root user has no right.  `zkpy restore` takes it with its users
+and roles.  `etcdutl snapshot restore` makes an etcd of it without them: etcd could not check their
+passwords, so they are in a bucket that it ignores.
 
 It is a file of bbolt, in pages of 4 KiB.  A page with a longer entry continues in the next ones.
 
@@ -24,32 +26,37 @@ from typing import Final, NamedTuple, TypeAlias
 
 from zkpy.base.steps import batched
 from zkpy.etcd.api import EtcdService
+from zkpy.etcd.bolt_format import (
+    BRANCH,
+    BUCKET,
+    CHILD,
+    DESCRIBED,
+    DESCRIPTION,
+    ENTRY,
+    FREE,
+    LEAF,
+    MAGIC,
+    PAGE,
+    REVISION,
+    ZKPY_AUTH,
+    StoredLease,
+    fnv,
+)
 from zkpy.etcd.calls import Call, Job, Procedure
-from zkpy.state.keys.keyspaces import ETCD
+from zkpy.etcd.users import lasting_entries
+from zkpy.state.keys.keyspaces import ETCD, ETCD_AUTH
 from zkpy.state.keys.lease import Lease
 from zkpy.state.keys.row import MODIFIED, number_of
 from zkpy.wire.etcd import RangeRequest
 from zkpy.wire.etcd_admin import SnapshotRequest, SnapshotResponse
-from zkpy.wire.protobuf_message import Field, Message
 
 PAGE_BYTES: Final = 4096
 PART_BYTES: Final = 1 << 18
-"""About so many are sent at once."""
+"""The size of one message, roughly."""
 
-_PAGE: Final = struct.Struct("<QHHI")
-"""Its number, its kind, how many entries it has, and in how many more pages it continues."""
-_BRANCH, _LEAF, _DESCRIPTION, _FREE = 1, 2, 4, 16
-_ENTRY: Final = struct.Struct("<IIII")
-"""1 for a bucket; the way from here to the key; the sizes of the key and of the value behind it."""
-_CHILD: Final = struct.Struct("<IIQ")
-"""The way from here to the first key of another page; its size; the number of that page."""
-_BUCKET: Final = struct.Struct("<QQ")
-"""The page at the top of its tree, and a counter that etcd does not use."""
-_DESCRIBED: Final = struct.Struct("<IIIIQQQQQ")
-_MAGIC: Final = 0xED0CDAED
 _VERSION: Final = 2
 _BUCKETS: Final = 3
-_REVISION: Final = struct.Struct(">qcq")
+"""The page that lists the buckets."""
 _NUMBER: Final = struct.Struct(">q")
 
 _Entries: TypeAlias = Callable[[], Iterable[tuple[bytes, bytes]]]
@@ -60,7 +67,8 @@ def save(api: EtcdService, call: Call, request: SnapshotRequest) -> Procedure:
     """Send the file, then its SHA-256, which `etcdctl` writes behind it."""
     yield api.read(call, RangeRequest(key=b"\0"))  # then all acknowledged writes are there
     keys = api.keys.keyspace(ETCD)
-    make = partial(DatabaseFile, keys.revision, keys.table.copy(), keys.leases.copy())
+    users = lasting_entries(api.keys.keyspace(ETCD_AUTH).table)
+    make = partial(DatabaseFile, keys.revision, keys.table.copy(), keys.leases.copy(), users)
     file: DatabaseFile = yield Job(make)
     remaining, checksum = file.size, hashlib.sha256()
     while remaining:
@@ -74,20 +82,21 @@ def save(api: EtcdService, call: Call, request: SnapshotRequest) -> Procedure:
     return None
 
 
-class StoredLease(Message):
-    ID: Field[int, 1] = 0
-    TTL: Field[int, 2] = 0
-
-
 class DatabaseFile:
     """Reads the file, from its beginning on."""
 
-    def __init__(self, revision: int, blocks: list[list[bytes]], leases: dict[int, Lease]) -> None:
-        """`blocks` of rows and `leases` are in any order."""
+    def __init__(
+        self,
+        revision: int,
+        blocks: list[list[bytes]],
+        leases: dict[int, Lease],
+        users: dict[bytes, bytes],
+    ) -> None:
+        """`blocks` of rows and `leases` are in any order.  `users` are in order of keys."""
         # Parts are sorted, and then joined, so that other threads need not wait.
         parts = [sorted(block, key=_revision_of) for block in blocks]
         rows = [*heapq.merge(*parts, key=_revision_of)]
-        compacted = _REVISION.pack(revision, b"_", 0)
+        compacted = REVISION.pack(revision, b"_", 0)
         about = {b"finishedCompactRev": compacted, b"scheduledCompactRev": compacted}
         runs = [sorted(run) for run in batched(leases.items())]
         terms = {
@@ -100,6 +109,7 @@ class DatabaseFile:
             (b"key", partial(_by_revision, rows)),
             (b"lease", terms.items),
             (b"meta", about.items),
+            (ZKPY_AUTH, users.items),
         ):
             trees[name] = _Tree(entries, end)
             end = trees[name].end
@@ -127,7 +137,7 @@ def _by_revision(rows: list[bytes]) -> Iterator[tuple[bytes, bytes]]:
         revision = _revision_of(row)
         number = number + 1 if revision == last else 0
         last = revision
-        yield _REVISION.pack(revision, b"_", number), row
+        yield REVISION.pack(revision, b"_", number), row
 
 
 class _Page(NamedTuple):
@@ -146,12 +156,12 @@ class _Page(NamedTuple):
 def _share_out(sizes: Iterable[tuple[bytes, int]], number: int) -> list[_Page]:
     """Pages from this number on, for entries with these keys and sizes."""
     pages: list[_Page] = []
-    first, entries, size = b"", 0, _PAGE.size
+    first, entries, size = b"", 0, PAGE.size
     for key, more in sizes:
         if entries and size + more > PAGE_BYTES:
             pages.append(_Page(number, first, entries, size))
             number = pages[-1].end
-            entries, size = 0, _PAGE.size
+            entries, size = 0, PAGE.size
         if not entries:
             first = key
         entries += 1
@@ -164,17 +174,17 @@ class _Tree:
 
     def __init__(self, entries: _Entries, start: int) -> None:
         self._entries = entries
-        sizes = ((key, _ENTRY.size + len(key) + len(value)) for key, value in entries())
+        sizes = ((key, ENTRY.size + len(key) + len(value)) for key, value in entries())
         self._levels = [_share_out(sizes, start)]
         while len(self._levels[-1]) > 1:
             below = self._levels[-1]
-            sizes = ((page.first, _CHILD.size + len(page.first)) for page in below)
+            sizes = ((page.first, CHILD.size + len(page.first)) for page in below)
             self._levels.append(_share_out(sizes, below[-1].end))
         (self._top,) = self._levels[-1]
         self.end = self._top.end
 
     def describe(self) -> bytes:
-        return _BUCKET.pack(self._top.number, 0)
+        return BUCKET.pack(self._top.number, 0)
 
     def encode(self) -> Iterator[bytes]:
         entries = iter(self._entries())
@@ -188,42 +198,34 @@ class _Tree:
 
 def _encode_all(trees: dict[bytes, _Tree], end: int) -> Iterator[bytes]:
     for number in (0, 1):
-        about = _DESCRIBED.pack(_MAGIC, _VERSION, PAGE_BYTES, 0, _BUCKETS, 0, 2, end, number)
-        yield _encode_page(number, _DESCRIPTION, 0, about + struct.pack("<Q", _fnv(about)))
-    yield _encode_page(2, _FREE, 0, b"")
+        about = DESCRIBED.pack(MAGIC, _VERSION, PAGE_BYTES, 0, _BUCKETS, 0, 2, end, number)
+        yield _encode_page(number, DESCRIPTION, 0, about + struct.pack("<Q", fnv(about)))
+    yield _encode_page(2, FREE, 0, b"")
     buckets = [(name, tree.describe()) for name, tree in trees.items()]
     yield _encode_leaf(_BUCKETS, buckets, kind=1)
     for tree in trees.values():
         yield from tree.encode()
 
 
-def _fnv(data: bytes) -> int:
-    """The hash FNV-1a, of 64 bits."""
-    found = 0xCBF29CE484222325
-    for byte in data:
-        found = (found ^ byte) * 0x100000001B3 % (1 << 64)
-    return found
-
-
 def _encode_leaf(number: int, entries: list[tuple[bytes, bytes]], kind: int = 0) -> bytes:
     heads, data = bytearray(), bytearray()
     for key, value in entries:
-        way = _ENTRY.size * len(entries) - len(heads) + len(data)
-        heads += _ENTRY.pack(kind, way, len(key), len(value))
+        way = ENTRY.size * len(entries) - len(heads) + len(data)
+        heads += ENTRY.pack(kind, way, len(key), len(value))
         data += key + value
-    return _encode_page(number, _LEAF, len(entries), heads + data)
+    return _encode_page(number, LEAF, len(entries), heads + data)
 
 
 def _encode_branch(number: int, children: list[_Page]) -> bytes:
     heads, data = bytearray(), bytearray()
     for child in children:
-        way = _CHILD.size * len(children) - len(heads) + len(data)
-        heads += _CHILD.pack(way, len(child.first), child.number)
+        way = CHILD.size * len(children) - len(heads) + len(data)
+        heads += CHILD.pack(way, len(child.first), child.number)
         data += child.first
-    return _encode_page(number, _BRANCH, len(children), heads + data)
+    return _encode_page(number, BRANCH, len(children), heads + data)
 
 
 def _encode_page(number: int, kind: int, entries: int, data: bytes | bytearray) -> bytes:
-    pages = -(-(_PAGE.size + len(data)) // PAGE_BYTES)
-    head = _PAGE.pack(number, kind, entries, pages - 1)
+    pages = -(-(PAGE.size + len(data)) // PAGE_BYTES)
+    head = PAGE.pack(number, kind, entries, pages - 1)
     return head + data.ljust(pages * PAGE_BYTES - len(head), b"\0")

@@ -77,6 +77,13 @@ def is_password_of(user: StoredUser, password: str) -> bool:
         return False
 
 
+def lasting_entries(rows: SortedRows) -> dict[bytes, bytes]:
+    """The keys and values that a backup keeps: the switch, the users and the roles."""
+    kept = (ENABLED, USERS, ROLES)
+    found = rows.between(b"", None, rows.count)
+    return {key_of(row): value_of(row) for row in found if key_of(row).startswith(kept)}
+
+
 class Ranges:
     """Ranges of keys, joined where they touch."""
 

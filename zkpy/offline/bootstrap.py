@@ -36,8 +36,8 @@ SEED: Final = "seed"
 FRESH: Final = "has not served yet\n"
 """The content of `SEED` until then."""
 IMPORTING: Final = "importing"
-"""This file exists while `zkpy import` fills a directory.  Without it, a server with an unfinished
-import would look empty, and could create an ensemble without the data."""
+"""This file exists while an import or a restore fills a directory.  Without it, a server with
+unfinished data would look empty, and could create an ensemble without the data."""
 MOVED: Final = "moved"
 """This file exists from an import to the first start after it.  It has the time when ZooKeeper
 stopped, in ms since 1970, since which the clients wait."""

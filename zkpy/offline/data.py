@@ -6,11 +6,14 @@ import time
 from collections.abc import Callable
 from typing import Final, TypeAlias
 
-from zkpy.base.effects import Recovered
+from zkpy.base.effects import EntryKind, Recovered
 from zkpy.base.errors import ConfigError, MissingError
 from zkpy.config import Config
 from zkpy.replica.membership import founding_set
+from zkpy.replica.snapshots import load_state
+from zkpy.state.apply import ReplicatedState
 from zkpy.storage import OsFileSystem, Storage, StorageOptions
+from zkpy.wire import txn as txns
 from zkpy.zab.quorum import Members, Voter, VoterSet
 
 SERVER_ID: Final = 1
@@ -87,3 +90,14 @@ def propose_voters(config: Config, server_id: int) -> VoterSet:
     if not config.servers:
         return VoterSet(Members({server_id: Voter()}))
     return founding_set(config.membership, time.time_ns() // 1_000_000)
+
+
+def replayed(recovered: Recovered) -> ReplicatedState:
+    """The state after the last entry of the log, even if that may not be committed."""
+    state = load_state(recovered)
+    for entry in recovered.entries:
+        if entry.kind == EntryKind.TXN:
+            state.apply(entry.zxid, *txns.decode(entry.data))
+        else:  # `/zookeeper/config` is not exported
+            state.apply_other(entry.zxid)
+    return state

@@ -2,7 +2,8 @@
 
     "zkpK" | per chunk of `state.keys.snapshot`: I length, I CRC-32, the chunk | I 0
 
-There is none where no client has stored keys.  ZooKeeper ignores it; `zkpy import` reads it.
+There is none where no client has stored keys.  ZooKeeper ignores the file, and `zkpy import` reads
+it.  The header of the snapshot says whether the file belongs to the export, so its loss is noticed.
 """
 
 import os
@@ -12,6 +13,9 @@ from typing import Final
 
 from zkpy.base.crc import crc32
 from zkpy.base.errors import CorruptionError
+from zkpy.offline.zookeeper_files.convert import to_state
+from zkpy.offline.zookeeper_files.directory import Loaded
+from zkpy.state.apply import ReplicatedState
 from zkpy.state.keys.keyspace import Keyspace
 from zkpy.state.keys.snapshot import KeysReader, KeysWriter
 
@@ -29,6 +33,18 @@ def pack(spaces: dict[int, Keyspace]) -> Iterator[bytes]:
     while (chunk := writer.next_chunk(_CHUNK_ROWS)) is not None:
         yield _HEAD.pack(len(chunk), crc32(chunk)) + chunk
     yield _END
+
+
+def state_of(loaded: Loaded) -> ReplicatedState:
+    """Return the state of a loaded tree, with the keys that were exported beside it."""
+    if loaded.tree.has_keys and not os.path.exists(os.path.join(loaded.directory, NAME)):
+        raise CorruptionError(
+            f"{loaded.directory}: the export is incomplete: its file `{NAME}` is missing, which "
+            "has the data of etcd's and Consul's clients"
+        )
+    state = to_state(loaded.tree)
+    state.restore_keys(read(loaded.directory))
+    return state
 
 
 def read(directory: str) -> dict[int, Keyspace]:

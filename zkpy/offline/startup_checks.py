@@ -28,8 +28,8 @@ def check_data(config: Config, recovered: Recovered, free: int | None) -> None:
     refuse_without_room(config, recovered, free)
     if recovered.identity is None and has_mark(config, IMPORTING):
         raise ConfigError(
-            f"{config.data_dir}: `zkpy import` did not finish; run it again (or remove the file "
-            f"{IMPORTING} to start an empty server)"
+            f"{config.data_dir}: `zkpy import` or `zkpy restore` did not finish; run it again (or "
+            f"remove the file {IMPORTING} to start an empty server)"
         )
 
 

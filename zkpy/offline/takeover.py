@@ -31,11 +31,10 @@ from zkpy.base.effects import (
     chain_next,
 )
 from zkpy.base.errors import StorageError
-from zkpy.base.zxid import show
+from zkpy.base.zxid import epoch_of, show
 from zkpy.config import Config
 from zkpy.offline import bootstrap, keys_file
 from zkpy.offline.data import find_server_id, open_storage, propose_voters
-from zkpy.offline.zookeeper_files.convert import to_state
 from zkpy.offline.zookeeper_files.directory import Loaded
 from zkpy.offline.zookeeper_files.log import LogRewritten
 from zkpy.offline.zookeeper_files.records import LogHeader
@@ -71,7 +70,9 @@ class Takeover:
         try:
             if recovered.identity is not None or recovered.suspect is not None:
                 what = bootstrap.describe(recovered)
-                raise StorageError(f"{config.data_dir}: {what}; nothing was changed")
+                raise StorageError(
+                    f"{config.data_dir}: {what}; nothing was changed. Move that data away first"
+                )
             server_id = find_server_id(config, recovered)
             bootstrap.narrow(config, server_id)  # ConfigError now, not when clients wait
             return cls(config, server_id, storage)
@@ -81,10 +82,18 @@ class Takeover:
 
     def copy(self, loaded: Loaded, keep_sessions: bool = True) -> None:
         """Write the loaded tree, in place of an earlier copy."""
+        self.write_state(self.convert(loaded, keep_sessions))
+
+    def convert(self, loaded: Loaded, keep_sessions: bool) -> ReplicatedState:
+        """Return the state of the loaded tree, whose log `follow` reads from now on."""
         self.ended = loaded.tree.end_sessions(keep_sessions)
-        self.state = state = to_state(loaded.tree)
-        state.restore_keys(keys_file.read(loaded.directory))
         self._loaded = loaded
+        return keys_file.state_of(loaded)
+
+    def write_state(self, state: ReplicatedState) -> None:
+        """Write the state as the first snapshot.  No server starts from it while the directory has
+        the mark `IMPORTING`."""
+        self.state = state
         # Not the chain of an empty log: two imports must not look like one history.
         digest = state.digest.to_bytes(8, "big")
         self._chain = chain_next(CHAIN_START, state.zxid, int(EntryKind.TXN), digest)
@@ -135,17 +144,22 @@ class Takeover:
 
         ZooKeeper stopped at `stopped_ms` (since 1970)."""
         assert self._loaded is not None, "there is a copy"
-        config, server_id = self.config, self.server_id
-        voters = propose_voters(bootstrap.narrow(config, server_id), server_id).encode()
-        epoch = self._loaded.read_epoch()
-        identity = Identity(cluster_id, server_id, False, epoch, voters, voters, GENERATION)
-        self._execute(WriteIdentity(identity))
+        config, state = self.config, self.state
+        epoch = max(self._loaded.read_epoch(), epoch_of(state.zxid))
+        identity = self.write_identity(cluster_id, epoch)
         bootstrap.mark(config, bootstrap.MOVED, str(stopped_ms))
         bootstrap.unmark(config, bootstrap.IMPORTING)
-        state = self.state
         return Recovered(
             identity, state.zxid, self._chain, (), state.digest, committed=state.zxid, state=state
         )
+
+    def write_identity(self, cluster_id: bytes, epoch: int) -> Identity:
+        """Make this server the only voter of a new ensemble, whose next epoch is above `epoch`."""
+        server_id = self.server_id
+        voters = propose_voters(bootstrap.narrow(self.config, server_id), server_id).encode()
+        identity = Identity(cluster_id, server_id, False, epoch, voters, voters, GENERATION)
+        self._execute(WriteIdentity(identity))
+        return identity
 
     def _execute(self, step: DiskStep) -> None:
         self._steps += 1

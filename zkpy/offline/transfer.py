@@ -12,24 +12,22 @@ from typing import Final
 
 import attrs
 
-from zkpy.base.effects import EntryKind, Recovered
 from zkpy.base.errors import InUseError, StorageError
 from zkpy.base.zxid import epoch_of, show
 from zkpy.config import Config
 from zkpy.offline import keys_file
+from zkpy.offline.backups.advance import advance
+from zkpy.offline.data import replayed
 from zkpy.offline.recover import Data, open_data
 from zkpy.offline.takeover import Takeover
 from zkpy.offline.zookeeper_files.convert import from_state
 from zkpy.offline.zookeeper_files.directory import VERSION_DIR, Loaded
 from zkpy.offline.zookeeper_files.snapshot import write_snapshot
 from zkpy.offline.zookeeper_files.tree import Tree
-from zkpy.replica.snapshots import load_state
-from zkpy.state.apply import ReplicatedState
 from zkpy.state.keys.keyspaces import Keyspaces
 from zkpy.storage import OsFileSystem
 from zkpy.storage.fs import TEMP_SUFFIX, join, make_dirs, parent, remove_tree, write_new
 from zkpy.storage.inspect import read_running
-from zkpy.wire import txn as txns
 
 LOST_ADVICE: Final = "they began here without zookeeperPasswords=true"
 LOOK_S: Final = 0.05
@@ -76,16 +74,26 @@ class Moved:
 
 
 def take_over(
-    config: Config, loaded: Loaded, keep_sessions: bool, cluster_id: bytes, stopped_ms: int
+    config: Config,
+    loaded: Loaded,
+    keep_sessions: bool,
+    cluster_id: bytes,
+    stopped_ms: int,
+    is_backup: bool = False,
 ) -> Moved:
-    """Write the loaded tree into the data directory; StorageError if there is data already."""
+    """Write the loaded tree into the data directory; StorageError if there is data already.
+
+    With `is_backup`, clients may have seen later data than this, so all numbers are raised."""
     target = Takeover.begin(config)
     with closing(target.storage):
-        target.copy(loaded, keep_sessions)
+        state = target.convert(loaded, keep_sessions)
+        zxid = state.zxid
+        if is_backup:
+            advance(state, stopped_ms, promised_epoch=loaded.epoch, keep_sessions=True)
+        target.write_state(state)
         target.finish(cluster_id, stopped_ms)
-    state = target.state
     return Moved(
-        state.zxid,
+        zxid,
         state.node_count,
         len(state.sessions),
         target.ended,
@@ -123,6 +131,7 @@ def hand_over(
         state = replayed(data.recovered)
         znodes = state.node_count
         tree = from_state(state, keep_sessions)
+        tree.has_keys = state.keys.in_use
         for session, timeout_ms in tree.sessions.items():
             tree.sessions[session] = max(timeout_ms, RETURN_MS)
         epoch = max(data.identity.accepted_epoch, epoch_of(state.zxid))
@@ -181,14 +190,3 @@ def _write_directory(place: str, tree: Tree, epoch: int, keys: Keyspaces) -> Non
     fs.sync_dir(made)
     fs.rename(made, place)
     fs.sync_dir(parent(place))
-
-
-def replayed(recovered: Recovered) -> ReplicatedState:
-    """The state after the last entry of the log, even if that may not be committed."""
-    state = load_state(recovered)
-    for entry in recovered.entries:
-        if entry.kind == EntryKind.TXN:
-            state.apply(entry.zxid, *txns.decode(entry.data))
-        else:  # `/zookeeper/config` is not exported
-            state.apply_other(entry.zxid)
-    return state

@@ -38,6 +38,7 @@ from zkpy.state import acl as acls_of
 from zkpy.state import paths
 from zkpy.state.acl import AclList
 from zkpy.state.apply import ReplicatedState
+from zkpy.state.digest import MASK, term_of_session
 from zkpy.state.keys.snapshot import (
     KIND_HISTORY,
     KIND_KEYSPACE,
@@ -73,15 +74,20 @@ _KIND_NODES: Final = 4
 class SnapshotWriter:
     """The snapshot of a state as it was when this was made.
 
-    Ask for chunks until there are no more, or `give_up`.
+    Ask for chunks until there are no more, or `give_up`.  A backup is made without the sessions.
     """
 
-    def __init__(self, state: ReplicatedState) -> None:
+    def __init__(self, state: ReplicatedState, with_sessions: bool = True) -> None:
         tree = state.tree
         self.zxid: int = state.zxid
         self.digest: int = state.digest
         self.nodes: int = len(tree.nodes)
         sessions = state.sessions.copy()
+        if not with_sessions:
+            for number, session in sessions.items():
+                self.digest -= term_of_session(number, session.timeout_ms, session.password)
+            self.digest &= MASK
+            sessions = SessionTable()
         acls, owners, nodes = tree.acls.copy(), tree.owners.copy(), tree.nodes.copy()
         self._copies: list[Copy[Any]] = [acls, owners, nodes]
         # Generator functions, because mypyc turns generator expressions into lists.

@@ -32,6 +32,8 @@ from zkpy.wire.records import ACL, OPEN_ACL
 
 OPEN_ACL_NUMBER: Final = -1
 """The number of the open ACL, which is not stored."""
+WITH_KEYS: Final = int.from_bytes(b"zkpykeys", "big")
+"""The `dbid` in the header of a tree that `has_keys`.  ZooKeeper writes -1, and never reads it."""
 
 _COUNT: Final = struct.Struct(">i")
 _SEAL: Final = struct.Struct(">qi1s")
@@ -63,6 +65,7 @@ class _Snapshot:
 
     def read(self) -> Tree:
         self.at = check_header(self.data, SNAPSHOT_MAGIC)
+        self.tree.has_keys = FileHeader.decode(self.data, 0, self.at)[0].dbid == WITH_KEYS
         for _ in range(self._count()):
             session, self.at = StoredSession.decode(self.data, self.at, len(self.data))
             self.tree.sessions[session.session] = session.timeout_ms
@@ -137,7 +140,7 @@ def write_snapshot(tree: Tree) -> Iterator[bytes]:
 
 
 def _pieces(tree: Tree) -> Iterator[bytes]:
-    yield FileHeader(SNAPSHOT_MAGIC, FILE_VERSION, -1).encode()
+    yield FileHeader(SNAPSHOT_MAGIC, FILE_VERSION, WITH_KEYS if tree.has_keys else -1).encode()
     yield _COUNT.pack(len(tree.sessions))
     for session, timeout_ms in tree.sessions.items():
         yield StoredSession(session, timeout_ms).encode()

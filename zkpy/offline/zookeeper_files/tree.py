@@ -61,6 +61,8 @@ class Tree:
     """The last zxid of which a fuzzy snapshot may contain changes; 0 if that is not known."""
     logged_digest: int | None = None
     """The logged digest of the tree after the last transaction, if there is one (`digest_of`)."""
+    has_keys: bool = False
+    """Whether it is an export of zkpy that has a file with keys beside it."""
     _ephemerals: dict[int, dict[str, None]] = field(default_factory=dict)
 
     @classmethod

@@ -135,6 +135,16 @@ def _store(keys: Keyspace, key: bytes, entry: Entry, lease: int = 0) -> Entry:
     return _without_value(_entry_of(row))
 
 
+def renumbered(row: bytes, index: int) -> bytes:
+    """The row of an unlocked key after a restore, as if it had been changed at `index`.  Its lock
+    index is a fencing token, so that is raised too, if the key has ever been locked."""
+    fields = Fields(row)
+    value = fields.value
+    flags, lock_index, length = _HEAD.unpack_from(value)
+    head = _HEAD.pack(flags, index if lock_index else 0, length)
+    return pack(key_of(row), fields.created, index, fields.version, head + value[_HEAD.size :], 0)
+
+
 def _without_value(entry: Entry) -> Entry:
     entry.value = b""
     return entry

@@ -1,0 +1,112 @@
+"""Every kind of backup is read whole, or refused with the reason."""
+
+import gzip
+import hashlib
+import io
+import tarfile
+
+import pytest
+
+from tests.offline.backups.states import NOW_MS, PASSWORD, create, filled
+from zkpy.base.errors import StorageError
+from zkpy.etcd.backup import DatabaseFile
+from zkpy.offline.backups import archive
+from zkpy.offline.backups.sources import read_backup
+from zkpy.state.keys.keyspaces import ETCD
+
+
+def own(state):
+    return b"".join(archive.pack(state, NOW_MS))
+
+
+def for_consul(state):
+    data = own(state)
+    return b"".join(archive.pack_for_consul([data], len(data), 1))
+
+
+def for_etcd(state):
+    keys = state.keys.get(ETCD)
+    file = DatabaseFile(keys.revision, keys.table.copy(), keys.leases.copy(), {})
+    data = b"".join(iter(file.read, b""))
+    return data + hashlib.sha256(data).digest()
+
+
+def compressed(state):
+    return gzip.compress(for_etcd(state))
+
+
+KINDS = [own, for_consul, for_etcd, compressed]
+
+
+@pytest.fixture
+def read(tmp_path):
+    def read(data, **options):
+        (tmp_path / "file").write_bytes(data)
+        return read_backup(str(tmp_path / "file"), **options)
+
+    return read
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_the_keys_and_leases_come_back(read, kind):
+    state = filled()
+    before, after = state.keys.get(ETCD), read(kind(state)).state.keys.get(ETCD)
+    assert after.read(b"", None, 9) == before.read(b"", None, 9)
+    assert (after.revision, [*after.leases]) == (before.revision, [*before.leases])
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_file_that_is_cut_short_is_refused(read, kind):
+    data = kind(filled())
+    for size in [*range(32, len(data), max(len(data) // 60, 1)), len(data) - 32, len(data) - 1]:
+        with pytest.raises(StorageError, match="cut short"):
+            read(data[:size])
+
+
+@pytest.mark.parametrize("kind", [own, for_etcd])
+def test_a_changed_byte_is_noticed(read, kind):
+    data = kind(filled())
+    for at in range(0, len(data), max(len(data) // 90, 1)):
+        with pytest.raises(StorageError):
+            read(data[:at] + bytes([data[at] ^ 0x40]) + data[at + 1 :])
+
+
+def test_a_database_without_its_checksum_is_read_on_request(read):
+    data = for_etcd(filled())[:-32]
+    assert read(data, skip_hash_check=True).state.keys.get(ETCD).table.count == 3
+    with pytest.raises(StorageError, match="cut short"):
+        read(data[:-4096], skip_hash_check=True)
+
+
+def test_a_backup_is_of_one_moment_and_has_no_passwords_of_sessions(read):
+    state = filled()
+    nodes, pieces = dict(state.tree.nodes.items()), archive.pack(state, NOW_MS)
+    create(state, "/later")
+    data = b"".join(pieces)
+    assert dict(read(data).state.tree.nodes.items()) == nodes
+    assert PASSWORD not in data
+
+
+def tar_of(name, data):
+    member, out = tarfile.TarInfo(name), io.BytesIO()
+    member.size = len(data)
+    with tarfile.open(fileobj=out, mode="w:gz") as tar:
+        tar.addfile(member, io.BytesIO(data))
+    return out.getvalue()
+
+
+@pytest.mark.parametrize(
+    ("data", "why"),
+    [
+        (b"", "the file is empty"),
+        (b"only the superuser gets a backup\n", "it begins b'only the superuser"),
+        (b"ZKSN\0\0\0\2", "snapshot of Apache ZooKeeper"),
+        (b"PK\3\4", "zip: unpack it first"),
+        (tar_of("state.bin", b"\x81\xa9LastIndex"), "consul kv export"),
+        (tar_of("backup", b"x"), "tar: unpack it first"),
+    ],
+    ids=["empty", "refusal", "zookeeper", "zip", "consul", "tar"],
+)
+def test_another_file_is_named(read, data, why):
+    with pytest.raises(StorageError, match=why):
+        read(data)

@@ -1,0 +1,76 @@
+"""`zkpy restore`: fills an empty data directory with a backup."""
+
+import time
+
+import click
+
+from zkpy.cli.serve import DATA_DIR, load_config
+from zkpy.cli.snapshot import describe_backup
+from zkpy.cli.transfer import without_collector
+from zkpy.config import Config
+
+
+@click.command()
+@click.argument("paths", metavar="[ZOO.CFG] FILE", nargs=-1, required=True)
+@click.option(
+    "--data-dir", metavar="DIR", help=f"The data directory; ./{DATA_DIR} if no file says otherwise."
+)
+@click.option(
+    "--keep-revision",
+    is_flag=True,
+    help="Keep etcd's revision, history and locks, so that watches go on where they were. Use it "
+    "only if nothing was written after the backup.",
+)
+@click.option(
+    "--skip-hash-check",
+    is_flag=True,
+    help="Accept a database of etcd without a checksum, such as member/snap/db of a stopped etcd.",
+)
+@click.option("--logs-from", metavar="DIR", help="For a copy of a dataDir: the copy of its log.")
+def restore(
+    paths: tuple[str, ...],
+    data_dir: str | None,
+    keep_revision: bool,
+    skip_hash_check: bool,
+    logs_from: str | None,
+) -> None:
+    """Restore a backup into an empty data directory.
+
+    FILE comes from `zkpy backup`, `consul snapshot save` or /commands/snapshot of zkpy, or from
+    `etcdctl snapshot save` of zkpy or of etcd 3.4 to 3.6. It may also be the directory of
+    `zkpy export`, or a copy of a data directory.
+
+    Restore on one server only: the other members start empty and copy its data. Zxids, revisions
+    and indexes continue above all that clients have seen. Sessions and locks end.
+    """
+    if len(paths) > 2:
+        raise click.UsageError("name one backup, and at most one zoo.cfg before it")
+    config = load_config(paths[0] if len(paths) == 2 else None, None, data_dir, ())
+    restore_backup(config, paths[-1], keep_revision, skip_hash_check, logs_from)
+
+
+@without_collector
+def restore_backup(
+    config: Config,
+    path: str,
+    keep_revision: bool = False,
+    skip_hash_check: bool = False,
+    logs_from: str | None = None,
+    dry_run: bool = False,
+) -> None:
+    from zkpy.base.zxid import show
+    from zkpy.offline.backups.sources import read_backup
+    from zkpy.offline.bootstrap import tell_next
+    from zkpy.offline.restore import restore
+    from zkpy.state.keys.keyspaces import ETCD
+
+    backup = read_backup(path, keep_revision, skip_hash_check, logs_from)
+    click.echo(describe_backup(path, backup))
+    if dry_run:
+        return
+    restore(config, backup, time.time_ns() // 1_000_000, keep_revision)
+    state = backup.state
+    click.echo(
+        f"Restored into {config.data_dir}. Zxids continue from {show(state.zxid)}, and etcd's "
+        f"revisions from {state.keys.get(ETCD).revision}.\n{tell_next(config)}"
+    )

@@ -1,0 +1,8 @@
+"""Backups: their formats, and what a restore changes in them.
+
+archive.py        zkpy's own backup file, also wrapped as Consul's clients expect it
+bolt.py           reads the database files of etcd
+etcd_snapshot.py  turns such a file into keys, leases, users and roles
+sources.py        finds out what kind of backup a path is, and reads it
+advance.py        raises all numbers that clients can have seen, and ends their sessions
+"""
