@@ -102,6 +102,40 @@ def test_a_lost_identity_file_is_rebuilt_from_the_log(tmp_path, damaged):
             server.end()
 
 
+def test_a_spoiled_end_of_the_log_is_cut_off_only_if_the_operator_accepts_the_loss(tmp_path):
+    server = Member(1, tmp_path, member_ports(1)[0])
+    server.write_files("")
+    serving = partial(is_told, "serving on")
+    server.start()
+    try:
+        server.until(serving)
+        with connected(server) as client:
+            for path in ("/kept", "/lost", "/later"):
+                client.create(path)
+        server.end()
+        (log,) = server.data.glob("gen-*/log.*")
+        with log.open("r+b") as file:
+            file.seek(file.read().index(b"/lost"))
+            file.write(b"\xff" * 4096)
+        spoiled = log.read_bytes()
+        server.start()
+        server.until(lambda lines: lines and not lines[-1])
+        assert server.end() == 1
+        assert f"end of the log by `zkpy recover {server.config}`" in "".join(server.lines)
+        looked = recover(server)
+        assert looked.exit_code == 1 and "may have been acknowledged" in looked.output
+        assert log.read_bytes() == spoiled
+        assert recover(server, "--accept-loss").exit_code == 0
+        assert [copy.read_bytes() for copy in server.data.glob("spoiled-*")] == [spoiled]
+        server.start()
+        server.until(serving)
+        with connected(server) as client:
+            assert sorted(client.get_children("/")) == ["kept", "zookeeper"]
+    finally:
+        if server.child is not None:
+            server.end()
+
+
 def test_recover_takes_a_data_directory_instead_of_zoo_cfg(tmp_path):
     missing = CliRunner().invoke(zkpy, ["recover", "--data-dir", str(tmp_path / "none")])
     assert missing.exit_code == 1 and f"{tmp_path / 'none'}: no such directory" in missing.output

@@ -26,12 +26,18 @@ DONE: Final = "Done: this server is the only voter of a new ensemble."
 def recover(zoo_cfg: str | None, data_dir: str | None, accept_loss: bool) -> None:
     """Let one member continue alone when the majority is lost for good.
 
-    This also rebuilds the file `identity` if it is missing or damaged while the log is whole.
+    This also rebuilds the file `identity` if it is missing or damaged while the log is whole,
+    and cuts off an end of the log that the disk has spoiled.
     No server may run on the data directory.
     """
     from zkpy.offline.bootstrap import tell_next
     from zkpy.offline.recover import Data
     from zkpy.offline.recover import recover as make_sole_voter
+    from zkpy.offline.spoiled_log import SpoiledEnd, cut_spoiled_end
+
+    def confirm_cut(end: SpoiledEnd) -> bool:
+        click.echo(f"{end}\n")
+        return accept_loss
 
     def confirm(data: Data) -> bool:
         click.echo(f"{data}\n")
@@ -40,7 +46,9 @@ def recover(zoo_cfg: str | None, data_dir: str | None, accept_loss: bool) -> Non
         return accept_loss
 
     config = load_config(zoo_cfg, None, data_dir, ())
-    changed = make_sole_voter(config, os.urandom(16), int(time.time() * 1000), confirm)
+    changed = cut_spoiled_end(config, confirm_cut) and make_sole_voter(
+        config, os.urandom(16), int(time.time() * 1000), confirm
+    )
     if not changed:
         click.echo("Nothing was changed; re-run with --accept-loss to proceed.")
         sys.exit(REFUSED)

@@ -5,6 +5,7 @@ bootstrap.py       creating an ensemble
 mounts.py          disks that belong below a directory and are not mounted
 startup_checks.py  starts that are refused
 recover.py         one member goes on alone after the majority is lost for good
+spoiled_log.py     cuts a spoiled end off the log
 takeover.py        fills a directory with ZooKeeper's data, and follows its log
 migrate.py         waits until ZooKeeper has stopped, and takes over
 transfer.py        import from ZooKeeper, and export

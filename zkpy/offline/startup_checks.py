@@ -12,6 +12,7 @@ from zkpy.config import Config
 from zkpy.offline.bootstrap import IMPORTING, has_mark, is_allowed
 from zkpy.offline.data import fit_volume
 from zkpy.offline.mounts import FSTAB, find_unmounted
+from zkpy.offline.spoiled_log import find_spoiled_end
 from zkpy.storage.datadir import generation_name, has_data, has_log
 from zkpy.storage.fs import OsFileSystem, join
 from zkpy.zab.member import recovered_voters
@@ -58,9 +59,11 @@ def refuse_hopeless(config: Config, recovered: Recovered) -> None:
         )
     if recovered.suspect is not None:
         refuse_lost_log(config, recovered.identity)
+        cut = f", or go on without the end of the log by `{recover_command(config)}`"
         raise StorageError(
             f"{config.data_dir}: {recovered.suspect}; acknowledged writes may be missing, and "
             "there is no other server to fetch them from: restore the directory from a backup"
+            + (cut if find_spoiled_end(config) else "")
         )
     if recovered.identity is None and not is_allowed(config):
         raise MissingError(

@@ -56,6 +56,12 @@ class Segment:
     """Damage that a crash cannot cause."""
     _data: bytes = b""
 
+    @property
+    def has_spoiled_end(self) -> bool:
+        """Whether the bytes after `end` are damage that no later batch follows."""
+        later = record.find_batch(self._data, self.end + 1, self.header.salt)
+        return self.torn and self.problem is not None and later is None
+
     def batches(self) -> Iterator[Batch]:
         data, salt = self._data, self.header.salt
         while (header := record.read_batch(data, self.end, salt)) is not None:
