@@ -65,7 +65,7 @@ MAY_IMPORT = {
         "zkpy.base.hosts",
         "zkpy.base.summary",
     }
-    | {"zkpy.base.compiled", "zkpy.base.web", "zkpy.base.zxid"},
+    | {"zkpy.base.compiled", "zkpy.base.web", "zkpy.base.zxid", "zkpy.base.traffic", "zkpy.state"},
     "zkpy.etcd": {
         "zkpy.wire",
         "zkpy.state.keys",
@@ -96,6 +96,7 @@ MAY_IMPORT = {
         "zkpy.admin",
         "zkpy.replica.status",
         "zkpy.consul.catalog.instances",
+        "zkpy.consul.catalog.registration_paths",
     }
     | {"zkpy.formats", "zkpy.base.zxid"},
     "zkpy.offline": {

@@ -30,6 +30,8 @@ OPTIONS = (
     "--disable-dev-shm-usage",
     "--disable-background-networking",
     "--disable-component-update",
+    "--disable-quic",
+    "--disable-sync",
     "--no-first-run",
     "--no-default-browser-check",
     "--hide-scrollbars",

@@ -4,6 +4,7 @@ import json
 from contextlib import asynccontextmanager
 
 from tests.server.inside import serving
+from zkpy.admin.history import History
 from zkpy.admin.web import API
 from zkpy.base.web import Request, Response
 from zkpy.replica.status import Tables
@@ -62,9 +63,8 @@ async def asking(directory, *options):
     """`options` are lines of zoo.cfg."""
     async with serving(directory, *options) as server:
         server.open_http([], Tables(server.core))
-        bytes_max = server.config.limits.frame_bytes_max
         console = Console(
-            server.driver, server._view, "127.0.0.1", StepRunner(server._loop), bytes_max
+            server.driver, server._view, "127.0.0.1", StepRunner(server._loop), History(), None
         )
         try:
             yield Asking(console, server.driver)

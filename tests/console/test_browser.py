@@ -60,7 +60,7 @@ def log_in(page, user, password):
 
 
 def test_the_tree_is_browsed_by_keyboard_and_mouse(page):
-    page.click("Tree")
+    page.click("Keys")
     page.click("config", ROW)
     page.see("/config")
     page.press("ArrowRight")
@@ -110,7 +110,7 @@ def test_markup_and_odd_characters_in_znodes_are_text(page, client):
     page.see(HOSTILE, "invoiceU+202Efdp.exe", "U+0020spaced")
     page.run(f"location.hash = '#/tree/names/' + encodeURIComponent({json.dumps(HOSTILE)})")
     page.wait(f"document.querySelector('pre.data')?.innerText === {json.dumps(HOSTILE)}")
-    assert page.run("document.images.length") == 0
+    assert page.run("document.querySelectorAll('main img').length") == 0
     assert page.run("document.title") != "caught"
 
 

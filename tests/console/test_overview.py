@@ -7,13 +7,13 @@ import attrs
 import pytest
 
 from tests.admin.test_admin import STATUS
+from zkpy.admin.history import COLUMNS, History
 from zkpy.admin.metrics import Metrics
 from zkpy.admin.view import NS_PER_MS, ServerView
 from zkpy.config import parse, read_properties
 from zkpy.console.attention import SYNCS_MIN, Facts, find_notices
 from zkpy.console.members import Answer, find_places, list_members
 from zkpy.console.overview import judge
-from zkpy.console.samples import KEPT_MS, History
 from zkpy.server.http import member_poll
 from zkpy.server.http.member_poll import read_answer
 from zkpy.state.quota import Excess
@@ -195,12 +195,14 @@ def test_certificates_and_quotas_are_named():
 
 def test_rates_are_those_between_two_samples():
     history, view = History(), view_of()
-    assert history.take(view) is None
-    view.metrics.reads.add(3 * NS_PER_MS)
-    view.metrics.reads.add(5 * NS_PER_MS)
+    history.take(view)
+    view.metrics.latency.add(3 * NS_PER_MS)
+    view.metrics.latency.add(5 * NS_PER_MS)
     status = attrs.evolve(view.status, packets_received=30, zxid=ZXID + 6)
-    later = attrs.evolve(view, status=status, wall_ms=NOW_MS + 2000)
-    assert history.take(later) == (NOW_MS + 2000, 10.0, 3.0, 4.0, 0.0, 0.0, 2)
-    history.pause()
-    assert history.take(attrs.evolve(later, wall_ms=NOW_MS + KEPT_MS + 9000)) is None
-    assert not history.samples, "it forgets what is older than the charts"
+    history.take(attrs.evolve(view, status=status, now_ms=view.now_ms + 2000))
+    (sample,) = (dict(zip(COLUMNS, each, strict=True)) for each in history.samples)
+    assert (sample["zookeeper.requests"], sample["changes"]) == (10, 3)
+    assert (sample["zookeeper.latency"], sample["etcd.requests"]) == (4, 0)
+    for seconds in range(5, 4000, 5):
+        history.take(attrs.evolve(view, now_ms=view.now_ms + 1000 * seconds))
+    assert len(history.samples) == 720, "it forgets what is older than the charts"

@@ -3,6 +3,8 @@
 view.py          what commands may read: a `ServerView`
 commands.py      one table: name, four-letter word, function of a `ServerView`
 figures.py       all figures by name, for mntr and Prometheus
+protocols.py     requests, errors and latency of the three protocols
+history.py       the figures of the last hour, for the console
 members.py       answers about the ensemble
 tables.py        answers that may be long: sessions, watches, digests
 fourletter.py    answers of commands as the text ZooKeeper gives

@@ -7,6 +7,7 @@ may hold many requests.
 from dataclasses import dataclass, field, fields
 
 from zkpy.base.summary import Samples, Summary
+from zkpy.base.traffic import Traffic
 
 
 @dataclass(eq=False, slots=True)
@@ -49,6 +50,9 @@ class Metrics:
     packets_received_before: int = 0
     """The core's count at the last `srst`, which is subtracted from later ones."""
     packets_sent_before: int = 0
+    etcd: Traffic = field(default_factory=Traffic)
+    """The calls of etcd's clients.  `srst` is ZooKeeper's command, and does not reset them."""
+    consul: Traffic = field(default_factory=Traffic)
 
     def reset(self, packets_received: int, packets_sent: int) -> None:
         """Start again from zero; the arguments are the core's counts so far."""
@@ -56,7 +60,7 @@ class Metrics:
             figure = getattr(self, each.name)
             if isinstance(figure, int):
                 setattr(self, each.name, 0)
-            else:
+            elif not isinstance(figure, Traffic):
                 figure.reset()
         self.packets_received_before = packets_received
         self.packets_sent_before = packets_sent

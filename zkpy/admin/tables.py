@@ -5,9 +5,14 @@ once per session.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
+from itertools import chain, islice
 from typing import Any
 
 from zkpy.admin.view import Answer, ConnectionView, ServerView, tables_of
+from zkpy.replica.status import Tables
+from zkpy.state.acl import allowed
+from zkpy.state.paths import lineage
+from zkpy.wire.codes import Perm
 
 Rows = Iterator[tuple[Any, Iterable[Any]]]
 """Key and values, made as they are asked for: there may be very many."""
@@ -16,7 +21,7 @@ Rows = Iterator[tuple[Any, Iterable[Any]]]
 def dump_sessions(view: ServerView) -> Answer:
     """The leader knows when a session expires; the other members know its timeout."""
     tables = tables_of(view)
-    owned = ((session, tables.owned_by(session)) for session in tables.owners())
+    owned = ((session, _shown(view, tables.owned_by(session))) for session in tables.owners())
     return {
         "expiry_time_to_session_ids": by_wall_time(view, tables.deadlines()),
         "expiry_time_to_local_session_ids": by_wall_time(view, tables.local_deadlines()),
@@ -24,6 +29,19 @@ def dump_sessions(view: ServerView) -> Answer:
         "session_id_to_ephemeral_paths": ((each, paths) for each, paths in owned if paths),
         "connections": view.connections(),
     }
+
+
+def is_public(tables: Tables, path: str) -> bool:
+    """Whether an anonymous client can find the path by listing children, from the root on."""
+    acls = (tables.tree.acls.get(above) for above in islice(lineage(path), 1, None))
+    return all(acl is None or allowed(acl, Perm.READ, ()) for acl in acls)
+
+
+def _shown(view: ServerView, paths: Iterable[str]) -> Iterable[str]:
+    """The paths that the client may learn of.  The result is false if there are none."""
+    left = filter(view.shows_path, paths)
+    first = next(left, None)
+    return () if first is None else chain([first], left)
 
 
 def expiry_of(view: ServerView, each: ConnectionView) -> int:
@@ -53,12 +71,15 @@ def summarise_watches(view: ServerView) -> Answer:
 def list_watches(view: ServerView) -> Answer:
     tables = tables_of(view)
     found = map(tables.watched_by, tables.watching_links())
-    return {"session_id_to_watched_paths": ((each, paths) for each, paths in found if each)}
+    shown = ((each, filter(view.shows_path, paths)) for each, paths in found if each)
+    return {"session_id_to_watched_paths": shown}
 
 
 def list_watches_by_path(view: ServerView) -> Answer:
     tables = tables_of(view)
-    found = ((path, tables.watchers(path)) for path in tables.watched_paths())
+    found = (
+        (path, tables.watchers(path)) for path in filter(view.shows_path, tables.watched_paths())
+    )
     return {"path_to_session_ids": ((path, sessions) for path, sessions in found if sessions)}
 
 

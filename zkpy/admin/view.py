@@ -87,6 +87,10 @@ class ServerView:
     """Free bytes and size of the volume with the log; 0, 0 if that is not known."""
     expiries: Callable[[], Mapping[str, datetime]] = dict
     """Key store -> when its certificate expires."""
+    count_checks: Callable[[], Mapping[str, int]] = dict
+    """Status -> how many health checks of Consul's catalog have it."""
+    shows_path: Callable[[str], bool] = lambda _: True
+    """Whether the client that asks may learn of this path."""
 
     @property
     def mode(self) -> str:

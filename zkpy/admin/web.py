@@ -11,12 +11,15 @@ There is no authentication, so these rules limit what a request can do:
 
 - A command that changes something needs POST, and its four-letter word in
   `4lw.commands.whitelist`.  It is refused to browsers: any web page can make them send it.
+- A command that lists paths shows what its client could learn at the client port: everything if
+  its four-letter word is allowed there, and otherwise the paths that an anonymous client can find.
 - A request over loopback must name a host that can only be this machine.  Else a web page whose
   own host name points to 127.0.0.1 could read the answers.
 """
 
 import html
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Final
 
 import attrs
@@ -34,8 +37,10 @@ from zkpy.admin.documents import (
     refusal,
 )
 from zkpy.admin.fourletter import is_allowed
-from zkpy.admin.view import ServerView
+from zkpy.admin.tables import is_public
+from zkpy.admin.view import ServerView, tables_of
 from zkpy.base.web import HTML, JSON, Request, Response, is_from_browser, is_own_host, say
+from zkpy.config.reach import ZOOKEEPER, why_out_of_reach
 
 METRICS_PATH: Final = "/metrics"
 CONSOLE: Final = "/console/"
@@ -43,6 +48,7 @@ CONSOLE: Final = "/console/"
 API: Final = f"{CONSOLE}api/"
 OVERHEAD_BYTES: Final = 16 * 1024
 """A request of the page, besides the data that it writes."""
+WORDS_WITH_PATHS: Final = ("dump", "wchc", "wchp")
 CONNECTIONS_MAX: Final = 64
 NAME_SHOWN_MAX: Final = 64
 OTHER_HOST: Final = (
@@ -154,7 +160,27 @@ def _command(request: Request, name: str, pages: Pages, view: Callable[[], Serve
         return _change(request, command, pages, view)
     if request.method == "POST":
         return _refuse(405, command.name, "use GET or HEAD", "GET, HEAD")
+    if command.word in WORDS_WITH_PATHS:
+        return _list_paths(request, command, pages, view())
     return _run(command, view())
+
+
+def _list_paths(request: Request, command: Command, pages: Pages, view: ServerView) -> Response:
+    access = view.config.access
+    why = why_out_of_reach(view.config, ZOOKEEPER, on_loopback=request.on_loopback)
+    if why:
+        return _refuse(403, command.name, why)
+    if is_allowed(command.word, pages.words, read_only_mode=False):
+        return _run(command, view)
+    if access.required_schemes:
+        why = (
+            "this command lists paths, and clients of this server must log in: add "
+            f"{command.word} to 4lw.commands.whitelist to show the paths to everyone"
+        )
+        return _refuse(403, command.name, why)
+    if not access.skip_acl:
+        view = attrs.evolve(view, shows_path=partial(is_public, tables_of(view)))
+    return _run(command, view)
 
 
 def _change(

@@ -12,6 +12,7 @@ long_json.py      reads JSON in short steps
 membership.py     the members of an ensemble as text
 steps.py          the one way to pause long work
 summary.py        statistics of many values
+traffic.py        counts of the requests at one port
 web.py            HTTP requests and answers as data
 zxid.py           transaction ids
 """

@@ -24,6 +24,7 @@ Warnings contain no values, and errors none of secrets.
     log.py             the level and the form of the log
     member_lines.py    server, group and weight lines
     ports.py           whether two uses have one port
+    reach.py           whether a client of the admin server could connect to the other ports
     build.py           settings -> Config
     files.py           the files of a server, and options -> Config
     principals.py      Kerberos principals -> names in ACLs

@@ -4,13 +4,16 @@ No sockets and no tasks here; `zkpy.server.http.console` has them, and `page/` w
 loads.
 
     csrf.py            which requests are from the page itself
-    samples.py         figures over the last minutes
     members.py         the ensemble as one member sees it
     overview.py        the first screen: the verdict, figures, and how they are said
     attention.py       what needs attention, and what to do about it
     tree.py            znodes: read, listed, searched, changed
     znode_purposes.py  locks, elections, services ... recognised by their znodes
     sessions.py        sessions, and what each one holds
+    key_requests.py    the requests about etcd and Consul
+    stores.py          what the browsers of their keys have in common
+    etcd.py            etcd's keys, locks and leases
+    consul.py          Consul's keys, sessions and services
 
 The tree is read and changed as a client outside would (`Client`), so ACLs, versions and quotas hold
 without a rule of their own here.  Only the names of children come straight from the tables: a reply

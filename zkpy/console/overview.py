@@ -12,17 +12,26 @@ import attrs
 import zkpy
 from zkpy.admin.figures import count_descriptors, limit_descriptors, measure_memory
 from zkpy.admin.view import NS_PER_MS, ServerView, tables_of
+from zkpy.config.reach import (
+    CONSUL,
+    ETCD,
+    ZOOKEEPER,
+    admin_entrance,
+    entrances_of,
+    why_out_of_reach,
+)
 from zkpy.console.attention import Facts, Notice, find_notices
 from zkpy.console.members import BAD, CARE, NOTE, WELL, Answer, Member, list_members
-from zkpy.console.samples import Sample
+from zkpy.state.keys import keyspaces
+from zkpy.state.keys.consul_rules import after_prefix, stored_key
 
 
 def describe(
-    view: ServerView, answers: Mapping[int, Answer], settled: int, sample: Sample | None
+    view: ServerView, answers: Mapping[int, Answer], settled: int, sample: list[float] | None
 ) -> dict[str, Any]:
     members = list_members(view, answers, settled)
     free, total = view.volume()
-    quotas = tables_of(view).reached_quotas()
+    quotas = tables_of(view).reached_quotas() if _may_name_paths(view) else []
     facts = Facts(view, members, count_descriptors(), limit_descriptors(), free, total, quotas)
     notices = find_notices(facts)
     return {
@@ -33,8 +42,41 @@ def describe(
         "members": [attrs.asdict(each) for each in members],
         "leadership": None if view.status.standalone else _leadership(view),
         "figures": _figures(facts),
+        "ports": _ports(view),
+        "checks": view.count_checks(),
         "sample": sample,
     }
+
+
+def _may_name_paths(view: ServerView) -> bool:
+    """All pages share the overview, so it names a znode only if all their users could read it."""
+    config, admin = view.config, admin_entrance(view.config)
+    is_local = admin is None or admin.is_local
+    is_closed = why_out_of_reach(config, ZOOKEEPER, on_loopback=is_local)
+    return not (is_closed or config.access.required_schemes)
+
+
+def _ports(view: ServerView) -> list[dict[str, Any]]:
+    """The ports of each protocol that has any, and how much it has stored."""
+    tables, status, first = tables_of(view), view.status, stored_key(b"")
+    etcd, consul = tables.keyspace(keyspaces.ETCD), tables.keyspace(keyspaces.CONSUL)
+    stored = {
+        ZOOKEEPER: (status.znodes, status.sessions + status.local_sessions),
+        ETCD: (etcd.table.count, len(etcd.leases)),
+        CONSUL: (consul.table.number(first, after_prefix(first)), len(consul.leases)),
+    }
+    return [
+        {
+            "protocol": protocol,
+            "keys": keys,
+            "sessions": sessions,
+            "entrances": [
+                {"address": str(each.address), "needs": each.needs} for each in entrances
+            ],
+        }
+        for protocol, (keys, sessions) in stored.items()
+        if (entrances := entrances_of(view.config, protocol))
+    ]
 
 
 def judge(view: ServerView, members: Sequence[Member], notices: Sequence[Notice]) -> dict[str, str]:
@@ -55,8 +97,6 @@ def judge(view: ServerView, members: Sequence[Member], notices: Sequence[Notice]
 
 
 def _server(view: ServerView) -> dict[str, Any]:
-    place = "" if view.config.client is None else view.config.client.host
-    port = view.client_port if view.client_port > 0 else view.secure_port
     return {
         "id": view.status.server_id,
         "alone": view.status.standalone,
@@ -64,7 +104,6 @@ def _server(view: ServerView) -> dict[str, Any]:
         "version": zkpy.__version__,
         "host": socket.gethostname(),
         "uptime_ms": view.uptime_ms,
-        "address": f"{place or socket.gethostname()}:{port}",
     }
 
 

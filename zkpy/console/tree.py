@@ -15,7 +15,8 @@ import attrs
 
 from zkpy.base.errors import ZkError
 from zkpy.base.zxid import show
-from zkpy.console.znode_purposes import Purpose, recognise
+from zkpy.console.znode_purposes import Purpose, find_lock, recognise
+from zkpy.consul.catalog.registration_paths import RECORDS
 from zkpy.replica.status import Tables
 from zkpy.state.lifetimes import TTL_MS_MAX, is_container, is_session, is_ttl
 from zkpy.state.paths import ROOT, SYSTEM_PATHS, lineage, parent, prefix_of
@@ -26,6 +27,7 @@ from zkpy.wire.records import (
     OPEN_ACL,
     CreateRequest,
     DeleteRequest,
+    ExistsRequest,
     GetACLRequest,
     GetDataRequest,
     SetDataRequest,
@@ -79,6 +81,10 @@ REASONS: Final = {
     ErrorCode.BAD_VERSION: (409, "Another client has changed it since you read it."),
     ErrorCode.CONNECTION_LOSS: (503, "This server serves no clients at the moment."),
     ErrorCode.NOT_READ_ONLY: (503, "This server has no quorum: nothing can be changed."),
+    ErrorCode.SESSION_CLOSED_REQUIRE_SASL_AUTH: (
+        401,
+        "This server asks every client for a user: log in.",
+    ),
     ErrorCode.AUTH_FAILED: (403, "This server does not accept digest users."),
     ErrorCode.THROTTLED_OP: (503, "Too many users have this console open."),
     ErrorCode.QUOTA_EXCEEDED: (409, "A quota does not allow that much data."),
@@ -113,6 +119,8 @@ class Reader:
     client: Client
     tables: Tables
     rest: Rest
+    catalog: str | None = None
+    """The znode above the services of Consul's catalog, if this server has one."""
 
     # --- one znode ------------------------------------------------------------------------
 
@@ -152,6 +160,8 @@ class Reader:
         return [_describe_entry(each) for each in found.acl]
 
     async def _recognise(self, path: str, data: bytes) -> dict[str, Any] | None:
+        if self.is_catalogs(path):
+            return None
         names = [*self.names(path)] if self.tables.count_children(path) <= AT_ONCE else []
         found = await recognise(self, path, data, names)
         return None if found is None else attrs.asdict(found)
@@ -170,6 +180,11 @@ class Reader:
 
     def sees(self, path: str) -> bool:
         return self.tables.may_read(self.client.session, path)
+
+    def is_catalogs(self, path: str) -> bool:
+        """Whether the znode belongs to the catalog.  The page of services shows such znodes,
+        because only the catalog knows the health of an instance."""
+        return any(f"{path}/".startswith(f"{top}/") for top in (RECORDS, self.catalog) if top)
 
     def can_reach(self, path: str) -> bool:
         """Whether the user can find the path by listing children, from the root on."""
@@ -243,7 +258,7 @@ class Reader:
 
     async def find_uses(self, below: str) -> dict[str, Any]:
         """What the znodes at `below` and further down are used for."""
-        walk, found = Walk(self, below), list[Purpose]()
+        walk, found = Walk(self, below, self.is_catalogs), list[Purpose]()
         async for path in walk.visit():
             if self.count_children(path) <= AT_ONCE:
                 names = [*self.names(path)]
@@ -258,11 +273,44 @@ class Reader:
             "complete": walk.complete,
         }
 
+    async def list_locks(self, find: str, size: int) -> dict[str, Any]:
+        """Locks and elections with `find` in their path, or in the session of a contender."""
+        await self.client.request(OpCode.EXISTS, ExistsRequest(ROOT, False))  # for a session
+        parents: set[str] = set()
+        for session in self.tables.owners():
+            for path in self.tables.owned_by(session):
+                if find in parent(path) or find in show(session):
+                    parents.add(parent(path))
+                await self.rest()
+        rows: list[dict[str, Any]] = []
+        for path in sorted(parents):
+            await self.rest()
+            if self.is_catalogs(path) or not self.can_reach(path):
+                continue
+            lock = await find_lock(self, path, b"", [*islice(self.names(path), AT_ONCE)])
+            if lock is not None and len(rows) == size:
+                return {"rows": rows, "more": True}
+            rows += [self._describe_lock(lock)] if lock else []
+        return {"rows": rows, "more": False}
+
+    def _describe_lock(self, lock: Purpose) -> dict[str, Any]:
+        _, name, address, first = lock.rows[0]
+        assert isinstance(first, dict)
+        return {
+            "name": lock.path,
+            "holder": f"{name} ({address})" if address else name,
+            "owner": show(self.tables.owner_of(first["path"])),
+            "waiting": len(lock.rows) + lock.more - 1,
+        }
+
 
 class Walk:
     """Visits the znodes that have children, those near the top first, up to a bound."""
 
-    def __init__(self, reader: Reader, below: str) -> None:
+    def __init__(
+        self, reader: Reader, below: str, skips: Callable[[str], bool] = lambda _: False
+    ) -> None:
+        self._skips = skips
         self._reader = reader
         self._below = below
         self.looked = 0
@@ -278,6 +326,8 @@ class Walk:
                 self.complete = False
                 return
             path = pending.popleft()
+            if self._skips(path):
+                continue
             visited += 1
             await self._reader.rest()
             try:
@@ -298,7 +348,7 @@ class Walk:
 
 async def set_data(reader: Reader, path: str, data: object, version: object) -> dict[str, Any]:
     """Replace the data of this version; otherwise the refusal shows the present znode."""
-    request = SetDataRequest(path, await read_data(reader, data), check_version(version))
+    request = SetDataRequest(path, await read_data(reader.rest, data), check_version(version))
     try:
         found = await reader.client.request(OpCode.SET_DATA, request)
     except ZkError as why:
@@ -316,7 +366,9 @@ async def create(reader: Reader, path: str, data: object) -> dict[str, Any]:
         raise refusal_of(ZkError(ErrorCode.NODE_EXISTS))
     above = await reader.client.request(OpCode.GET_ACL, GetACLRequest(parent(path)))
     acl = above.acl if tuple(above.acl) == OPEN_ACL else [ACL(int(Perm.ALL), "auth", "")]
-    request = CreateRequest(path, await read_data(reader, data), acl, int(CreateMode.PERSISTENT))
+    request = CreateRequest(
+        path, await read_data(reader.rest, data), acl, int(CreateMode.PERSISTENT)
+    )
     try:
         await reader.client.request(OpCode.CREATE, request)
     except ZkError as why:
@@ -333,14 +385,14 @@ async def delete(reader: Reader, path: str, version: object) -> dict[str, Any]:
     return {}
 
 
-async def read_data(reader: Reader, data: object) -> bytes:
+async def read_data(rest: Rest, data: object) -> bytes:
     """Decode base64 in a step of its own: a megabyte takes 4 ms, and so does its request."""
-    await reader.rest()
+    await rest()
     try:
         decoded = base64.b64decode(data if isinstance(data, str) else "?", validate=True)
     except binascii.Error:
         raise Refused(400, "The data must be base64.") from None
-    await reader.rest()
+    await rest()
     return decoded
 
 

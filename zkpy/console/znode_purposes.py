@@ -103,9 +103,7 @@ async def _first_rows(
 # --- locks and elections ------------------------------------------------------------------
 
 
-async def _find_lock(
-    source: Source, path: str, data: bytes, names: Sequence[str]
-) -> Purpose | None:
+async def find_lock(source: Source, path: str, data: bytes, names: Sequence[str]) -> Purpose | None:
     family = next((each for each in FAMILIES if any(parse(name, each) for name in names)), None)
     if family is None:
         return None
@@ -359,7 +357,7 @@ async def _judge_partitions(source: Source, topics: str) -> tuple[int, int, int]
 
 _RECOGNISERS: Final[tuple[Recogniser, ...]] = (
     _find_configuration,
-    _find_lock,
+    find_lock,
     _find_queue,
     _find_members,
     _find_kafka,

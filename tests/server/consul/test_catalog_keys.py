@@ -8,10 +8,8 @@ import pytest
 from tests.server.consul.test_catalog import CLOSE, serving
 from tests.server.fakes import until
 from zkpy.consul import sessions
-from zkpy.consul.steps import PIECE_BYTES, finish
-from zkpy.replica.status import Tables
+from zkpy.consul.steps import PIECE_BYTES
 from zkpy.server.consul import keys
-from zkpy.server.consul.console_keys import show_keys
 from zkpy.server.consul.short_connections import Login, send_requests
 from zkpy.state.keys import consul_rules
 from zkpy.state.keys.keyspaces import CONSUL
@@ -221,21 +219,6 @@ async def test_web_pages_change_no_keys(tmp_path):
             assert answer[0] == 403
 
 
-async def test_the_console_shows_who_holds_which_lock(tmp_path):
-    async with serving(tmp_path) as port:
-        session = await create(port, Name="patroni")
-        for key in ("a", "leader"):
-            await put(port, key, key)
-        await put(port, f"leader?acquire={session}", "one")
-        (use,) = finish(show_keys(Tables(port.replica), 0))
-        assert len([*show_keys(Tables(port.replica), 0)]) == 4, "steps: 2 leased keys, 2 rows"
-        assert use["says"] == "1 lock held"
-        assert use["rows"] == [
-            ["leader", '"one"', f"patroni {session} at zkpy"],
-            ["a", '"a"', ""],
-        ]
-
-
 async def test_long_values_are_not_copied_by_the_core_and_leave_in_pieces(tmp_path):
     async with serving(tmp_path) as port:
         for key in "abc":
@@ -252,5 +235,3 @@ async def test_long_values_are_not_copied_by_the_core_and_leave_in_pieces(tmp_pa
         assert (await get(port, "a"))[1] == found[:1]
         _, answer = await port.put("txn", [{"KV": {"Verb": "get", "Key": key}} for key in "abc"])
         assert [each["KV"] for each in answer["Results"]] == found
-        (use,) = finish(show_keys(Tables(port.replica), 0))
-        assert [row[1][:3] for row in use["rows"]] == ['"aa', '"bb', '"cc']

@@ -3,10 +3,12 @@
 
 let login = null;
 let page = null;
+/** The token that etcd has issued for this login. */
+let token = null;
 
 export const user = () => (login ? login[0] : null);
-export const logIn = (name, password) => (login = [name, password]);
-export const logOut = () => (login = null);
+export const logIn = (name, password) => ([login, token] = [[name, password], null]);
+export const logOut = () => ([login, token] = [null, null]);
 
 class Refusal extends Error {
   constructor(status, answer) {
@@ -20,7 +22,7 @@ const send = (name, question, signal) =>
   fetch(`console/api/${name}`, {
     method: "POST",
     headers: { "Content-Type": "application/json" },
-    body: JSON.stringify({ page, login, ...question }),
+    body: JSON.stringify({ page, login, token, ...question }),
     signal,
   });
 
@@ -44,20 +46,23 @@ async function answerTo(name, question) {
   return answer.json();
 }
 
-/** The answer, or a Refusal.  It never comes if another user has logged in or out meanwhile: what
+/** The answer, or a Refusal.  If another user has logged in or out meanwhile, it is a Refusal: what
  *  the last user could read must not appear again. */
-export function ask(name, question = {}) {
+export async function ask(name, question = {}) {
   const asker = login;
-  return new Promise((resolve, reject) => {
-    const only = (act) => (value) => asker === login && act(value);
-    answerTo(name, question).then(only(resolve), only(reject));
-  });
+  const check = () => {
+    if (asker !== login) throw new Refusal(0, { error: "The user has changed." });
+  };
+  const answer = await answerTo(name, question).finally(check);
+  token = answer.token ?? token;
+  return answer;
 }
 
-/** Whether any ACL names this user with this password.  If the server cannot tell, it may. */
+/** Whether an ACL or etcd knows this user with this password.  If the server cannot tell, it may. */
 export async function isKnown(name, password) {
-  const answer = await answerTo("login", { login: [name, password] }).catch(() => ({ known: true }));
-  return answer.known;
+  const given = { login: [name, password], token: null };
+  const { known } = await answerTo("login", given).catch((why) => ({ known: why.status !== 403 }));
+  return known || answerTo("etcd/login", given).then(() => true, () => false);
 }
 
 const SILENCE_MS = 10_000;

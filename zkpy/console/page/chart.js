@@ -1,47 +1,58 @@
-// A small chart of one or two figures over the last minutes.
+// Charts of figures over time, drawn by uPlot.
 
-import { clock, h, number } from "./dom.js";
+import { clock, h } from "./dom.js";
 
-const NS = "http://www.w3.org/2000/svg";
-const WIDTH = 300;
-const HEIGHT = 44;
-const GAP_MS = 10_000;
+const HEIGHT = 150;
+/** A line is broken where the server took no sample for this many seconds. */
+const GAP_S = 20;
 
-function svg(tag, properties, ...children) {
-  const made = document.createElementNS(NS, tag);
-  for (const [name, value] of Object.entries(properties)) made.setAttribute(name, value);
-  made.append(...children);
-  return made;
+/** A canvas needs a colour's value, which depends on the theme. */
+function colourOf(name) {
+  const probe = document.body.appendChild(h("span", { hidden: true }));
+  probe.style.color = `var(--${name})`;
+  const { color } = getComputedStyle(probe);
+  probe.remove();
+  return color;
 }
 
-/** One line; it is broken where no page was open, and so nothing was measured. */
-function trace(samples, column, from, span, most) {
-  let before = -Infinity;
-  return samples
-    .map((sample) => {
-      const x = ((sample[0] - from) / span) * WIDTH;
-      const y = HEIGHT - 2 - (sample[column] / most) * (HEIGHT - 6);
-      const step = sample[0] - before > GAP_MS ? "M" : "L";
-      before = sample[0];
-      return `${step}${x.toFixed(1)} ${y.toFixed(1)}`;
-    })
-    .join("");
-}
+/** `lines` are {column, name, colour}, and `format` writes a value with its unit.  With `sparse`,
+ *  0 means that nothing was measured. */
+export function chart(title, format, lines, sparse = false) {
+  const home = h("div", { role: "img" });
+  const axis = { stroke: colourOf("quiet"), grid: { stroke: colourOf("rule"), width: 1 }, ticks: { show: false }, font: "11px system-ui, sans-serif" };
+  /** The legend has the value under the mouse, and otherwise the last one. */
+  const legend = (plot, value, line, at) => {
+    const chosen = at === null ? plot.data[line]?.at(-1) : value;
+    return chosen == null ? "–" : format(chosen);
+  };
+  const time = (s, step) => clock(s * 1000).slice(-8, step < 60 ? undefined : -3);
+  let span = [0, 1];
+  const plot = new uPlot({
+    width: 300, height: HEIGHT, padding: [8, 16, 0, 0],
+    cursor: { y: false, drag: { x: false }, sync: { key: "charts" } },
+    scales: { x: { range: () => span }, y: { range: (_, low, high) => [0, high > 0 ? high * 1.1 : 1] } },
+    axes: [
+      { ...axis, size: 24, space: 75, values: (_, ticks, __, ___, step) => ticks.map((s) => time(s, step)) },
+      { ...axis, size: 62, space: 28, values: (_, ticks) => ticks.map(format) },
+    ],
+    series: [{}, ...lines.map(({ name, colour }) => ({ label: name, stroke: colourOf(colour), width: 1.6, value: legend, points: { show: false } }))],
+  }, [[], ...lines.map(() => [])], home);
+  const sizes = new ResizeObserver(() => home.clientWidth && plot.setSize({ width: home.clientWidth, height: HEIGHT }));
+  sizes.observe(home);
 
-/** `lines` are [column of the samples, name]. */
-export function chart(title, unit, samples, lines) {
-  const last = samples.at(-1);
-  const top = Math.max(...samples.flatMap((sample) => lines.map(([column]) => sample[column])));
-  const most = top || 1;
-  const from = samples[0][0];
-  const span = Math.max(last[0] - from, 60_000);
-  const said = lines.map(([column, name]) => `${name ? `${name} ` : ""}${number(last[column])}`).join(", ");
-  const words = `${title}: ${said} ${unit}; at most ${number(top)} since ${clock(from)}`;
-  return h("figure", {},
-    h("figcaption", {}, title),
-    h("b", {}, said, " ", h("small", {}, unit)),
-    svg("svg", { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, preserveAspectRatio: "none", role: "img", "aria-label": words },
-      ...lines.map(([column], at) =>
-        svg("path", { class: `trace${at}`, d: trace(samples, column, from, span, most), "vector-effect": "non-scaling-stroke" }))),
-    h("small", {}, `at most ${number(top)}`));
+  return {
+    element: h("figure", {}, h("figcaption", {}, title), home),
+    /** Draw the samples between two times, given in seconds. */
+    draw(samples, from, to) {
+      const rows = samples.filter((each) => each[0] >= from).flatMap((each, at, all) => (each[0] - all[at - 1]?.[0] > GAP_S ? [[each[0] - 1], each] : [each]));
+      const values = ({ column }) => rows.map((each) => (sparse ? each[column] || null : (each[column] ?? null)));
+      span = [from, to];
+      plot.setData([rows.map((each) => each[0]), ...lines.map(values)]);
+      home.ariaLabel = `${title}: ${lines.map((each) => `${each.name} ${format(rows.at(-1)?.[each.column] ?? 0)}`).join(", ")}`;
+    },
+    close() {
+      sizes.disconnect();
+      plot.destroy();
+    },
+  };
 }

@@ -1,15 +1,17 @@
 // The page: one view at a time, chosen by the address, and one stream of news from the server.
 
 import { isKnown, listen, logIn, logOut, user } from "./api.js";
-import { clock, fill, h, SIGNS } from "./dom.js";
+import { clock, fill, h, SIGNS, unescape } from "./dom.js";
 import { dialog } from "./edit.js";
+import * as holders from "./holders.js";
 import * as node from "./node.js";
 import * as overview from "./overview.js";
-import * as sessions from "./sessions.js";
-import * as tree from "./tree.js";
+import * as services from "./services.js";
+import { STORES } from "./stores.js";
+import * as keys from "./tree.js";
 import * as uses from "./uses.js";
 
-const KEPT_MS = 600_000;
+const KEPT_S = 3600;
 const RETRY_MS = 2000;
 /** A browser opens six connections to a server, and each page keeps one. */
 const HIDDEN_MS = 10_000;
@@ -17,54 +19,60 @@ const HIDDEN_MS = 10_000;
 const main = document.getElementById("main");
 const line = document.getElementById("line");
 const login = document.getElementById("login");
-const views = { "": overview, tree, uses, sessions };
-const state = { overview: null, history: [] };
+const views = { overview, keys, services, holders, uses };
+/** The first part of an address -> its view. */
+const ROUTES = new Map(Object.entries({ tree: "keys", etcd: "keys", consul: "keys", services: "services", sessions: "holders", uses: "uses" }));
+/** `stores` are those for which this server has a port. */
+const state = { overview: null, columns: [], history: [], stores: null };
 let view = null;
 
 // --- the view ------------------------------------------------------------------------------
 
+/** An address is `#/view/rest?query`. */
 function route() {
-  const [, name, ...rest] = location.hash.split("/");
-  const wanted = views[name] ?? overview;
-  if (view !== wanted) {
-    view = wanted;
+  const [, first, escaped, query] = location.hash.match(/^#?\/?([^/?]*)\/?([^?]*)\??(.*)/s);
+  const name = ROUTES.get(first) ?? "overview";
+  if (view !== views[name]) {
+    view?.close?.();
+    view = views[name];
     view.open(main);
   }
-  for (const each of document.querySelectorAll("nav a"))
-    each.ariaCurrent = each.hash === `#/${name ? `${name}/` : ""}` ? "page" : null;
-  let path = "/";
+  for (const each of document.querySelectorAll("nav a")) each.ariaCurrent = each.dataset.view === name ? "page" : null;
+  let rest = "";
   try {
-    path = "/" + rest.map(decodeURIComponent).filter(Boolean).join("/");
+    rest = unescape(escaped);
   } catch {
     // A mistyped address: the top is shown.
   }
-  view.show?.(path);
+  view.show?.(rest, new URLSearchParams(query), first);
   view.update?.(state);
+}
+
+/** Draw the view from the beginning. */
+function reopen() {
+  view.close?.();
+  view = null;
+  route();
 }
 
 // --- the news --------------------------------------------------------------------------------
 
 function take(news) {
-  if (news.history) state.history = news.history;
+  if (news.history) [state.columns, state.history] = [news.columns, news.history];
   if (news.overview) {
-    const { at, sample, server, verdict } = news.overview;
-    if (server.mode !== state.overview?.server.mode) changed(null); // reads were refused before
+    const { at, ports, sample, server, verdict } = news.overview;
+    if (state.overview && server.mode !== state.overview.server.mode) view.changed?.(null, null); // reads were refused before
     state.overview = news.overview;
-    if (sample) state.history.push(sample);
-    while (state.history.length && state.history[0][0] < at - KEPT_MS) state.history.shift();
-    const name = server.alone ? `zkpy on ${server.host}` : `server ${server.id}, ${server.mode || "not serving"}`;
-    fill(document.getElementById("name"), name);
+    state.stores = STORES.filter((store) => ports.some((each) => each.protocol === store.title));
+    document.querySelector("nav [data-view=keys]").hash = state.stores[0]?.link(state.stores[0].root) ?? "#/tree/";
+    if (sample && sample[0] !== state.history.at(-1)?.[0]) state.history.push(sample);
+    while (state.history[0]?.[0] < at / 1000 - KEPT_S) state.history.shift();
+    fill(document.getElementById("name"), server.alone ? server.host : `server ${server.id}, ${server.mode || "not serving"}`);
     entitle(SIGNS[verdict.level]);
-    if (view === overview) overview.update(state);
-    if (view === sessions) sessions.refresh();
+    view.update?.(state);
   }
-  if ("changed" in news) changed(news.changed);
-}
-
-/** Znodes at these paths have changed; null means that any may have. */
-function changed(paths) {
-  if (view === tree) tree.changed(paths);
-  else if (view === uses) uses.changed();
+  if ("changed" in news) view.changed?.(news.changed, []);
+  if (news.stores) view.changed?.([], news.stores);
 }
 
 /** The title of the tab begins with a sign. */
@@ -88,7 +96,7 @@ async function follow() {
     let refused = null;
     try {
       for await (const news of listen({}, end.signal)) {
-        if (missed) changed(null);
+        if (missed) view.changed?.(null, null);
         missed = false;
         heard = Date.now();
         tell(null);
@@ -131,9 +139,8 @@ function mayLeave() {
 
 function showUser() {
   fill(login, user() ? `Log out ${user()}` : "Log in");
-  tree.forget();
   end.abort(); // the server forgets the user that was
-  route();
+  reopen(); // what only that user could see goes, search results included
 }
 
 function askUser() {
@@ -147,27 +154,40 @@ function askUser() {
     const given = [name.value, password.value];
     if (String(given) !== doubted && !(await isKnown(...given))) {
       doubted = String(given);
-      fill(said, "▲ No znode names this user with this password. Correct it, or log in again to begin as a new user.");
+      fill(said, "▲ No znode names this user with this password, and etcd does not accept them. Correct them, or log in again to begin as a new digest user.");
       return;
     }
     logIn(...given);
     box.close();
     showUser();
   };
-  const box = dialog("Log in as a digest user", h("form", { onsubmit: enter },
+  const box = dialog("Log in", h("form", { onsubmit: enter },
     h("label", {}, "User", name), h("label", {}, "Password", password),
-    h("p", { class: "quiet" }, "You need this only for znodes whose ACL names a user: what is open to anyone, you can see and change without it. The password is kept until this page is closed or loaded again."),
+    h("p", { class: "quiet" }, "Name a digest user of ZooKeeper and Consul, or a user of etcd. What is open to anyone needs no login. The password is kept until this page is closed or loaded again."),
     said,
     open && h("p", { class: "warning" }, "▲ This connection is not encrypted: the network can read the password."),
     h("div", { class: "bar" }, h("button", { class: "main" }, "Log in"), h("button", { type: "button", onclick: () => box.close() }, "Cancel"))));
 }
 
 login.addEventListener("click", () => {
-  if (!user()) return askUser();
   if (!mayLeave()) return;
+  if (!user()) return askUser();
   logOut();
-  view = null; // what only this user could see goes, search results included
   showUser();
+});
+
+// --- light and dark ----------------------------------------------------------------------------
+
+const system = matchMedia("(prefers-color-scheme: dark)");
+const theme = document.documentElement.dataset;
+const redraw = () => view === overview && reopen(); // a chart keeps the colours that it was drawn with
+theme.theme = localStorage.getItem("theme") ?? "";
+system.addEventListener("change", redraw);
+document.getElementById("theme").addEventListener("click", () => {
+  const isDark = theme.theme ? theme.theme === "dark" : system.matches;
+  theme.theme = isDark !== system.matches ? "" : isDark ? "light" : "dark";
+  localStorage.setItem("theme", theme.theme);
+  redraw();
 });
 
 // --- keys --------------------------------------------------------------------------------------
@@ -175,12 +195,12 @@ login.addEventListener("click", () => {
 document.addEventListener("keydown", (event) => {
   if (event.key !== "/" || event.ctrlKey || event.metaKey || event.target.matches("input, textarea, dialog *")) return;
   event.preventDefault();
-  if (view !== tree) {
-    location.hash = "#/tree/";
-    route();
-  }
-  tree.focus();
+  if (view.focus?.()) return;
+  location.hash = document.querySelector("nav [data-view=keys]").hash;
+  route();
+  keys.focus();
 });
+document.getElementById("skip").addEventListener("click", () => main.focus());
 
 addEventListener("hashchange", (event) => {
   if (mayLeave()) route();

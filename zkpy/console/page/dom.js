@@ -1,4 +1,4 @@
-// Makes elements, and writes values in words.  Text from znodes reaches the page only as text
+// Makes elements, and writes values in words.  Stored text reaches the page only as text
 // nodes: no module here ever parses markup.
 
 /** An element.  `on...` properties are listeners.  Null, and false except for ARIA, leave a property
@@ -30,7 +30,12 @@ export function renew(element, ...children) {
   const made = h("div", {}, children);
   const same = made.childNodes.length === element.childNodes.length &&
     [...made.childNodes].every((each, at) => each.isEqualNode(element.childNodes[at]));
-  if (!same) element.replaceChildren(...made.childNodes);
+  if (same) return;
+  // A user of the keyboard stays on the link or button with the same text.
+  const active = element.contains(document.activeElement) && document.activeElement !== element ? document.activeElement : null;
+  const label = (each) => each.firstChild?.textContent;
+  element.replaceChildren(...made.childNodes);
+  if (active) [...element.querySelectorAll(active.tagName)].find((each) => label(each) === label(active))?.focus({ preventScroll: true });
 }
 
 const ODD = /[\p{Cc}\p{Cf}\p{Co}\p{Cs}\p{Cn}\p{Zl}\p{Zp}]|(?! )\p{Zs}|^ | $/gu;
@@ -89,15 +94,40 @@ export const ago = (ms) => {
 /** The path of a child. */
 export const join = (above, name) => `${above === "/" ? "" : above}/${name}`;
 
-/** The address of a znode on this page. */
-export const link = (path, view = "tree") =>
-  `#/${view}${path.split("/").map(encodeURIComponent).join("/")}`;
+/** A byte of a key that is not UTF-8 is half a surrogate pair here, and `%uDC80` in an address. */
+const escape = (text) => text.replace(/[^/]/gu, (each) => (/\p{Cs}/u.test(each) ? `%u${each.charCodeAt(0).toString(16)}` : encodeURIComponent(each)));
+export const unescape = (text) => text.split(/%u(\w{4})/).map((each, at) => (at % 2 ? String.fromCharCode(parseInt(each, 16)) : decodeURIComponent(each))).join("");
+
+/** The address of a path in one view of this page. */
+export const link = (path, view = "tree") => `#/${view}${escape(path)}`;
+
+/** Put a search into the address, so that it can be shared.  Empty values are left out. */
+export function remember(values) {
+  const query = String(new URLSearchParams(Object.entries(values).filter(([, value]) => value)));
+  history.replaceState(null, "", location.hash.split("?")[0] + (query && `?${query}`));
+}
 
 export const place = (path) => h("a", { class: "path", href: link(path) }, shown(path));
 
 /** The heads of a table's columns; `figures` names those with numbers. */
 export const head = (names, figures = []) =>
   h("thead", {}, h("tr", {}, names.map((each) => h("th", { scope: "col", class: figures.includes(each) && "figure" }, each))));
+
+export const table = (heads, rows) => h("div", { class: "wide" }, h("table", {}, heads, h("tbody", {}, rows)));
+
+/** The most rows that the server puts into one list. */
+const ROWS_MAX = 2000;
+
+/** The line below a list that has `listed` of `all` rows; `all` is null if it is not known. */
+export const more = (listed, all, widen) =>
+  (all === null || all > listed) && h("p", { class: "quiet below" }, all === null ? "" : `${whole.format(listed)} of ${whole.format(all)} are shown. `,
+    listed < ROWS_MAX ? h("button", { type: "button", onclick: widen }, "Show more") : "Search to find the others.");
+
+/** The status of a health check, as a sign and a word. */
+export function status(word) {
+  const level = { passing: "well", warning: "care", critical: "bad" }[word];
+  return h("span", { class: `status ${level}` }, h("span", { "aria-hidden": "true" }, SIGNS[level]), " ", word);
+}
 
 export const SIGNS = { well: "✔", care: "▲", bad: "✖", note: "•" };
 

@@ -1,8 +1,9 @@
-// Changes of a znode: with the version that was read, after a look at the difference.
+// Changes of a znode or key: with the version that was read, after a look at the difference.
 
 import { ask } from "./api.js";
 import { editable, encode, indent, isJson } from "./data.js";
-import { count, fill, h, join, link, shown } from "./dom.js";
+import { count, fill, h, shown } from "./dom.js";
+import { znodes } from "./stores.js";
 
 /** A question in front of the page; Escape is the answer no. */
 export function dialog(title, ...children) {
@@ -47,7 +48,7 @@ function middle(x, y) {
 }
 
 /** Changed lines, with two lines around them.  JSON has each value on a line, if one has changed. */
-function difference(old, fresh) {
+export function difference(old, fresh) {
   const values = isJson(old) && isJson(fresh) ? [indent(old), indent(fresh)] : [];
   const lines = values[0] === values[1] ? compare(old, fresh) : compare(...values);
   const near = (at) => lines.slice(Math.max(0, at - 2), at + 3).some(([mark]) => mark !== " ");
@@ -62,7 +63,7 @@ function difference(old, fresh) {
 // --- editing -------------------------------------------------------------------------------------
 
 /** Edit the text of a znode in place of its view; `done` ends that. */
-export function edit(home, node, done) {
+export function edit(store, home, node, done) {
   let { text: base, ends } = editable(node);
   let { version, czxid } = node.stat;
   /** The znode as another client has left it meanwhile. */
@@ -83,7 +84,7 @@ export function edit(home, node, done) {
 
   const review = () => {
     if (box.value === base) return foot(h("p", {}, "Nothing is changed."), button("Compare", review, "main"));
-    fill(home, title, meanwhile, h("p", {}, `This replaces version ${version}:`), difference(base, box.value), below);
+    fill(home, title, meanwhile, h("p", {}, `This replaces ${store.version} ${version}:`), difference(base, box.value), below);
     foot(isJson(base) && !isJson(box.value) && h("p", { class: "warning" }, "▲ It was valid JSON, and no longer is."),
       [button("Save", save, "main"), button("Back", write)]);
   };
@@ -91,7 +92,7 @@ export function edit(home, node, done) {
   const save = async () => {
     if (newer) return conflict(newer);
     try {
-      await ask("set", { path: node.path, data: encode(box.value.replaceAll("\n", ends)), version });
+      await ask(`${store.api}set`, { path: node.path, data: encode(box.value.replaceAll("\n", ends)), version });
       done();
     } catch (why) {
       if (why.answer.node) conflict(why.answer.node);
@@ -109,7 +110,7 @@ export function edit(home, node, done) {
     newer = null;
     fill(meanwhile);
     fill(home, title,
-      h("p", { class: "warning" }, `▲ Another client changed this znode: it has version ${version} now. Nothing of yours is saved.`),
+      h("p", { class: "warning" }, `▲ Another client changed this ${store.noun}: it has ${store.version} ${version} now. Nothing of yours is saved.`),
       h("div", { class: "sides" },
         h("section", {}, h("h3", {}, "Their change"), difference(before, base)),
         h("section", {}, h("h3", {}, "Your change"), difference(before, box.value))),
@@ -124,46 +125,46 @@ export function edit(home, node, done) {
     changed(now) {
       if (now.stat ? now.stat.version === version && now.stat.czxid === czxid : now.status !== 404) return;
       newer = now.stat ? now : null;
-      fill(meanwhile, newer ? `▲ Another client has changed it: version ${now.stat.version}. Saving shows both sides.` : "▲ Another client has deleted it.");
+      fill(meanwhile, newer ? `▲ Another client has changed it: ${store.version} ${now.stat.version}. Saving shows both sides.` : "▲ Another client has deleted it.");
     },
   };
 }
 
-export function addChild(above) {
+export function add(store, above) {
   const said = h("div", { "aria-live": "polite" });
-  const name = h("input", { required: true, pattern: "[^\\/]+", title: "a name without a slash", autofocus: true, autocomplete: "off" });
+  const name = h("input", { required: true, ...(store === znodes && { pattern: "[^\\/]+", title: "a name without a slash" }), autofocus: true, autocomplete: "off" });
   const data = h("textarea", { rows: 5, spellcheck: "false" });
   const create = async (event) => {
     event.preventDefault();
-    const path = join(above, name.value);
+    const path = store.join(above, name.value);
     try {
-      await ask("create", { path, data: encode(data.value) });
+      await ask(`${store.api}create`, { path, data: encode(data.value) });
       box.close();
-      location.hash = link(path);
+      location.hash = store.link(path);
     } catch (why) {
       fill(said, h("p", { class: "warning" }, why.message));
     }
   };
-  const box = dialog("Add a child", h("p", { class: "path" }, shown(above)),
+  const box = dialog(store === znodes ? "Add a child" : "Add a key", h("p", { class: "path" }, shown(above)),
     h("form", { onsubmit: create }, h("label", {}, "Name", name), h("label", {}, "Data", data),
       said,
       h("div", { class: "bar" }, h("button", { class: "main" }, "Create"), button("Cancel", () => box.close()))));
 }
 
-export function confirmDelete(node) {
+export function confirmDelete(store, node) {
   const { path, stat } = node;
   const said = h("div", { "aria-live": "polite" });
   const remove = async () => {
     try {
-      await ask("delete", { path, version: stat.version });
+      await ask(`${store.api}delete`, { path, version: stat.version });
       box.close();
     } catch (why) {
       fill(said, h("p", { class: "warning" }, why.message));
     }
   };
-  const box = dialog("Delete this znode?",
+  const box = dialog(`Delete this ${store.noun}?`,
     h("p", { class: "path" }, shown(path)),
-    h("p", {}, `It has version ${stat.version}, ${count(stat.data_length, "byte")} and ${count(stat.num_children, "child", "children")}. It cannot be brought back.`),
+    h("p", {}, `It has ${store.version} ${stat.version} and ${count(stat.data_length, "byte")}${stat.num_children ? `, and ${count(stat.num_children, "child", "children")}` : ""}. It cannot be brought back.`),
     said,
     h("div", { class: "bar" }, button("Delete it", remove, "danger"), button("Keep it", () => box.close())));
 }

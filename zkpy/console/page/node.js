@@ -1,61 +1,72 @@
-// One znode: its data, its Stat in words, its ACL, and what it is used for.
+// One znode or key: its data, what else is known of it, and what it is used for.
 
 import { ask, user } from "./api.js";
 import { decode, editable, hex, indent, isJson, textOf } from "./data.js";
 import { ago, bytes, count, duration, fill, h, link, renew, shown } from "./dom.js";
-import { addChild, confirmDelete, edit } from "./edit.js";
+import { add, confirmDelete, edit } from "./edit.js";
+import { forget, history } from "./history.js";
+import { paced } from "./pace.js";
+import { etcd, lineage, znodes } from "./stores.js";
 import { use } from "./uses.js";
 
 let home, told;
-let path = "/";
+let [store, path] = [null, "/"];
 let view = null;
 let known = null;
 let editing = null;
-let due = null;
+let turn = 0;
 
 /** `learn` is told how many children each znode has that is read. */
-export const open = (element, learn) => ([home, told] = [element, learn]);
+export function open(element, learn) {
+  [home, told, known] = [element, learn, null];
+  forget();
+}
 
 export const isEdited = () => editing !== null && editing.isDirty();
 
 /** End an edit without saving. */
 export const drop = () => (editing = null);
 
-export function show(wanted) {
-  if (wanted !== path) [view, home.inert] = [null, true]; // until it shows the wanted one
-  path = wanted;
-  return read();
+export function show(wantedStore, wanted) {
+  if (wanted !== path || wantedStore !== store) [view, home.inert] = [null, true]; // until it shows the wanted one
+  [store, path] = [wantedStore, wanted];
+  return reading.now();
 }
 
-export function refresh() {
-  due ??= setTimeout(read, 100);
-}
+export const refresh = () => reading.soon();
 
-async function read() {
-  clearTimeout(due);
-  due = null;
-  const asked = path;
-  const answer = await ask("node", { path }).catch((why) => ({ path: asked, why: why.message, status: why.status }));
-  if (asked !== path) return;
+const reading = paced(async () => {
+  if (!home.isConnected) return;
+  const mine = ++turn;
+  const answer = await ask(`${store.api}node`, { path }).catch((why) => ({ why: why.message, status: why.status }));
+  if (mine !== turn) return;
   if (editing) return editing.changed(answer);
   known = answer;
-  if (known.stat) told(path, known.stat.num_children);
+  if (store === znodes && known.stat) told(path, known.stat.num_children);
   draw();
-}
+}, 100);
 
 function crumbs() {
-  const names = path.split("/").slice(1).filter(Boolean);
-  const above = names.map((each, at) => [h("span", {}, "/"), h("a", { href: link("/" + names.slice(0, at + 1).join("/")) }, shown(each))]);
-  return h("h2", { class: "path crumbs" }, names.length ? above : "/");
+  const above = lineage(store, path).slice(1).map((each) => [store === znodes && h("span", {}, "/"), h("a", { href: store.link(each) }, shown(store.name(each)))]);
+  return h("h2", { class: "path crumbs" }, above.length ? above : path || `${store.title}'s keys`);
 }
 
 function draw() {
+  if (editing) return;
   home.inert = false;
-  if (!known.stat) {
-    const why = known.status === 404 ? "There is no such znode. This page shows it as soon as it is created." : known.why;
-    return void fill(home, crumbs(), h("p", {}, why));
-  }
-  renew(home, crumbs(), use(known.use), data(), stat(), acl());
+  if (!known.stat) return void fill(home, crumbs(), missing());
+  if (store === znodes) renew(home, crumbs(), use(known.use), data(), stat(), acl());
+  else renew(home, crumbs(), data(), aboutKey(), store === etcd && history(known, draw));
+}
+
+/** A folder need not be a key, and a user may be allowed to read only a part of it. */
+function missing() {
+  if (!store.isFolder(path) || ![403, 404].includes(known.status))
+    return h("p", { class: "notice" }, known.status === 404 ? `There is no such ${store.noun}. This page shows it as soon as it is created.` : known.why);
+  const hint = (keys, text) => h("li", {}, keys.map((each) => h("kbd", {}, each)), " ", text);
+  return h("section", {},
+    h("div", { class: "bar" }, h("span", {}, "Choose a key on the left."), h("span", { class: "acts" }, h("button", { type: "button", onclick: () => add(store, path) }, "Add key"))),
+    h("ul", { class: "quiet hints" }, hint(["↑", "↓"], "choose a key"), hint(["→", "←"], "open and close a folder"), hint(["/"], "search")));
 }
 
 // --- data ------------------------------------------------------------------------------------
@@ -71,19 +82,19 @@ function data() {
     h("button", { type: "button", "aria-pressed": name === chosen, disabled: views[name] == null, onclick: () => ((view = name), draw()) }, name);
   return h("section", {},
     h("div", { class: "bar" }, h("h3", {}, "Data ", h("small", {}, bytes(size))),
-      size > 0 && h("span", { role: "group", "aria-label": "Show the data as" }, Object.keys(views).map(choose)),
+      size > 0 && h("span", { role: "group", class: "choice", "aria-label": "Show the data as" }, Object.keys(views).map(choose)),
       h("span", { class: "acts" },
         h("button", { type: "button", disabled: editable(known) === null, onclick: begin }, "Edit"),
-        h("button", { type: "button", disabled: known.stat.kind === "ephemeral", onclick: () => addChild(path) }, "Add child"),
-        h("button", { type: "button", onclick: () => confirmDelete(known) }, "Delete"))),
+        h("button", { type: "button", disabled: known.stat.kind === "ephemeral", onclick: () => add(store, store === znodes || store.isFolder(path) ? path : store.parent(path)) }, store === znodes ? "Add child" : "Add key"),
+        h("button", { type: "button", onclick: () => confirmDelete(store, known) }, "Delete"))),
     size ? h("pre", { tabindex: 0, class: "data" }, shown(views[chosen], true)) : h("p", { class: "quiet" }, known.data === null ? "null" : "empty"),
     raw.length < size && h("p", { class: "quiet" }, `These are the first ${bytes(raw.length)}.`));
 }
 
 function begin() {
-  editing = edit(home, known, () => {
+  editing = edit(store, home, known, () => {
     editing = null;
-    read();
+    reading.now();
   });
 }
 
@@ -100,8 +111,22 @@ function stat() {
     at.kind === "container" && ["Lives", "until its last child is deleted: it is a container"],
     at.kind === "ttl" && ["Lives", `until it has no children and did not change for ${duration(at.ttl_ms)}`],
   ];
-  return h("section", {}, h("h3", {}, "History"), h("dl", {}, said.filter(Boolean).map(([name, value]) => h("div", {}, h("dt", {}, name), h("dd", {}, value)))));
+  return details(said);
 }
+
+function aboutKey() {
+  const { czxid: created, version, changes, lease, flags, session } = known.stat;
+  const holder = (id) => h("a", { class: "path", href: link(`/${id}`, "sessions") }, id);
+  return details([
+    ["Created", `at ${store.version} ${created}`],
+    ["Changed", version === created ? "never" : `${changes ? `${count(changes, "time")}, last ` : ""}at ${store.version} ${version}`],
+    lease && ["Lives", ["until lease ", holder(lease), " ends"]],
+    session && ["Locked by", ["session ", holder(session)]],
+    flags && flags !== "0" && ["Flags", flags]]);
+}
+
+const details = (said) =>
+  h("section", {}, h("h3", {}, "Details"), h("dl", {}, said.filter(Boolean).map(([name, value]) => h("div", {}, h("dt", {}, name), h("dd", {}, value)))));
 
 const subject = ({ scheme, id }) => {
   if (scheme === "world") return "Anyone";

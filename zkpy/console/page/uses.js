@@ -3,33 +3,30 @@
 
 import { ask } from "./api.js";
 import { ago, count, fill, h, head, place, renew, shown, sign } from "./dom.js";
+import { paced } from "./pace.js";
+import { znodes } from "./stores.js";
 
 let home;
 let below = "/";
-let due = null;
-let pause = 0;
 
 export function open(main) {
-  home = main;
-  fill(home, h("h1", {}, "In use"), h("p", { class: "quiet" }, "Looking …"));
+  home = h("div", {}, h("p", { class: "quiet" }, "Looking …"));
+  fill(main, h("h1", {}, "What znodes are used for"), home);
 }
 
-export async function show(path) {
-  below = path;
-  const begun = Date.now();
+export function show(rest) {
+  below = znodes.pathOf(rest);
+  reading.now();
+}
+
+export const changed = (paths) => paths?.length !== 0 && reading.soon();
+
+const reading = paced(async () => {
+  if (!home.isConnected) return;
+  const path = below;
   const answer = await ask("uses", { below }).catch((why) => ({ why: why.message }));
-  pause = Math.max(3000, 20 * (Date.now() - begun));
-  if (below !== path || !home.isConnected) return;
-  renew(home, h("h1", {}, "In use"), answer.why ? h("p", {}, answer.why) : found(answer));
-}
-
-/** Holders come and go: look again, and spend a twentieth of the time on it at most. */
-export function changed() {
-  due ??= setTimeout(() => {
-    due = null;
-    if (home.isConnected) show(below);
-  }, pause);
-}
+  if (below === path) renew(home, answer.why ? h("p", { class: "notice" }, answer.why) : found(answer));
+}, 3000);
 
 function found({ uses, looked, complete }) {
   const reach = complete ? `All of ${count(looked, "znode")}` : `The first ${count(looked, "znode")}`;

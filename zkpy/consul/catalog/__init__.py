@@ -8,4 +8,5 @@ changes.py             the writes that carry out a registration or a heartbeat
 dns.py                 DNS questions
 queries.py             Consul's read requests, and targets for Prometheus
 check_signatures.py    which addresses a health check may call
+check_counts.py        how many health checks have each status
 """

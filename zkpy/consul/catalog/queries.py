@@ -314,6 +314,25 @@ def _checks_of(
     return found
 
 
+def _summaries(query: Query, view: View, rest: str) -> Steps[Answer]:
+    """Each service with the number of its instances and checks, as Consul's own UI reads them."""
+    index, test = view.catalog.latest, _filter(query)
+    found: dict[str, dict[str, Any]] = {}
+    for entry in use_up((yield from view.everything())):
+        if test is None or test(consul_json.show_health(entry)):
+            name = entry.service.name
+            if name not in found:
+                checks = {f"Checks{status.title()}": 0 for status in STATUSES}
+                found[name] = {"Name": name, "Tags": {}, "InstanceCount": 0, **checks}
+            summary = found[name]
+            summary["InstanceCount"] += 1
+            summary["Tags"] |= dict.fromkeys(entry.service.tags)
+            for check in entry.checks:
+                summary[f"Checks{check.status.title()}"] += 1
+        yield
+    return Answer([{**each, "Tags": [*each["Tags"]]} for each in found.values()], index)
+
+
 # --- agent
 
 
@@ -508,6 +527,7 @@ ROUTES: Final[dict[str, Route]] = {
     "health/node": Route(_health_of_node, needs="node name"),
     "health/service": Route(_health, True, _SERVICE),
     "health/state": Route(_state, needs="check state"),
+    "internal/ui/services": Route(_summaries),
     "status/leader": Route(_leader),
     "status/peers": Route(_peers),
 }

@@ -34,6 +34,8 @@ class ServingCounts:
     digest_mismatches: int = 0
     quota_refusals: dict[str, int] = field(default_factory=dict)
     """As the leader: first element of a path -> writes there that a quota refused."""
+    errors: dict[int, int] = field(default_factory=dict)
+    """Error code -> how many replies had it."""
     watch_bytes: int = 0
     """Bytes of watch events, counted as in `ResponseSizes`."""
 
@@ -43,6 +45,7 @@ class ServingCounts:
         self.connections_resumed = self.connections_without_service = 0
         self.handshakes_expired = self.sessions_expired = self.claims = 0
         self.quota_refusals.clear()
+        self.errors.clear()
         self.auths_failed = self.ops_throttled = self.digest_mismatches = self.watch_bytes = 0
 
 

@@ -26,6 +26,7 @@ from zkpy.config import LOOPBACK, Config
 from zkpy.config.member_lines import is_wildcard
 from zkpy.consul.catalog import check_signatures, queries, registration_paths
 from zkpy.consul.catalog.changes import OPEN
+from zkpy.consul.catalog.check_counts import CheckCounts
 from zkpy.consul.catalog.definitions import Fields, read_json
 from zkpy.consul.catalog.model import Catalog
 from zkpy.consul.catalog.queries import EVERYTHING, Answer, Query, Route, Server, Servers, View
@@ -122,6 +123,7 @@ class CatalogSite:
         self._signals: WeakValueDictionary[str, ChangeSignal] = WeakValueDictionary()
         """Service -> the requests that wait for its changes; EVERYTHING -> for any change."""
         self._changed: dict[str, None] = {}
+        self._check_counts = CheckCounts()
         self._loading: asyncio.Task[None] | None = None
         self._loaded = asyncio.Event()
         self._was_loaded = False
@@ -194,7 +196,7 @@ class CatalogSite:
             signal.notify()
         self._address = await find_address_towards(each.host for each in self._describe().servers)
         # Read all once: the first question about them would take seconds.
-        await self._step_runner.finish(self._view(SUPER).everything())
+        await self._step_runner.finish(self._check_counts.load(self._view(SUPER)))
 
     def _find_key(self) -> bytes:
         """The key for signatures; b"" where every client may read it."""
@@ -217,6 +219,7 @@ class CatalogSite:
         tree = self._replica.state.tree
         name = self._catalog.note(tree, path)
         self._check_runner.note(tree, path)
+        self._check_counts.note(name)
         if not self._changed:
             asyncio.get_running_loop().call_soon(self._ring)
         self._changed |= {name: None, EVERYTHING: None}
@@ -397,6 +400,10 @@ class CatalogSite:
         return identities
 
     # --- what there is
+
+    def count_checks(self) -> dict[str, int]:
+        """Status -> how many checks of services have it."""
+        return self._check_counts.count(self._view(SUPER)) if self._was_loaded else {}
 
     def look(self) -> View | None:
         """What an anonymous client may see; None if that is nothing, or until this server has read

@@ -7,6 +7,7 @@ messages.py     the bytes of requests and answers
 long_polls.py   requests that wait for a change
 https.py        the same connections over TLS
 console.py      the web console at `/`
+inner_requests.py  requests of the console to the ports of etcd and Consul
 member_poll.py  asks the other members how they are, for the console
 step_runner.py  work for administrators in small steps
 """

@@ -1,0 +1,212 @@
+"""Consul's keys, sessions and services for the page, read and written through Consul's API."""
+
+import base64
+import json
+from collections.abc import Sequence
+from typing import Any, Final
+from urllib.parse import quote
+
+from zkpy.console.stores import GONE, SEPARATOR, Document, Port, describe_key
+from zkpy.console.tree import AT_ONCE, FOUND_MAX, Refused, Rest
+from zkpy.state.keys.consul_rules import stored_key
+from zkpy.state.keys.keyspace import Keyspace
+
+STATUSES: Final = ("critical", "warning", "passing")
+"""The worst comes first."""
+VALUE_SHOWN: Final = 100
+OUTPUT_SHOWN: Final = 200
+"""Characters of a check's output in the list of all services."""
+
+
+class ConsulApi:
+    """A `KeyStore`, and the other lists of Consul.  `user` is `user:password`, Consul's token."""
+
+    def __init__(self, port: Port, user: str | None, rest: Rest) -> None:
+        self._port = port
+        self._rest = rest
+        basic = base64.b64encode((user or "").encode()).decode()
+        self._headers = {"authorization": f"Basic {basic}"} if user else {}
+
+    async def _call(self, method: str, target: str, body: bytes = b"") -> Any:
+        """The decoded answer; None if there is no such thing."""
+        status, answer = await self._port(method, f"/v1/{target}", self._headers, body)
+        if status == 404:
+            return None
+        if status != 200:
+            why = answer.decode(errors="replace").strip()
+            raise Refused(status, f"Consul's API refused it: {why}.")
+        await self._rest()
+        return json.loads(answer)
+
+    # --- keys
+
+    async def _get(self, key: bytes) -> Document | None:
+        found = await self._call("GET", f"kv/{quote(key)}") if key else None
+        return found[0] if found else None
+
+    async def read(self, key: bytes) -> Document:
+        entry = await self._get(key)
+        if entry is None:
+            raise Refused(404, GONE)
+        return describe_key(
+            key,
+            base64.b64decode(entry["Value"] or ""),
+            entry["CreateIndex"],
+            entry["ModifyIndex"],
+            flags=str(entry["Flags"]),  # JavaScript would round a number of 64 bits
+            session=entry.get("Session", ""),
+        )
+
+    async def put(self, key: bytes, value: bytes, version: int) -> bool:
+        """A write replaces the flags.  If they change after this read, the version changes too."""
+        entry = await self._get(key) if version else None
+        target = f"kv/{quote(key)}?cas={version}&flags={entry['Flags'] if entry else 0}"
+        return bool(await self._call("PUT", target, value))
+
+    async def delete(self, key: bytes, version: int) -> bool:
+        return bool(await self._call("DELETE", f"kv/{quote(key)}?cas={version}"))
+
+    async def children(self, prefix: bytes, size: int, after: bytes) -> Document:
+        """Consul's API does not count the keys in a folder."""
+        keys = await self._call("GET", f"kv/{quote(prefix)}?keys&separator=/") or []
+        start = len(prefix.decode(errors="replace"))
+        last = (prefix + after).decode(errors="replace")
+        names = [key[start:] for key in keys if key > last]
+        rows = [
+            {"name": name, "children": None if name.endswith(SEPARATOR.decode()) else 0}
+            for name in names[:size]
+        ]
+        return {"rows": rows, "more": len(names) > size}
+
+    async def search(self, text: str, prefix: bytes) -> Document:
+        keys = await self._call("GET", f"kv/{quote(prefix)}?keys") or []
+        wanted, found = text.lower(), list[str]()
+        for start in range(0, len(keys), AT_ONCE):
+            found += [key for key in keys[start : start + AT_ONCE] if wanted in key.lower()]
+            if len(found) > FOUND_MAX:
+                looked = min(len(keys), start + AT_ONCE)
+                return {"found": found[:FOUND_MAX], "looked": looked, "complete": False}
+            await self._rest()
+        return {"found": found, "looked": len(keys), "complete": True}
+
+    # --- locks and sessions
+
+    async def list_locks(self, keys: Keyspace, find: str, size: int) -> Document:
+        """The locked keys.  The keyspace only says where to look: each row is read as the user."""
+        sessions = {each["ID"]: each for each in await self._call("GET", "session/list")}
+        rows: list[Document] = []
+        for key in sorted(await self._find_locked(keys)):
+            entry = await self._get_if_allowed(key)
+            session = sessions.get(entry.get("Session")) if entry else None
+            if (
+                entry is None
+                or session is None
+                or not (find in entry["Key"] or find in session["ID"])
+            ):
+                continue
+            if len(rows) == size:
+                return {"rows": rows, "more": True}
+            value = base64.b64decode(entry["Value"] or "")[:VALUE_SHOWN].decode(errors="replace")
+            holder = f"{session['Name'] or value or 'a session'} on {session['Node']}"
+            rows.append({"name": entry["Key"], "holder": holder, "owner": session["ID"]})
+        return {"rows": rows, "more": False}
+
+    async def _find_locked(self, keys: Keyspace) -> list[bytes]:
+        start, found = stored_key(b""), list[bytes]()
+        for lease in list(keys.leases.values()):
+            found += [key.removeprefix(start) for key in lease.keys if key.startswith(start)]
+            await self._rest()
+        return found
+
+    async def _get_if_allowed(self, key: bytes) -> Document | None:
+        try:
+            return await self._get(key)
+        except Refused as why:
+            if why.status != 403:
+                raise
+            return None
+
+    async def list_sessions(self, find: str, size: int) -> Document:
+        sessions = await self._call("GET", "session/list")
+        found = [
+            each for each in sessions if any(find in each[name] for name in ("ID", "Name", "Node"))
+        ]
+        rows = [
+            {name.lower(): each[name] for name in ("ID", "Name", "Node", "TTL", "Behavior")}
+            for each in found[:size]
+        ]
+        return {"rows": rows, "found": len(found)}
+
+    # --- services
+
+    async def list_services(self, find: str, status: str, size: int) -> Document:
+        """The services with `find` in their name or a tag, and with this status if one is given.
+        The worst come first."""
+        services = await self._call("GET", "internal/ui/services")
+        wanted, counts = find.lower(), dict.fromkeys(STATUSES, 0)
+        by_status: dict[str, list[Document]] = {each: [] for each in STATUSES}
+        for each in services:
+            if any(wanted in text.lower() for text in (each["Name"], *(each["Tags"] or ()))):
+                worst = next((one for one in STATUSES if each[f"Checks{one.title()}"]), "passing")
+                counts[worst] += 1
+                by_status[worst].append(each)
+            await self._rest()
+        found = [
+            (worst, each)
+            for worst in STATUSES
+            if status in ("", worst)
+            for each in by_status[worst]
+        ]
+        outputs = await self._read_failures([worst for worst, _ in found[:size]])
+        rows = [
+            {
+                "name": each["Name"],
+                "status": worst,
+                "tags": each["Tags"] or [],
+                "instances": each["InstanceCount"],
+                "checks": {one: each[f"Checks{one.title()}"] for one in STATUSES},
+                "output": outputs.get(each["Name"], ""),
+            }
+            for worst, each in found[:size]
+        ]
+        return {"rows": rows, "found": len(found), "counts": counts}
+
+    async def _read_failures(self, statuses: Sequence[str]) -> dict[str, str]:
+        """Service -> the name and the output of its worst check."""
+        outputs: dict[str, str] = {}
+        for status in STATUSES[:-1]:
+            checks = await self._call("GET", f"health/state/{status}") if status in statuses else ()
+            for check in checks:
+                said = check["Output"].strip()[:OUTPUT_SHOWN] or f"{check['Name']} has no output"
+                outputs.setdefault(check["ServiceName"], said)
+        return outputs
+
+    async def read_service(self, name: str, size: int) -> Document:
+        """The instances of a service with their checks; the worst come first."""
+        entries = await self._call("GET", f"health/service/{quote(name, safe='')}") or []
+        rows = sorted(map(_describe_instance, entries), key=_rank)
+        counts = {each: sum(row["status"] == each for row in rows) for each in STATUSES}
+        return {"rows": rows[:size], "found": len(rows), "counts": counts}
+
+
+def _rank(described: Document) -> int:
+    return STATUSES.index(described["status"])
+
+
+def _describe_instance(entry: Document) -> Document:
+    service, node = entry["Service"], entry["Node"]
+    checks = [
+        {"name": each["Name"], "status": each["Status"], "output": each["Output"]}
+        for each in entry["Checks"]
+    ]
+    checks.sort(key=_rank)
+    return {
+        "id": service["ID"],
+        "status": checks[0]["status"] if checks else "passing",
+        "node": node["Node"],
+        "address": service["Address"] or node["Address"],
+        "port": service["Port"],
+        "tags": service["Tags"] or [],
+        "meta": service["Meta"] or {},
+        "checks": checks,
+    }
