@@ -76,3 +76,13 @@ def test_a_package_that_lists_its_modules_lists_all(package):
     listed = re.findall(r"^\s*(\w+\.py) ", text, re.MULTILINE)
     there = {path.name for path in package.glob("*.py")} - {"__init__.py"}
     assert not listed or sorted(listed) == sorted(there)
+
+
+def test_messages_that_the_reference_quotes_are_in_the_code():
+    """Each part between two ellipses is part of a string."""
+    modules = (ast.parse(text_of(path)) for folder in SOURCES for path in folder.rglob("*.py"))
+    nodes = (node for module in modules for node in ast.walk(module))
+    strings = "\n".join(str(node.value) for node in nodes if isinstance(node, ast.Constant))
+    quoted = re.findall(r"^\| `(.+?)` \|", text_of(ROOT / "docs/reference/errors.md"), re.MULTILINE)
+    assert quoted
+    assert [part for each in quoted for part in each.split(" … ") if part not in strings] == []
