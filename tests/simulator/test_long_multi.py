@@ -4,10 +4,10 @@ from tests.simulator.raw import Raw
 from tests.simulator.stages import begin, followers_of, play, run, settle
 from zkpy.state import znode as zn
 from zkpy.wire.codes import OpCode
-from zkpy.wire.operations import DECODED_AT_ONCE, MultiRequest
+from zkpy.wire.operations import MultiRequest
 from zkpy.wire.records import SetDataRequest
 
-COUNT = 2 * DECODED_AT_ONCE + 1
+COUNT = 2 * 2000 + 1
 
 
 def test_it_goes_from_a_follower_to_all_members_and_is_replayed():
