@@ -31,7 +31,7 @@ COMPILED = """
     zkpy/wire/txn.py
 """
 NOT_COMPILED = """
-    zkpy/**/__init__.py zkpy/replica/status.py zkpy/replica/elapsed.py zkpy/replica/spent.py
+    zkpy/**/__init__.py zkpy/replica/status.py zkpy/replica/elapsed.py
     zkpy/replica/members_in_files.py zkpy/replica/membership.py zkpy/replica/keys/checks.py
     zkpy/replica/zookeeper/audit.py zkpy/replica/zookeeper/authentication.py
     zkpy/replica/zookeeper/digest_md5.py zkpy/zab/bootstrap.py zkpy/zab/disk_watch.py

@@ -1,4 +1,4 @@
-"""A multi that each member decodes in parts."""
+"""A multi with thousands of operations."""
 
 from tests.simulator.raw import Raw
 from tests.simulator.stages import begin, followers_of, play, run, settle
@@ -7,7 +7,7 @@ from zkpy.wire.codes import OpCode
 from zkpy.wire.operations import MultiRequest
 from zkpy.wire.records import SetDataRequest
 
-COUNT = 2 * 2000 + 1
+COUNT = 4001
 
 
 def test_it_goes_from_a_follower_to_all_members_and_is_replayed():

@@ -19,7 +19,7 @@ from zkpy.server.http.step_runner import StepRunner
 from zkpy.server.readers.inquiries import Inquiries
 from zkpy.server.readers.moving import HOLD_S
 from zkpy.server.readers.process import ReaderProcess
-from zkpy.server.readers.reports import PATHS_AT_ONCE, SHARDS, Figures, WatchTable
+from zkpy.server.readers.reports import PATHS_AT_ONCE, Figures, WatchTable
 from zkpy.server.readers.supervisor import Line, Readers
 from zkpy.wire.client import ClientConnection, Request, Role
 from zkpy.wire.codes import OpCode
@@ -382,22 +382,6 @@ async def test_pieces_of_a_report_that_come_together_are_read_one_in_each_step(m
     monkeypatch.setattr(WatchTable, "add", lambda table, rows: added.append(rows))
     await asking.refresh(["watches"])
     assert steps == [1, 2, 3]
-
-
-async def test_the_watches_of_the_last_report_are_freed_in_steps():
-    """An answer that has begun to read them goes on."""
-    figures, paths = Figures(None, None), [f"/{number}" for number in range(10 * SHARDS)]
-    old = figures.listed.watches
-    old.add([[1, 2, path] for path in paths])
-    reading, left = old.paths(), []
-
-    async def finish(work):
-        left.extend(len(old.shards) for _ in work)
-
-    await Inquiries({}, figures, None, SimpleNamespace(finish=finish)).refresh(["watches"])
-    assert left == list(range(left[0], -1, -1)) and left[0] > SHARDS // 2
-    assert not old.by_link and not list(figures.listed.watches.paths())
-    assert sorted(reading) == sorted(paths)
 
 
 async def test_a_command_whose_client_has_left_keeps_no_table():

@@ -2,19 +2,17 @@
 
 from types import SimpleNamespace
 
-from tests.server.fakes import until
 from zkpy.base.summary import Summary
 from zkpy.replica.status import LinkStatus
-from zkpy.server.zookeeper.connection_view import RESETS_AT_ONCE, reset_connections
+from zkpy.server.zookeeper.connection_view import reset_connections
 
 
-async def test_many_connections_are_reset_in_several_turns():
+def test_the_figures_of_connections_are_reset():
     links = {
         number: SimpleNamespace(latency=Summary(), received_before=0, sent_before=0)
-        for number in range(2 * RESETS_AT_ONCE + 1)
+        for number in range(3)
     }
     known = [LinkStatus(number, 0, 0, 0, 7, 8, 0, 0) for number in links]
-    del links[RESETS_AT_ONCE]  # it closes meanwhile
+    del links[1]  # it has closed
     reset_connections(SimpleNamespace(link=links.get), iter(known))
-    assert sum(link.sent_before == 8 for link in links.values()) == RESETS_AT_ONCE
-    await until(lambda: all(link.received_before == 7 for link in links.values()))
+    assert [(link.received_before, link.sent_before) for link in links.values()] == [(7, 8)] * 2

@@ -71,7 +71,6 @@ class Inquiries:
         if pieces:
             await self._step_runner.finish(listed.read(pieces))
         self._figures.show(listed, tables)
-        await self._step_runner.finish(listed.watches.free())
 
     async def _ask(self, asked: list[Line], tables: Sequence[str]) -> list[bytes]:
         self._last_question += 1

@@ -1,31 +1,34 @@
 """What readers count and know, for the commands of their server, which answers as one process.
 
-A reader reports when it is asked, in JSON.  Counts are those since its last report: the main
-process adds them to its own.  Long tables come only where a command shows them (`asks_for`), before
+A reader reports when it is asked, in JSON.  It reports the counts since its last report, which
+the main process adds to its own.
+Long tables come only where a command shows them (`asks_for`), before
 the counts and in pieces, so that both processes serve clients in between.
 """
 
 import json
-from collections.abc import Generator, Iterable, Iterator, Sequence
-from itertools import chain, filterfalse, islice
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import chain, filterfalse
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 import attrs
 
 from zkpy.admin.metrics import Metrics
 from zkpy.admin.view import ConnectionView
+from zkpy.base.steps import Steps, batched
 from zkpy.base.summary import Samples, Summary
-from zkpy.consul.steps import use_up
 from zkpy.replica.core import Replica
+from zkpy.replica.readers.reader import Reader
 from zkpy.replica.status import Status, Tables, WatchCounts, status_of_link
 from zkpy.replica.zookeeper.connections import Clients
 from zkpy.replica.zookeeper.links import ClientLink
 from zkpy.server.clock import monotonic_ms, wall_ms
+from zkpy.server.driver import Driver
 from zkpy.server.zookeeper.connection_view import reset_connections, show_connection
 from zkpy.wire.codes import EventType
 
 if TYPE_CHECKING:
-    from zkpy.server.readers.process import ReaderProcess
+    from zkpy.server.zookeeper.tls import TlsPorts
 
 CONNECTIONS: Final = "connections"
 WATCHES: Final = "watches"
@@ -38,10 +41,7 @@ _TABLES: Final[dict[str, tuple[str, ...]]] = {
 }
 CONNECTIONS_AT_ONCE: Final = 100
 PATHS_AT_ONCE: Final = 500
-"""A piece with so many takes each process about a millisecond."""
-SHARDS: Final = 4096
-"""Dicts among which the watched paths are divided: one dict of 200,000 takes 10 ms to grow, and as
-long to free.  `StepRunner.finish` frees 16 between two looks at the clock."""
+"""A piece of this size takes each process about a millisecond."""
 SAMPLES_SENT: Final = 1024
 """Values that a report has for percentiles, out of those since the last one."""
 
@@ -70,24 +70,33 @@ def asks_for(word: str) -> tuple[str, ...] | None:
 # --- in a reader -----------------------------------------------------------------------------
 
 
-def report(process: "ReaderProcess", asked: bytes) -> Iterator[bytes]:
+class Reporter(Protocol):
+    """What a report needs of a reader process."""
+
+    core: Reader
+    driver: Driver
+    metrics: Metrics
+    tls_ports: "TlsPorts | None"
+
+    def count_packets(self) -> tuple[int, int]: ...
+
+
+def report(process: Reporter, asked: bytes) -> Iterator[bytes]:
     """The pieces of a report: arrays of a table's name and some rows, then the counts."""
     tables = json.loads(asked)
     links = list(process.core.clients.links.by_id.values()) if tables else []
     if CONNECTIONS in tables:
-        rows = _list_connections(process, links)
-        while some := list(islice(rows, CONNECTIONS_AT_ONCE)):
+        for some in batched(_list_connections(process, links), CONNECTIONS_AT_ONCE):
             yield json.dumps([CONNECTIONS, some]).encode()
     if WATCHES in tables:
-        rows = _list_watches(process.core.clients, links)
-        while some := list(islice(rows, PATHS_AT_ONCE)):
+        for some in batched(_list_watches(process.core.clients, links), PATHS_AT_ONCE):
             yield json.dumps([WATCHES, some]).encode()
     if RESET in tables:
         reset_connections(process.driver, map(status_of_link, links))
     yield take_counts(process)
 
 
-def take_counts(process: "ReaderProcess") -> bytes:
+def take_counts(process: Reporter) -> bytes:
     clients, metrics = process.core.clients, process.metrics
     found: dict[str, Any] = {
         "served": _take(clients.counts, _SERVED),
@@ -134,7 +143,7 @@ def _take_sizes(clients: Clients) -> list[int]:
     return taken
 
 
-def _list_connections(process: "ReaderProcess", links: list[ClientLink]) -> Iterator[_Row]:
+def _list_connections(process: Reporter, links: list[ClientLink]) -> Iterator[_Row]:
     """(session, address, how many paths it watches, its view as JSON)"""
     to_wall_ms, watches = wall_ms() - monotonic_ms(), process.core.clients.watches
     for known in links:
@@ -185,29 +194,18 @@ class WatchTable:
 
     by_link: dict[int, tuple[int, list[str]]] = attrs.field(factory=dict)
     """Link -> its session and the paths that it watches."""
-    shards: dict[int, dict[str, list[int]]] = attrs.field(factory=dict)
-    """Each of them: path -> the sessions that watch it."""
+    by_path: dict[str, list[int]] = attrs.field(factory=dict)
+    """Path -> the sessions that watch it."""
     count: int = 0
 
     def add(self, rows: list[Any]) -> None:
         self.count += len(rows)
         for link, session, path in rows:
             self.by_link.setdefault(link, (session, []))[1].append(path)
-            self.shards.setdefault(hash(path) % SHARDS, {}).setdefault(path, []).append(session)
+            self.by_path.setdefault(path, []).append(session)
 
     def watchers(self, path: str) -> list[int]:
-        return self.shards.get(hash(path) % SHARDS, {}).get(path, [])
-
-    def paths(self) -> Iterator[str]:
-        """All that are there now, also after `free`."""
-        return chain.from_iterable(use_up(list(self.shards.values())))
-
-    def free(self) -> Generator[None, None, None]:
-        """Drop the parts, one in each step.  They stay whole for answers that still read them."""
-        for parts in (self.by_link, self.shards):
-            while parts:
-                parts.popitem()
-                yield
+        return self.by_path.get(path, [])
 
 
 @attrs.define
@@ -217,9 +215,9 @@ class Listed:
     connections: ConnectionTable = attrs.field(factory=ConnectionTable)
     watches: WatchTable = attrs.field(factory=WatchTable)
 
-    def read(self, pieces: list[bytes]) -> Generator[None, None, None]:
+    def read(self, pieces: list[bytes]) -> Steps[None]:
         """Add the rows of these pieces, one piece in each step."""
-        for piece in use_up(pieces):
+        for piece in pieces:
             name, rows = json.loads(piece)
             (self.connections if name == CONNECTIONS else self.watches).add(rows)
             yield
@@ -239,11 +237,11 @@ class Figures:
         self._last.pop(reader, None)
 
     def show(self, listed: Listed, tables: Sequence[str]) -> None:
-        """These tables are complete.  `listed` gets the watches that they replace."""
+        """Use the named tables of `listed` from now on."""
         if CONNECTIONS in tables:
             self.listed.connections = listed.connections
         if WATCHES in tables:
-            self.listed.watches, listed.watches = listed.watches, self.listed.watches
+            self.listed.watches = listed.watches
 
     def add(self, reader: int, found: dict[str, Any]) -> None:
         """Add the counts of a report."""
@@ -295,7 +293,7 @@ class AllTables(Tables):
 
     def watched_paths(self) -> Iterator[str]:
         theirs = self._listed.watches
-        return chain(filterfalse(theirs.watchers, super().watched_paths()), theirs.paths())
+        return chain(filterfalse(theirs.watchers, super().watched_paths()), theirs.by_path)
 
     def watchers(self, path: str) -> list[int]:
         return super().watchers(path) + self._listed.watches.watchers(path)
@@ -305,7 +303,7 @@ class AllTables(Tables):
         shared = sum(1 for path in super().watched_paths() if theirs.watchers(path))
         return WatchCounts(
             own.connections + len(theirs.by_link),
-            own.paths + sum(map(len, theirs.shards.values())) - shared,
+            own.paths + len(theirs.by_path) - shared,
             own.watches + theirs.count,
         )
 

@@ -1,17 +1,11 @@
 """What commands show of one client connection."""
 
-import asyncio
-from collections.abc import Iterator
-from itertools import islice
-from typing import Final
+from collections.abc import Iterable
 
 from zkpy.admin.view import ConnectionView
 from zkpy.replica.status import LinkStatus
 from zkpy.server.clock import NS_PER_MS
 from zkpy.server.driver import Driver, Link
-
-RESETS_AT_ONCE: Final = 500
-"""These take 2 ms."""
 
 
 def show_connection(link: Link, known: LinkStatus, to_wall_ms: int) -> ConnectionView:
@@ -35,14 +29,10 @@ def show_connection(link: Link, known: LinkStatus, to_wall_ms: int) -> Connectio
     )
 
 
-def reset_connections(driver: Driver, links: Iterator[LinkStatus]) -> None:
-    """Begin their figures again at zero: the first ones now, the others in the next turns of the
-    event loop."""
-    some = list(islice(links, RESETS_AT_ONCE))
-    for known in some:
+def reset_connections(driver: Driver, links: Iterable[LinkStatus]) -> None:
+    """Begin the figures of these connections again at zero."""
+    for known in links:
         link = driver.link(known.id)
         if link is not None:
             link.latency.reset()
             link.received_before, link.sent_before = known.received, known.sent
-    if len(some) == RESETS_AT_ONCE:
-        asyncio.get_running_loop().call_soon(reset_connections, driver, links)
