@@ -34,6 +34,8 @@ class Process(Member):
 
     source: Path | None = None
     """Source of that release; None: the one under test."""
+    settings = ""
+    """Lines of zoo.cfg for this member alone."""
 
     def command(self):
         own = super().command()
@@ -60,7 +62,7 @@ class Cluster:
             {sid: member.election_port for sid, member in self.members.items()},
         )
         for sid, member in self.members.items():
-            member.write_files("\n".join([self._settings, *self._lines(sid), ""]))
+            member.write_files("\n".join([self._settings, member.settings, *self._lines(sid), ""]))
             member.start()
         await self.until_all_serve()
 

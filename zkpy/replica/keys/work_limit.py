@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from zkpy.state.keys import consul_rules
-from zkpy.state.keys.etcd_rules import end_of, rows_needed
+from zkpy.state.keys.etcd_rules import end_of, is_sorted, rows_needed
 from zkpy.state.keys.keyspace import Keyspace
 from zkpy.state.keys.refusals import RESOURCE_EXHAUSTED, Refusal
 from zkpy.state.keys.table import ALL, BLOCK
@@ -49,7 +49,7 @@ def check_work(request: object, keys: Keyspace, limit: int) -> None:
     whose end would then be."""
     if type(request) is PutRequest:
         if request.lease:
-            _check_room(keys, request.lease, limit // DELETED)
+            _check_room(keys, request.lease, request.key, limit // DELETED)
         return
     if type(request) is RangeRequest and not request.range_end:
         return
@@ -65,10 +65,10 @@ def check_work(request: object, keys: Keyspace, limit: int) -> None:
             estimate.add_consul(operation)
 
 
-def _check_room(keys: Keyspace, lease: int, keys_max: int) -> None:
+def _check_room(keys: Keyspace, lease: int, key: bytes, keys_max: int) -> None:
     """The end of a lease cannot be refused, so the number of its keys is limited."""
     held = keys.leases.get(lease)
-    if held is not None and held.rows.count >= keys_max:
+    if held is not None and held.rows.count >= keys_max and held.rows.get(key) is None:
         raise Refusal(
             RESOURCE_EXHAUSTED,
             f"zkpy: a lease or session can hold {keys_max:,} keys: use several, or raise "
@@ -117,7 +117,7 @@ class _Estimate:
             return
         most = rows_needed(request)
         weight = EXAMINED if request.keys_only else LISTED
-        if request.sort_target or most > (request.limit or ALL) or request.sort_order:
+        if is_sorted(request):
             weight = SORTED
         end = end_of(request.key, request.range_end)
         self._add_rows(request.key, end, weight, not request.keys_only, most)
@@ -152,7 +152,7 @@ class _Estimate:
     def _add_put(self, request: PutRequest) -> None:
         self._put += 1 + len(request.value) // BYTES_A_UNIT
         if request.lease:
-            _check_room(self._keys, request.lease, self._limit // DELETED)
+            _check_room(self._keys, request.lease, request.key, self._limit // DELETED)
         if not self._is_cheap(b""):
             self._add(len(self._keys.table.get(request.key) or b"") // BYTES_A_UNIT)
 
@@ -164,4 +164,5 @@ class _Estimate:
             self._add_rows(start, end, CONSUL_LISTED if lists else DELETED, not lists)
         elif verb == Verb.LOCK:
             lease = consul_rules.lease_of(operation.session)
-            _check_room(self._keys, lease, self._limit // RELEASED)
+            key = consul_rules.stored_key(operation.key)
+            _check_room(self._keys, lease, key, self._limit // RELEASED)

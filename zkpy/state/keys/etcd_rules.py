@@ -121,7 +121,6 @@ def _range(keys: Keyspace, request: RangeRequest) -> RangeResponse:
     key, revision = request.key, request.revision
     end = end_of(key, request.range_end)
     limit = request.limit if request.limit > 0 else ALL
-    picks = _has_filter(request) or request.sort_order or request.sort_target
     most = rows_needed(request)
     if 0 < revision < keys.present:
         count, rows = read_at(keys.table, keys.history, key, end, most, revision)
@@ -135,13 +134,18 @@ def _range(keys: Keyspace, request: RangeRequest) -> RangeResponse:
     if request.count_only:
         return RangeResponse(header=_header(keys), count=count)
     more = count > limit
-    if picks:
+    if is_sorted(request):
         rows = _pick(rows, request)
         more = len(rows) > limit
         rows = rows[:limit]
     if request.keys_only:
         rows = [without_value(row) for row in rows]
     return RangeResponse(header=_header(keys), kvs=rows, more=more, count=count)
+
+
+def is_sorted(request: RangeRequest) -> bool:
+    """Whether the rows of a range are filtered or sorted."""
+    return _has_filter(request) or bool(request.sort_order or request.sort_target)
 
 
 def rows_needed(request: RangeRequest) -> int:

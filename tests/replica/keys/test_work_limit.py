@@ -1,0 +1,129 @@
+"""zkpy/replica/keys/work_limit.py."""
+
+import pytest
+
+from tests.replica.keys.test_requests import KeysClient, fill
+from zkpy.replica.keys.work_limit import BYTES_A_UNIT, DELETED, OPERATION, RELEASED
+from zkpy.simulator.single_server import Solo
+from zkpy.state.keys.keyspaces import CONSUL
+from zkpy.state.keys.refusals import RESOURCE_EXHAUSTED, Refusal
+from zkpy.wire import etcd as pb
+from zkpy.wire.consul import ConsulRequest, Operation, Verb
+
+COUNT = 1000
+LIMIT = 3 * COUNT
+EVERY = {"key": b"0", "range_end": b"a"}
+NONE = {"key": b"x", "range_end": b"y"}
+SESSION = "a" * 36
+
+
+def txn(*operations, **fields):
+    names = {
+        pb.RangeRequest: "request_range",
+        pb.PutRequest: "request_put",
+        pb.DeleteRangeRequest: "request_delete_range",
+        pb.TxnRequest: "request_txn",
+    }
+    branch = [pb.RequestOp(**{names[type(each)]: each}) for each in operations]
+    return pb.TxnRequest(failure=branch, **fields)
+
+
+def limited(world):
+    """The same data, on a member with a low limit.  Its log is replayed whatever the limit is."""
+    return KeysClient(Solo(recovered=world.recovered(), request_work_max=LIMIT))
+
+
+@pytest.fixture
+def keys(world):
+    fill(KeysClient(world), COUNT)
+    return limited(world)
+
+
+def is_too_much(answer):
+    return isinstance(answer, Refusal) and (
+        answer.code == RESOURCE_EXHAUSTED and "raise maxRequestWork" in answer.message
+    )
+
+
+@pytest.mark.parametrize(
+    "request_",
+    [
+        pb.RangeRequest(**EVERY),
+        pb.RangeRequest(**EVERY, keys_only=True),
+        txn(*[pb.RangeRequest(**EVERY, limit=10)] * 10),
+        txn(*[pb.RangeRequest(**EVERY, count_only=True)] * 10),
+    ],
+    ids=["all", "keys only", "with limits", "counts"],
+)
+def test_a_request_within_the_limit_is_answered(keys, request_):
+    assert keys.read(request_).header
+
+
+@pytest.mark.parametrize(
+    "request_",
+    [
+        pb.RangeRequest(**EVERY, sort_order=pb.SortOrder.DESCEND, limit=1),
+        pb.RangeRequest(**EVERY, min_mod_revision=5),
+        txn(*[pb.RangeRequest(**EVERY)] * 4),
+        txn(*[txn(pb.RangeRequest(**EVERY))] * 4),
+        txn(compare=[pb.Compare(**EVERY)] * 2),
+        txn(*[pb.RangeRequest(key=b"0", revision=2)] * 2),
+        txn(*[pb.RangeRequest(key=b"0")] * (LIMIT // OPERATION + 1)),
+    ],
+    ids=["sort", "filter", "ranges", "nested", "compares", "old revisions", "operations"],
+)
+def test_a_read_beyond_the_limit_is_refused(keys, request_):
+    assert is_too_much(keys.read(request_))
+
+
+def test_a_write_beyond_the_limit_is_refused_before_it_is_proposed(keys):
+    before = keys.world.replica.zxid
+    for request in (pb.DeleteRangeRequest(**EVERY), txn(pb.DeleteRangeRequest(**EVERY))):
+        assert is_too_much(keys.write(request))
+    assert (keys.keys.count(), keys.world.replica.zxid) == (COUNT, before)
+    assert keys.write(pb.DeleteRangeRequest(key=b"0", range_end=b"05")).deleted == COUNT // 2
+
+
+def test_the_bytes_of_values_count_unless_they_are_left_out(keys):
+    keys.put(b"x", bytes(LIMIT * BYTES_A_UNIT))
+    assert is_too_much(keys.read(pb.RangeRequest(**NONE)))
+    assert is_too_much(keys.read(txn(*[pb.RangeRequest(key=b"x")] * 20)))
+    assert keys.read(pb.RangeRequest(**NONE, keys_only=True)).count == 1
+    assert keys.read(pb.RangeRequest(key=b"x")).count == 1
+
+
+def test_a_range_counts_what_its_transaction_has_put(keys):
+    put = pb.PutRequest(key=b"x", value=bytes(LIMIT * BYTES_A_UNIT // 4))
+    assert is_too_much(keys.write(txn(put, *[pb.RangeRequest(**NONE)] * 5)))
+
+
+def test_a_lease_takes_no_more_keys_than_its_end_may_delete(keys):
+    keys.grant(1, 60)
+    for number in range(LIMIT // DELETED):
+        assert keys.put(b"x%d" % number, lease=1).header
+    more = pb.PutRequest(key=b"y", lease=1)
+    assert is_too_much(keys.write(more)) and is_too_much(keys.write(txn(more)))
+    assert keys.put(b"x0", b"a key that it has can still change", lease=1).header
+    assert keys.write(pb.LeaseRevokeRequest(ID=1)).header
+
+
+def consul(keys, verb, *names):
+    operations = [Operation(verb=verb, key=name, session=SESSION) for name in names]
+    return keys.write(ConsulRequest(operations=operations), space=CONSUL)
+
+
+def test_consuls_trees_and_sessions_are_limited_too(keys):
+    consul(keys, Verb.CREATE_SESSION, b"")
+    consul(keys, Verb.LOCK, *[b"%d" % number for number in range(LIMIT // RELEASED)])
+    assert is_too_much(consul(keys, Verb.LOCK, b"more"))
+    assert not consul(keys, Verb.LOCK, b"0").errors
+    assert is_too_much(consul(keys, Verb.GET_TREE, *[b""] * 20))
+    assert is_too_much(consul(keys, Verb.DELETE_TREE, *[b""] * 20))
+    assert not consul(keys, Verb.DESTROY_SESSION, b"").errors
+
+
+def test_a_log_from_a_higher_limit_is_replayed(world):
+    before = KeysClient(world)
+    fill(before, COUNT)
+    before.write(pb.DeleteRangeRequest(**EVERY))
+    assert limited(world).world.replica.digest == world.replica.digest
