@@ -70,7 +70,7 @@ MAY_IMPORT = {
         "zkpy.wire",
         "zkpy.state.keys",
         "zkpy.replica.keys",
-        "zkpy.base.long_json",
+        "zkpy.base.steps",
         "bcrypt",
     },
     "zkpy.formats": set(),

@@ -13,7 +13,8 @@ An answer is a block of headers, data, and a block of trailers.  `respond` write
 client's windows have room.  Otherwise it waits in its stream until WINDOW_UPDATE frames come.
 `take` returns the bytes to send.  It is called when the socket has room, and only then moves
 waiting data.  While the socket has none, the caller reads nothing either.  So a client that does
-not read costs no more than what waits for it, `queued`, which callers limit.
+not read costs no more than what waits for it, `queued`.  While that is above `queued_max`, the
+connection's window is not opened again, which slows the client down until it has read.
 
 A client that breaks the protocol gets GOAWAY with a reason, and `broken` is set: send what `take`
 returns, and close.
@@ -27,7 +28,7 @@ from typing import Final
 from librt.strings import BytesWriter, read_i32_be, write_i32_be
 from mypy_extensions import i32, i64
 
-from zkpy.wire.hpack import HeaderField, HeaderReader, HeadersTooLarge, HpackError
+from zkpy.wire.hpack import TABLE_BYTES_MAX, HeaderField, HeaderReader, HeadersTooLarge, HpackError
 
 PREFACE: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 
@@ -68,6 +69,8 @@ HEADER_BYTES_MAX: Final = 64 * 1024
 """Headers of one request. Tokens may take some thousand bytes."""
 OUTPUT_BYTES_MAX: Final = 256 * 1024
 """`take` returns about this much at once."""
+_EMPTY_TABLE: Final = b"\x20"
+"""In HPACK: the sender's table has the size 0 from now on.  Answers never use the table."""
 
 IDLE: Final = 0
 OPEN: Final = 1
@@ -173,16 +176,20 @@ class Connection:
         "_preface",
         "_rest",
         "_streams",
+        "_table_bytes",
+        "_table_update",
         "_taken",
         "_window",
         "broken",
         "leaving",
         "queued",
+        "queued_max",
         "streams_max",
     )
 
-    def __init__(self, streams_max: int) -> None:
+    def __init__(self, streams_max: int, queued_max: int = WINDOW_MAX) -> None:
         self.streams_max = streams_max
+        self.queued_max: i64 = queued_max
         self.broken = ""
         """Why the connection has to end; empty while it is sound."""
         self.leaving = False
@@ -197,6 +204,10 @@ class Connection:
         self._window: i64 = FIRST_WINDOW
         self._first_window: i64 = FIRST_WINDOW
         self._taken: i64 = 0
+        self._table_bytes: i64 = TABLE_BYTES_MAX
+        """The size that the client assumes for this side's table of header fields."""
+        self._table_update = b""
+        """What has to begin the next block of headers."""
         self._headers = HeaderReader(HEADER_BYTES_MAX)
         self._block: list[bytes] = []
         """Parts of a block of headers. The client may send nothing else until it is whole."""
@@ -375,9 +386,13 @@ class Connection:
     # Data, and the windows for it
 
     def _count(self, size: i64) -> None:
-        """All data is taken at once, so the client's window opens again at once."""
         self._taken += size
-        if self._taken > WINDOW_BYTES // 2:
+        if self._taken > WINDOW_BYTES:
+            raise Http2Error(FLOW_CONTROL_ERROR, "more data than the connection's window allows")
+        self._open_window()
+
+    def _open_window(self) -> None:
+        if self._taken > WINDOW_BYTES // 2 and not self.is_full:
             self._frame(WINDOW_UPDATE, 0, 0, int(self._taken).to_bytes(4, "big"))
             self._taken = 0
 
@@ -424,7 +439,9 @@ class Connection:
         for pos in range(0, len(payload), 6):
             key: i64 = payload[pos] << 8 | payload[pos + 1]
             value: i64 = i64(read_i32_be(payload, pos + 2)) & 0xFFFFFFFF
-            if key == 4:
+            if key == 1 and value < self._table_bytes:  # RFC 9113, section 4.3.1
+                self._table_bytes, self._table_update = 0, _EMPTY_TABLE
+            elif key == 4:
                 self._set_first_window(value)
             elif (key == 2 and value > 1) or (key == 5 and not 16384 <= value <= 0xFFFFFF):
                 raise Http2Error(PROTOCOL_ERROR, f"setting {key} is {value}")
@@ -448,7 +465,7 @@ class Connection:
         if stream is None:
             return
         if head:
-            self._frame(HEADERS, END_HEADERS, number, head)
+            self._send_headers(number, END_HEADERS, head)
         size: i64 = len(data)
         if (
             0 < size <= FRAME_BYTES_MAX
@@ -470,6 +487,11 @@ class Connection:
             stream.tail = tail
         else:
             self._end(stream, tail)
+
+    @property
+    def is_full(self) -> bool:
+        """Whether the client has to read before it gets more to do."""
+        return self.queued > self.queued_max
 
     def waits(self, number: int) -> bool:
         """Whether data waits on the stream: a sender of many messages should wait, too."""
@@ -501,6 +523,8 @@ class Connection:
         """The next bytes to send; none if the client has to read first, or to open a window."""
         if self._blocked:
             self._move_waiting()
+        if not self.broken:
+            self._open_window()
         data = self._out.getvalue()
         if data:
             self._out = BytesWriter()
@@ -535,7 +559,7 @@ class Connection:
                 self._end(stream, stream.tail)
 
     def _end(self, stream: Stream, tail: bytes) -> None:
-        self._frame(HEADERS, END_HEADERS | END_STREAM, stream.number, tail)
+        self._send_headers(stream.number, END_HEADERS | END_STREAM, tail)
         if not stream.ended:
             self._send_reset(stream.number, NO_ERROR)  # the client need not send the rest
         self._streams.pop(stream.number, None)
@@ -544,6 +568,11 @@ class Connection:
         self._streams.pop(stream.number, None)
         if self._blocked.pop(stream.number, None) is not None:
             self.queued -= sum([len(each) for each in stream.waiting]) - stream.sent
+
+    def _send_headers(self, number: i64, flags: i64, block: bytes) -> None:
+        if self._table_update:
+            block, self._table_update = self._table_update + block, b""
+        self._frame(HEADERS, flags, number, block)
 
     def _send_reset(self, number: i64, code: int) -> None:
         self._frame(RST_STREAM, 0, number, code.to_bytes(4, "big"))

@@ -1,14 +1,12 @@
 """zkpy/etcd/json_codec.py: bodies of many messages, or deep ones."""
 
 import json
-import random
 from base64 import b64encode, urlsafe_b64encode
 
 import pytest
 
-from zkpy.base import long_json
-from zkpy.consul.steps import finish
-from zkpy.etcd.json_codec import BASE64_BYTES, MESSAGES_MAX, JsonError, read_json, to_pieces
+from zkpy.base.steps import finish
+from zkpy.etcd.json_codec import MESSAGES_MAX, JsonError, read_json, to_pieces
 from zkpy.state.keys.row import pack
 from zkpy.wire.etcd import (
     Event,
@@ -24,6 +22,7 @@ from zkpy.wire.etcd import (
     TxnResponse,
     WatchResponse,
 )
+from zkpy.wire.etcd_admin import AuthUserAddRequest
 
 
 def test_messages_follow_each_other():
@@ -39,8 +38,10 @@ def test_messages_follow_each_other():
         (TxnRequest, b'{"success":[{"requestTxn":' * 300 + b"{}" + b"}]}" * 300, "recursion"),
         (TxnRequest, b"{", "Expecting"),
         (TxnRequest, b"\xff", "utf-8"),
-        (PutRequest, b'{"key":"%bAA==AAAA"}' % b64encode(bytes(BASE64_BYTES - 3)), "not base64"),
-        (PutRequest, b'{"key":"%bA"}' % b64encode(bytes(BASE64_BYTES)), "not base64"),
+        (PutRequest, b'{"key":"AA==AAAA"}', "not base64"),
+        (PutRequest, b'{"key":"AAAAA"}', "not base64"),
+        (PutRequest, '{"key":"ä"}'.encode(), "not base64"),
+        (AuthUserAddRequest, rb'{"name":"\ud800"}', "surrogates"),
     ],
     ids=lambda value: str(value)[:20],
 )
@@ -79,10 +80,9 @@ def test_leases_are_written_like_other_messages():
 
 
 @pytest.mark.parametrize("more", range(4))
-def test_a_long_value_is_read_and_written_in_steps(more):
-    value = b"\xfb\xff\xfe" * 2 * BASE64_BYTES + bytes(more)
+def test_a_long_value_is_read_and_written(more):
+    value = b"\xfb\xff\xfe" * 100_000 + bytes(more)
     text = b'{"value":"%b"}' % urlsafe_b64encode(value).rstrip(b"=")
-    assert len([*read_json(PutRequest, text)]) > 6
     assert finish(read_json(PutRequest, text)) == [PutRequest(value=value)]
     row = pack(b"a", 1, 2, 3, value, 4)
     shown = (
@@ -96,45 +96,8 @@ def test_a_long_value_is_read_and_written_in_steps(more):
     ):
         pieces = [*to_pieces(message)]
         assert b"".join(pieces) == around % shown
-        assert max(map(len, pieces)) < 2 * BASE64_BYTES
 
 
-def test_many_operations_and_events_take_many_steps():
+def test_many_operations_take_many_steps():
     text = json.dumps({"success": [{"requestPut": {}}] * 100}).encode()
     assert len([*read_json(TxnRequest, text)]) > 100
-    event = Event(kv=pack(b"a", 1, 1, 1, b"", 0)).encode()
-    assert len([*to_pieces(WatchResponse(events=[event] * 500))]) > 2
-
-
-def test_a_short_message_of_many_events_is_one_piece():
-    """A piece becomes a chunk of HTTP, and etcd3gw takes each chunk for a whole message."""
-    event = Event(kv=pack(b"a", 1, 1, 1, b"b", 0)).encode()
-    (text,) = filter(None, to_pieces(WatchResponse(events=[event] * 500)))
-    assert len(json.loads(text)["events"]) == 500
-
-
-def test_a_long_text_is_parsed_in_steps():
-    text = json.dumps({"unknown": [[0] * 100] * 100, "key": "YQ=="}).encode()
-    assert len([*read_json(PutRequest, text)]) > 100
-    assert finish(read_json(PutRequest, text)) == [PutRequest(key=b"a")]
-
-
-def test_parts_give_the_same_value_also_if_the_text_is_damaged(seed, monkeypatch):
-    def outcome(parse, text):
-        try:
-            return parse(text)
-        except ValueError:
-            return None
-
-    rng, value = random.Random(seed), {"a": [1.5, {}, [], ["]", None]], "b": {"": {"c": 12}}}
-    for _ in range(2000):
-        monkeypatch.setattr(long_json, "PARSED_MAX", rng.randrange(1, 30))
-        text = json.dumps(value, indent=rng.choice([None, 1]))
-        at = rng.randrange(len(text))
-        text = text[:at] + rng.choice(["", *'{}[],:" 1']) + text[at + rng.randrange(2) :]
-        found = outcome(lambda text: finish(long_json.parse(text, 0)), text)
-        assert found == outcome(json.JSONDecoder().raw_decode, text)
-        data = f" {text}\n".encode(rng.choice(["utf-8", "utf-8-sig", "utf-16"]))
-        assert outcome(lambda data: finish(long_json.loads(data)), data) == outcome(
-            json.loads, data
-        )

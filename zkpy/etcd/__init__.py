@@ -1,12 +1,22 @@
 """etcd's v3 API: what an ensemble answers to etcd's clients.
 
-From the bytes inwards:
+grpc.py         calls over HTTP/2: messages in and out, and a status at the end
+json_codec.py   the same messages as JSON
+methods.py      which function answers which method
+calls.py        a call, as the methods see it
+deadlines.py    ends the calls whose `grpc-timeout` has passed
+api.py          passes requests on to the core, and its answers back
+kv.py           the methods that read and write keys
+watches.py      the stream of watches
+leases.py       the methods on leases
+locks.py        locks and elections that the server waits for
+cluster.py      members, status and hashes
+alarms.py       the alarm about space
+backup.py       all keys as a database file of etcd
+auth.py         the methods that manage users and roles
+users.py        users and roles as they are stored
+tokens.py       what a client gets for its password
+permissions.py  who may send which request
 
-    hpack, http2    a connection's frames: streams of headers and data
-    grpc            calls: messages in and out, a status at the end
-    http1, gateway  the same calls as JSON over HTTP/1.1
-    methods         which function answers which method
-    kv, watch, ...  these functions
-
-There is no I/O here. `zkpy.server.etcd` has the port, and `zkpy.replica.keys` the keys.
+There is no I/O here. `zkpy.server.etcd` has the port, and `zkpy.replica.keys` has the keys.
 """

@@ -3,18 +3,18 @@
 Fields have their names in the protocol; in requests also in camel case.  Numbers of 64 bits are
 strings, bytes are base64, enums are names, and defaults are left out.  Unknown fields are skipped.
 
-Functions that read are generators, which yield after each short step and return their result.
+Functions that read are generators, which yield between the items of a request.
 """
 
 import binascii
 import json
 import re
 from base64 import b64encode
-from collections.abc import Generator, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from functools import cache
 from typing import Any, Final, TypeVar
 
-from zkpy.base.long_json import parse, skip_space
+from zkpy.base.steps import Steps
 from zkpy.state.keys.row import Fields, key_of
 from zkpy.wire import protobuf
 from zkpy.wire.etcd import KeyValue, LeaseStatus
@@ -22,16 +22,13 @@ from zkpy.wire.protobuf import FieldLayout, Layout
 from zkpy.wire.protobuf_message import Message, layout_of
 
 PIECE_SIZE: Final = 64 * 1024
-PARTS_MAX: Final = 3000
-"""Names, values and brackets that are written in one step."""
-BASE64_BYTES: Final = 3 * 64 * 1024
-"""So many bytes are encoded or decoded in one step, of less than a millisecond.  Base64 can be cut
-behind each three bytes, which are four characters."""
 MESSAGES_MAX: Final = 10_000
 """Messages in one text."""
 _UNDERSCORE: Final = re.compile("_([a-z])")
+_SPACE: Final = re.compile("[ \t\n\r]*")
 _URL_SAFE: Final = str.maketrans("-_", "+/")
 _dump = json.JSONEncoder(separators=(",", ":")).encode
+_parse = json.JSONDecoder().raw_decode
 _Kind = TypeVar("_Kind", bound=Message)
 
 
@@ -43,18 +40,13 @@ class JsonError(Exception):
 
 
 def to_pieces(message: Message, head: str = "", tail: str = "") -> Iterator[bytes]:
-    """The message's text between `head` and `tail`: one piece, or some that take a millisecond each
-    where it has very many keys or long values.  An empty piece only ends a step: a short text is
-    not cut, since etcd3gw takes each chunk of a watch for a whole message."""
-    text, count = head, 0
+    """The message's text between `head` and `tail`: one piece, or several if it is long."""
+    text = head
     for part in _write(layout_of(type(message)), message):
         text += part
-        count += 1
         if len(text) > PIECE_SIZE:
             yield text.encode()
-            text, count = "", 0
-        elif count % PARTS_MAX == 0:
-            yield b""
+            text = ""
     yield (text + tail).encode()
 
 
@@ -77,7 +69,7 @@ def _write_items(field: FieldLayout, items: Sequence[Any]) -> Iterator[str]:
         between = ","
         if type(item) is LeaseStatus and item.ID:  # there may be many
             yield f'{{"ID":"{item.ID}"}}'
-        elif has_rows and len(item) <= BASE64_BYTES:
+        elif has_rows:
             yield _row_to_json(item)
         else:
             yield from _write_value(field, item)
@@ -104,20 +96,13 @@ def _write_value(field: FieldLayout, value: Any) -> Iterable[str]:
         return [_dump(field.names.get(value, value))]
     if kind in (protobuf.INT64, protobuf.UINT64):
         return [f'"{value}"']
-    return _write_base64(value) if kind == protobuf.BYTES else [_dump(value)]
-
-
-def _write_base64(value: bytes) -> Iterator[str]:
-    yield '"'
-    for at in range(0, len(value), BASE64_BYTES):
-        yield b64encode(value[at : at + BASE64_BYTES]).decode()
-    yield '"'
+    return [f'"{b64encode(value).decode()}"' if kind == protobuf.BYTES else _dump(value)]
 
 
 # --- reading
 
 
-def read_json(kind: type[_Kind], text: bytes) -> Generator[None, None, list[_Kind]]:
+def read_json(kind: type[_Kind], text: bytes) -> Steps[list[_Kind]]:
     """The messages in a text, one after the other; an empty text is one without fields."""
     messages: list[_Kind] = []
     try:
@@ -126,15 +111,15 @@ def read_json(kind: type[_Kind], text: bytes) -> Generator[None, None, list[_Kin
         while at < len(rest):
             if len(messages) == MESSAGES_MAX:
                 raise JsonError(f"a request has {MESSAGES_MAX} messages at most")
-            value, at = yield from parse(rest, at)
+            value, at = _parse(rest, at)
             messages.append((yield from _read_message(layout_of(kind), value, kind.__name__)))
-            at = skip_space(rest, at)
+            at = space.end() if (space := _SPACE.match(rest, at)) else at
     except (ValueError, RecursionError) as error:
         raise JsonError(str(error)) from None
     return messages or [kind()]
 
 
-def _read_message(layout: Layout, value: object, name: str) -> Generator[None, None, Any]:
+def _read_message(layout: Layout, value: object, name: str) -> Steps[Any]:
     if not isinstance(value, dict):
         raise JsonError(f"{name} is {_show(value)}, not an object")
     made = layout.make()
@@ -146,11 +131,10 @@ def _read_message(layout: Layout, value: object, name: str) -> Generator[None, N
             continue
         if field.is_repeated and not isinstance(found, list):
             raise JsonError(f"{field.name} is {_show(found)}, not an array")
-        items, left = [], found if field.is_repeated else [found]
-        left.reverse()
-        while left:  # what has been read is freed in the same step
+        items = []
+        for item in found if field.is_repeated else [found]:
             yield
-            items.append((yield from _read_value(field, left.pop())))
+            items.append((yield from _read_value(field, item)))
         setattr(made, field.name, items if field.is_repeated else items[0])
     return made
 
@@ -160,14 +144,15 @@ def _camel(name: str) -> str:
     return _UNDERSCORE.sub(lambda found: found[1].upper(), name)
 
 
-def _read_value(field: FieldLayout, value: Any) -> Generator[None, None, Any]:
+def _read_value(field: FieldLayout, value: Any) -> Steps[Any]:
     kind = field.kind
     if kind == protobuf.MESSAGE:
         assert field.message is not None
         return (yield from _read_message(field.message, value, field.name))
     if kind == protobuf.BYTES and isinstance(value, str):
-        return (yield from _read_base64(field, value))
+        return _read_base64(field, value)
     if kind == protobuf.TEXT and isinstance(value, str):
+        value.encode()  # raises a ValueError for half of a surrogate pair
         return value
     if kind == protobuf.BOOL and isinstance(value, bool):
         return value
@@ -176,19 +161,13 @@ def _read_value(field: FieldLayout, value: Any) -> Generator[None, None, Any]:
     raise JsonError(f"{field.name} cannot be {_show(value)}")
 
 
-def _read_base64(field: FieldLayout, text: str) -> Generator[None, None, bytes]:
+def _read_base64(field: FieldLayout, text: str) -> bytes:
     """Both alphabets, with or without padding."""
-    plain, size, parts = text.rstrip("="), BASE64_BYTES // 3 * 4, []
+    plain = text.rstrip("=").translate(_URL_SAFE)
     try:
-        for at in range(0, len(plain), size):
-            part = plain[at : at + size].translate(_URL_SAFE)
-            parts.append(binascii.a2b_base64(part + "=" * (-len(part) % 4), strict_mode=True))
-            if part.endswith("="):
-                raise binascii.Error("padding before the end")
-            yield
-    except binascii.Error:
+        return binascii.a2b_base64(plain + "=" * (-len(plain) % 4), strict_mode=True)
+    except ValueError:
         raise JsonError(f"{field.name} is {_show(text)}, not base64") from None
-    return b"".join(parts)
 
 
 def _read_number(field: FieldLayout, value: Any) -> int:

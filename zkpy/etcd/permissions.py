@@ -31,7 +31,7 @@ INVALID_CHANGE: Final = (3, "etcdserver: invalid auth management")
 LOGIN_REQUIRED: Final = (
     16,
     "zkpy: this server requires a login (enforce.auth.enabled or sessionRequireClientSASLAuth), but"
-    " etcd's users are off: connect with a client certificate, or switch the users on while the"
+    " etcd's users are off: use gRPC with a client certificate, or switch the users on while the"
     " server runs without that setting",
 )
 WOULD_LOCK_OUT: Final = (

@@ -19,6 +19,7 @@ import pytest
 from tests.etcd.client import calls_of, watch_call
 from tests.etcd.scene import Scene
 from tests.server.authority import Authority, lines_of
+from zkpy.base.limits import Limits
 from zkpy.consul.steps import finish
 from zkpy.etcd.json_codec import to_pieces
 from zkpy.etcd.methods import BY_ROUTE
@@ -289,9 +290,13 @@ def test_leases_and_watches_survive_the_leader(tmp_path):
         client.close()
 
 
+def mock_port():
+    return Mock(**{"api.keys.limits": Limits()})
+
+
 def test_a_long_answer_leaves_in_several_passes():
     """Even if its client reads as fast as the server writes."""
-    port, transport = Mock(), Mock()
+    port, transport = mock_port(), Mock()
     connection = EtcdConnection(port)
     connection._transport = transport
     connection._grpc = Mock(
@@ -324,7 +329,7 @@ def test_connections_with_much_to_send_take_turns():
 @pytest.mark.parametrize("is_held", [False, True])
 async def test_a_read_with_many_requests_is_taken_in_several_turns(monkeypatch, is_held):
     monkeypatch.setattr("zkpy.server.etcd.port.READING_MS", 0)
-    connection, transport, taken = EtcdConnection(Mock()), Mock(is_closing=lambda: False), []
+    connection, transport, taken = EtcdConnection(mock_port()), Mock(is_closing=lambda: False), []
     connection._transport, connection._is_http2 = transport, True
     connection._grpc = Mock(receive=taken.append)
     data = bytes(range(256)) * (3 * SLICE_BYTES // 256)
@@ -350,7 +355,7 @@ def test_a_long_transaction_over_grpc_and_as_json(port, client):
 
 
 def test_a_client_that_reads_again_gets_a_pass():
-    port = Mock()
+    port = mock_port()
     connection = EtcdConnection(port)
     connection.resume_writing()
     port.come_back.assert_called_once_with(connection)
