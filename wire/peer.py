@@ -36,6 +36,9 @@ or taken back to the release before, one member at a time.
   writes only what the release before it can read: learn to read a new form in one release, and
   write it in the next.  A transaction also has to change the tree in the same way in both
   releases, down to the digest.
+- Terms and Successor came without a new version.  A leader that knows them sends a Ping with the
+  round OFFER.  A learner that knows them answers with Terms, and an earlier one with the same Ping.
+  Only a link on which Terms came carries either message.
 - OLDEST_VERSION follows one release behind; then the old forms can be deleted.
 
 `tests/wire/golden` holds bytes that the oldest supported release wrote.
@@ -60,6 +63,8 @@ PROTOCOL_VERSION: Final = 3
 OLDEST_VERSION: Final = 3
 NO_CLUSTER: Final = bytes(16)
 NO_VOTE: Final = -1
+OFFER: Final = -1
+"""The round of a Ping that asks for the learner's Terms."""
 LONG_BYTES: Final = 256 * 1024
 """Data of this size are sent without a copy, which takes 1 to 3 ms a megabyte of new memory."""
 Mark = tuple[int, int]
@@ -255,6 +260,26 @@ class Ping:
 
 
 @attrs.define
+class Terms:
+    """How a change of leader goes.  A learner sends its own settings once.  The leader sends what
+    holds for the ensemble, and again whenever that changes."""
+
+    failover_ms: int
+    """After this much silence a learner doubts its leader; 0: only syncLimit counts."""
+    keeps_clients: bool
+    """The sender takes part in keeping clients connected (`replica.zookeeper.keeping`)."""
+    is_cut_off: bool
+    """The leader has not heard a quorum for `failover_ms`."""
+
+
+@attrs.define
+class Successor:
+    """The leader is about to give up in favour of this voter, which has its whole log."""
+
+    sid: int
+
+
+@attrs.define
 class ReplicaMessage:
     """A message between replicas (`wire.forwarding`), opaque here."""
 
@@ -279,6 +304,8 @@ Message = (
     | Commit
     | Ack
     | Ping
+    | Terms
+    | Successor
     | ReplicaMessage
 )
 
@@ -301,13 +328,15 @@ TYPES: Final[dict[int, type]] = {
     16: Ping,
     17: ReplicaMessage,
     18: Login,
+    19: Terms,
+    20: Successor,
 }
 LEARNER_SAYS: Final = frozenset(
-    {FollowerInfo, AckEpoch, SnapAck, Joined, Ack, Ping, ReplicaMessage}
+    {FollowerInfo, AckEpoch, SnapAck, Joined, Ack, Ping, Terms, ReplicaMessage}
 )
 LEADER_SAYS: Final = frozenset(
     {LeaderInfo, Diff, Trunc, SnapBegin, SnapChunk, SnapEnd, UpToDate}
-    | {Propose, Commit, Ping, ReplicaMessage}
+    | {Propose, Commit, Ping, Terms, Successor, ReplicaMessage}
 )
 
 FRAME: Final = struct.Struct(">IB")
@@ -476,7 +505,7 @@ class Notification:
     leader: int
     """The member voted for or followed; NO_VOTE for none."""
     zxid: int
-    """Last zxid in that candidate's log."""
+    """Last zxid in that candidate's log; -1 from a learner that doubts its leader."""
     epoch: int
     """Epoch of the leader; 0 while looking for one."""
 

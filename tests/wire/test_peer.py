@@ -39,6 +39,8 @@ from zkpy.wire.peer import (
     SnapEnd,
     Standing,
     Step,
+    Successor,
+    Terms,
     Trunc,
     UpToDate,
     decode_notification,
@@ -59,6 +61,7 @@ FROM_LEARNER = [
     Joined(),
     Ack(0x700000009),
     Ping(12, b"touched"),
+    Terms(1200, True, False),
     ReplicaMessage(b"\x00forward"),
 ]
 FROM_LEADER = [
@@ -74,6 +77,8 @@ FROM_LEADER = [
     Propose(0, 0, 0, 0, []),
     Commit(0x800000001, 0, 0),
     Ping(13, b""),
+    Terms(0, False, True),
+    Successor(2),
     ReplicaMessage(b""),
 ]
 CASES = [(Side.LEADER, m) for m in FROM_LEARNER] + [(Side.LEARNER, m) for m in FROM_LEADER]

@@ -179,7 +179,7 @@ class Member:
     def options(self) -> ReplicaOptions:
         return ReplicaOptions(
             self.sid,
-            self.setup.zab_options(),
+            self.setup.zab_options(self.sid),
             standalone=len(self.setup.ids) == 1,
             rules=Rules(extended_types=True),
             limits=self.setup.limits(),
@@ -295,6 +295,14 @@ class Member:
                 act(*arguments)
         if self.life == life and self.alive:
             self._request_pass()
+
+    def hand_over(self, successor: int | None = None) -> bool:
+        """What `etcdctl move-leader` does, or SIGTERM before the process ends."""
+        if not self.alive or self.paused:
+            return False
+        is_begun = self.replica.hand_over(successor, "it was told to", self.clock.now_ms())
+        self._request_pass()
+        return is_begun
 
     def _halt(self, why: str) -> None:
         self.note("crash", f"halted: {why}")

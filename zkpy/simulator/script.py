@@ -18,6 +18,7 @@ interaction tests).
     run 500ms | run 2s                                  let time pass
     until leader | serving | equal                      let time pass until this holds
     kill N | power N | boot N | wipe N | pause N | resume N
+    hand-over N [SUCCESSOR]                             a leader gives up in favour of another voter
     damage N                                            flip one bit in the middle of its log, or
                                                         flip it back
     crash-in-batch N [K]                                power cut within the K-th batch from now
@@ -133,6 +134,7 @@ class Stage:
         strangers = int(options.pop("strangers", 0))
         boots = options.pop("boot", "1") != "0"
         ids = tuple(range(1, members + strangers + 1))
+        earlier = tuple(int(sid) for sid in options.pop("earlier", "").split(",") if sid)
         numbers = {key: int(value) for key, value in options.items()}
         conditions = Conditions(delay=numbers.pop("delay", 300), jitter=numbers.pop("jitter", 0))
         # There is no randomness in the world, so only the members can change a trace.
@@ -140,6 +142,7 @@ class Stage:
             voters=ids[:voters],
             observers=ids[voters:members],
             strangers=ids[members:],
+            earlier=earlier,
             pass_delay=0,
             steady=True,
         )
@@ -209,6 +212,10 @@ class Stage:
 
     def do_resume(self, member: str) -> None:
         self.member(member).resume()
+
+    def do_hand_over(self, member: str, successor: str = "") -> list[str]:
+        is_begun = self.member(member).hand_over(int(successor) if successor else None)
+        return [] if is_begun else ["refused"]
 
     def do_crash_in_batch(self, member: str, count: str = "1") -> None:
         self.member(member).crash_in_batches = int(count)

@@ -78,6 +78,12 @@ class Setup:
     """The time that passes between two looks of a member at the clock of its `TimeSlice`."""
     local_sessions: bool = False
     """Sessions begin as local ones, and become global with their first ephemeral."""
+    failover_ms: int = 0
+    """`failoverTimeout`; 0: only syncLimit counts."""
+    keeps_clients: bool = False
+    """`failoverKeepsClients`."""
+    earlier: tuple[int, ...] = ()
+    """Servers that behave like the releases before these two settings."""
 
     @property
     def ids(self) -> tuple[int, ...]:
@@ -107,9 +113,16 @@ class Setup:
         voters = {sid: Voter(weight, group) for sid, weight, group in rows}
         return VoterSet(Members(voters, self.observers))
 
-    def zab_options(self) -> ZabOptions:
+    def has_terms(self, sid: int) -> bool:
+        """Whether that server knows the messages that came with these settings."""
+        return (self.failover_ms > 0 or self.keeps_clients) and sid not in self.earlier
+
+    def zab_options(self, sid: int = 0) -> ZabOptions:
         return ZabOptions(
             self.founding_set(),
+            has_terms=self.has_terms(sid),
+            failover_ms=self.failover_ms,
+            keeps_clients=self.keeps_clients,
             claim=self.claim,
             keeps_members=self.changes,
             tick_ms=self.tick_ms,

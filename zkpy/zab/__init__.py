@@ -22,8 +22,8 @@ tail behind them waits for a leader.
 *Roles.* `role`, `leader`, `epoch` and `serving` are plain attributes, valid after each input.
 `serving` of a leader: a quorum has established it, and it may propose; of a learner: it is up to
 date and may serve clients. When `(role, leader, epoch)` changes, throw away all unfinished work.
-`paused` says that this process stood still and has not heard its quorum since: answer no client
-until it has (rule C13).
+`paused` says that another member may have taken over, because this process stood still, or its
+leader or quorum is silent: answer no client meanwhile (rule C13).
 
 *Links.* A learner's shell keeps a link to `zab.active.dial` (its leader, or None) and redials.
 Report a link that was dialed only if `zab.active.dial == sid` at that moment, and an accepted one
@@ -54,7 +54,8 @@ SnapAborted: drop it, the old state stays in force.
 `zab.propose_voters(new)` starts a change; the joint set and the final one follow from it.
 
 Modules: window (the log in memory), quorum and standing (which members count), member (state that
-outlives a role), election, outlook (whether an election can succeed), role (what all roles have in
-common), beginning (who may begin an ensemble), looker, leader, batches and stream (when and what a
-leader sends), learner, sync (plan_sync), counts (metrics), zab (the object above).
+outlives a role), election, stuck_election (whether an election can succeed), silence and doubts
+(when a silent leader is left), role (what all roles have in common), bootstrap (who may begin an
+ensemble), looker, leader, batches and stream (when and what a leader sends), learner, sync
+(plan_sync), counts (metrics), zab (the object above).
 """

@@ -16,6 +16,10 @@ class Counts:
 
     looked: int = 0
     """Number of searches for a leader."""
+    leader_changes: int = 0
+    """Number of times that this member went on to serve in a later epoch."""
+    doubts: int = 0
+    """Number of times that its leader was silent for `failoverTimeout`."""
     proposed: int = 0
     """Entries proposed as a leader."""
     committed: int = 0
@@ -31,6 +35,8 @@ class Counts:
 
     def subtract(self, other: "Counts") -> None:
         self.looked -= other.looked
+        self.leader_changes -= other.leader_changes
+        self.doubts -= other.doubts
         self.proposed -= other.proposed
         self.committed -= other.committed
         self.diffs -= other.diffs

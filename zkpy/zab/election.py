@@ -16,7 +16,7 @@ Members take part in three ways:
 A looking member joins a leader that says that it leads and that a quorum of fresh answers names.
 After one resend period the leader's own answer is enough, so that a broken datagram path does not
 keep a member out. A returning member therefore disturbs no election, and a round number costs
-nothing (other protocols have a pre-vote for this).
+nothing.  A settled member that doubts its leader says so in its datagrams (`doubts`).
 
 Datagrams get lost, doubled, reordered and forged. Each carries the sender's incarnation and
 sequence, and the *echo* of the receiver's incarnation. A datagram without the right echo does not
@@ -30,6 +30,7 @@ from typing import Any, Final
 from zkpy.base import zxid as zxids
 from zkpy.wire.peer import NO_CLUSTER, NO_VOTE, Notification, Role, Standing
 from zkpy.zab.bootstrap import FORWARD, Beginner, Claim
+from zkpy.zab.doubts import DOUBT, Doubts
 from zkpy.zab.member import Member
 from zkpy.zab.standing import FOUNDERS, RECORDED, SETTLED
 from zkpy.zab.stuck_election import Word, why_stuck
@@ -85,6 +86,7 @@ class Election:
         self.out: list[tuple[int, Notification]] = []
         self.looking = False
         self.vote = NOBODY
+        self.doubts = Doubts()
         self._role = Role.LOOKING
         self._epoch = 0
         self._ballots: dict[int, _Ballot] = {}
@@ -128,6 +130,7 @@ class Election:
         self.round = min(self.round + (2 if followed else 1), ROUND_MAX)
         self._interval = self.member.options.resend_ms
         self._words.clear()
+        self.doubts.forget()
         self.why_stuck = None
         self._began = now
         self._restart(now)
@@ -145,6 +148,13 @@ class Election:
         self.why_stuck = self.alarm = None
         self._role, self._epoch = role, epoch
         self.vote = (self._last, leader)
+
+    def doubt(self, doubts: bool, limit_ms: int, now: int) -> bool:
+        """Tell the others whether this member doubts its leader; returns whether a quorum does."""
+        member = self.member
+        if self.doubts.set_own(doubts, limit_ms, now):
+            self._send([sid for sid in self.hearers() if sid != member.me])
+        return self.doubts.are_shared(member.voters, member.me, now)
 
     def _own_vote(self) -> Vote:
         return (self._last, self.member.me) if self.member.may_lead else NOBODY
@@ -187,7 +197,9 @@ class Election:
         asks = n.role == Role.LOOKING and not self.looking
         if self.looking:
             asks = self._note(n, now)
-        if asks or not known:
+        elif self._is_kin(n) and member.voters.is_voter(n.sid):
+            self.doubts.note(n, self.vote[1], self._epoch, now)
+        if self.doubts.needs_answer(n, member.options.resend_ms, now) or asks or not known:
             self._answer(n)
         return True
 
@@ -247,9 +259,11 @@ class Election:
         if later:
             self.round = n.round
             self._ballots.clear()
+        # The sender may still have had a leader when this member's vote came, and dropped it.
+        has_missed = not later and n.sid not in self._ballots and vote < self.vote
         self._ballots[n.sid] = _Ballot(vote, now)
         self._adopt(max(vote, self._own_vote() if later else self.vote), now, later)
-        return False
+        return has_missed and self.member.options.has_terms
 
     def _adopt(self, vote: Vote, now: int, always: bool) -> None:
         changed = vote != self.vote
@@ -561,6 +575,6 @@ class Election:
             echo,
             self.round,
             leader,
-            zxid,
+            DOUBT if self.doubts.is_own else zxid,
             self._epoch,
         )

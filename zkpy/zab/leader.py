@@ -12,10 +12,17 @@ log on disk, the order of writes that rule D3 asks for is the order of the log, 
 one number.
 
 `stream` sends the entries and commits.
+
+The leader agrees on a failover time with its learners (`wire.peer.Terms`): the longest of their
+settings, or none while one of them has none.  Such a learner would go on answering its clients for
+syncLimit, while an early successor lets their sessions expire.  A leader that hears no quorum for
+the failover time answers no client, and tells its learners to answer none.  It keeps its office
+until syncLimit, so followers that are merely slow cause no election.
 """
 
 import struct
 from collections.abc import Callable
+from dataclasses import dataclass
 from enum import Enum
 from typing import Any, Final
 
@@ -23,6 +30,7 @@ from zkpy.base import zxid as zxids
 from zkpy.base.effects import EntryKind
 from zkpy.wire.peer import (
     NO_CLUSTER,
+    OFFER,
     Ack,
     AckEpoch,
     Diff,
@@ -38,6 +46,8 @@ from zkpy.wire.peer import (
     SnapChunk,
     SnapEnd,
     Standing,
+    Successor,
+    Terms,
     Trunc,
     UpToDate,
 )
@@ -47,6 +57,7 @@ from zkpy.zab.counts import Counts, Stopwatch
 from zkpy.zab.member import CONFIG, Member
 from zkpy.zab.quorum import Members, VoterSet
 from zkpy.zab.role import ActiveRole
+from zkpy.zab.silence import Silence
 from zkpy.zab.standing import FOUNDERS, RECORDED
 from zkpy.zab.stream import Progress, Stage, Stream
 from zkpy.zab.sync import Way, plan_sync
@@ -54,7 +65,7 @@ from zkpy.zab.sync import Way, plan_sync
 _SID: Final = struct.Struct(">q")
 SLOW_MS_MAX: Final = 60_000
 """A leader hands over after its disk has been late for so long. Not earlier: a change of leader
-disconnects all clients, and they do not wait for this disk."""
+holds up all clients, and they do not wait for this disk."""
 MUCH_SLOWER: Final = 4
 
 
@@ -69,6 +80,14 @@ MOVES: Final[dict[tuple[Phase, Phase], str]] = {
     (Phase.SYNC, Phase.BROADCAST): "a quorum has the entry (e,1) durable",
 }
 """(from, to) -> cause."""
+
+
+@dataclass(frozen=True, slots=True)
+class _HandOver:
+    successor: int | None
+    """None if any voter will do."""
+    why: str
+    until: int
 
 
 class Leading(ActiveRole):
@@ -113,6 +132,13 @@ class Leading(ActiveRole):
         self._departs_at = 0
         """When the waiting proposals leave."""
         self._stream = Stream(member)
+        self.keeps_clients = options.has_terms and options.keeps_clients
+        self._silence: Silence | None = None
+        """The silence of the quorum; None without a failover time."""
+        self._pulse_at = now
+        """When the learners are pinged next, if there is a failover time."""
+        self._is_cut_off = False
+        self._hand_over: _HandOver | None = None
 
     def _enter(self, phase: Phase) -> None:
         assert (self.phase, phase) in MOVES, f"from {self.phase} to {phase}"
@@ -204,6 +230,14 @@ class Leading(ActiveRole):
         self.maybe_announce()
 
     def deadline(self) -> int:
+        due = self._phase_deadline()
+        if self._hand_over is not None:
+            due = min(due, self._hand_over.until)
+        if self._silence is not None:
+            due = min(due, self._pulse_at, self._silence.deadline)
+        return due
+
+    def _phase_deadline(self) -> int:
         if self.phase is Phase.BROADCAST:
             waits = self.window.gathered > 0
             return min(self._departs_at, self._check_at) if waits else self._check_at
@@ -220,6 +254,8 @@ class Leading(ActiveRole):
             self.fail("no quorum within initLimit")
         elif now >= self._check_at:
             self.beat(now)
+        if self._silence is not None and not self.failed:
+            self._watch_quorum(self._silence, now)
         self.depart(now)
 
     def resign(self, why: str, now: int) -> None:
@@ -227,13 +263,45 @@ class Leading(ActiveRole):
         self.resigns = why
         self.member.back_at = now + self.member.options.init_ms
 
-    def hear_looking(self, vote: Notification, again: bool) -> None:
-        """A supporter that changed its mind will not complete the quorum (ZOOKEEPER-3109)."""
-        if not again or self.phase is Phase.BROADCAST:
+    def hand_over(self, successor: int | None, why: str, now: int) -> bool:
+        """Propose nothing more, and give up when the successor has all entries.
+
+        A chosen successor needs the help of all other voters, which have to know `Successor`."""
+        able = self.successors
+        knows = all(self.progress[sid].terms is not None for sid in able)
+        is_possible = bool(able) if successor is None else successor in able and knows
+        if self.serving and is_possible:
+            self._hand_over = _HandOver(successor, why, now + self.member.options.hand_over_ms)
+            self.serving = False
+        return self._hand_over is not None
+
+    def _maybe_step_down(self, hand_over: _HandOver, now: int) -> None:
+        """With entries that the successor lacks, this member's own log would make it give up."""
+        window, successor = self.window, hand_over.successor
+        able = [sid for sid in self.successors if successor in (None, sid)]
+        has_all = any(self.progress[sid].acked == window.last for sid in able)
+        is_ready = has_all and window.committed == window.last
+        if able and not is_ready and now < hand_over.until:
             return
+        self.resigns = hand_over.why
+        if is_ready:
+            self.member.back_at = now + self.member.options.hand_over_ms
+        if is_ready and successor is not None:
+            for sid, progress in self.progress.items():
+                if progress.terms is not None:
+                    self.member.send(sid, Successor(successor))
+
+    def hear_looking(self, vote: Notification, again: bool) -> None:
+        """A supporter that changed its mind will not complete the quorum (ZOOKEEPER-3109).
+
+        An established leader that has lost its quorum must not call back the voters that left."""
         member = self.member
-        linked = dict.fromkeys([member.me, *member.links])
-        if member.voters.is_voter(vote.sid) and not member.voters.won(linked):
+        if not again or not member.voters.is_voter(vote.sid):
+            return
+        if self.phase is Phase.BROADCAST:
+            if self._is_cut_off:
+                self.fail("no answer from a quorum within failoverTimeout")
+        elif not member.voters.won(dict.fromkeys([member.me, *member.links])):
             self.fail("a follower is looking for a leader again")
 
     def refuse(self, sid: int, why: str) -> None:
@@ -268,6 +336,8 @@ class Leading(ActiveRole):
         progress = Progress(info.accepted_epoch, info.standing, info.cluster_id, now)
         progress.since = self.window.last
         self.progress[sid] = progress
+        if member.options.has_terms:
+            member.send(sid, Ping(OFFER, b""))
         if not self.epoch:
             self.maybe_choose_epoch(now)
             return
@@ -587,6 +657,8 @@ class Leading(ActiveRole):
         voters = member.voters
         if self.phase is not Phase.BROADCAST or self.failed or self.full:
             return
+        if self._hand_over is not None:
+            return
         if member.window.ready < zxids.first_of(self.epoch):
             # The other disks were much quicker: the history is committed, but not applied here. A
             # request checked against less than the whole log could be let through wrongly.
@@ -658,7 +730,7 @@ class Leading(ActiveRole):
         if member.disk.hangs and self.window.committed > self.window.saved:
             self.fail("this server's disk has written nothing within syncLimit")
             return
-        self._maybe_hand_over(now)
+        self._maybe_resign(now)
         silent = now - self.member.options.sync_ms
         for sid, progress in list(self.progress.items()):
             if progress.heard < silent:
@@ -668,8 +740,47 @@ class Leading(ActiveRole):
             return
         self._check_at = now + self.member.options.beat_ms
         self._begin_round()
+        self._agree_on_terms(now)
 
-    def _maybe_hand_over(self, now: int) -> None:
+    def _watch_quorum(self, silence: Silence, now: int) -> None:
+        """Ping the learners, and answer no client while they may be electing another leader."""
+        if now < self._pulse_at and now < silence.deadline:
+            return
+        is_established = self.phase is Phase.BROADCAST
+        silence.hear(self.heard_by_quorum(now) if is_established else now)
+        silence.look(now)
+        # After a standstill, the messages that were read first may be old ones.
+        stood_still = now - self._pulse_at > silence.limit_ms // 2
+        self._pulse_at = now + silence.pulse_ms
+        self._begin_round()
+        if is_established and (stood_still or silence.is_long):
+            self._pause()
+        if silence.is_long != self._is_cut_off:
+            self._is_cut_off = silence.is_long
+            self._agree_on_terms(now)
+
+    def _agree_on_terms(self, now: int) -> None:
+        """Find the failover time, and tell the learners whose terms have changed."""
+        said = [each.failover_ms for each in self.progress.values() if each.failover_ms is not None]
+        if not said:
+            return
+        settings = [self.member.options.failover_ms, *said]
+        failover_ms = max(settings) if min(settings) > 0 else 0
+        if failover_ms != self.failover_ms:
+            self.failover_ms, self._pulse_at, self._is_cut_off = failover_ms, now, False
+            self._silence = Silence(failover_ms, now) if failover_ms else None
+        terms = Terms(failover_ms, self.keeps_clients, self._is_cut_off)
+        for sid, progress in self.progress.items():
+            if progress.terms is not None and progress.terms != terms:
+                progress.terms = terms
+                self.member.send(sid, terms)
+
+    def on_terms(self, sid: int, terms: Terms, now: int) -> None:
+        progress = self.progress[sid]
+        progress.failover_ms, progress.terms = terms.failover_ms, Terms(0, False, False)
+        self._agree_on_terms(now)
+
+    def _maybe_resign(self, now: int) -> None:
         """Resign if this server's disk has been slow for long, and another voter's is not."""
         if self.member.disk.was_slow_for(now) < SLOW_MS_MAX:
             return
@@ -690,6 +801,10 @@ class Leading(ActiveRole):
         for progress in self.progress.values():
             progress.heard = max(progress.heard, now - self.member.options.sync_ms)
         self._begin_round()
+        self._pause()
+
+    def _pause(self) -> None:
+        """Answer no client until a quorum has answered the round that has just begun."""
         self.paused = self.confirmed < self.round
         self._resumed_round = self.round
 
@@ -702,10 +817,14 @@ class Leading(ActiveRole):
 
     def on_ping(self, sid: int, ping: Ping, now: int) -> None:
         progress = self.progress[sid]
-        if not progress.answered <= ping.round <= self.round:
+        if ping.round == OFFER and self.member.options.has_terms:
+            progress.failover_ms = 0  # an earlier release sends every ping back
+            self._agree_on_terms(now)
+        elif progress.answered <= ping.round <= self.round:
+            progress.answered = ping.round
+        else:
             self.drop(sid)
             return
-        progress.answered = ping.round
         if ping.payload:
             self.member.pings.append((sid, ping.payload))
         self._confirm()
@@ -744,6 +863,9 @@ class Leading(ActiveRole):
         self._departs_at = self._batches.departure(window.gathered, committed, now)
         if self._departs_at <= now or self.voted_out or self.resigns:
             window.release()
+        if self._hand_over is not None and not self.resigns:
+            window.release()
+            self._maybe_step_down(self._hand_over, now)
 
     def flush(self, digest_zxid: int, digest: int) -> list[int]:
         """Send frames to all learners; returns those that need a snapshot, to be begun now."""
@@ -784,5 +906,6 @@ LEGAL: Final[dict[tuple[Stage | None, type], Handler]] = {
     (Stage.STREAMING, Joined): Leading.on_joined,
     (Stage.STREAMING, ReplicaMessage): Leading.on_replica_message,
     **{(stage, Ping): Leading.on_ping for stage in _ALL},
+    **{(stage, Terms): Leading.on_terms for stage in _ALL},
 }
 """(stage of the learner, message) -> handler; any other message closes the link."""

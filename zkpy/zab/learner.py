@@ -23,6 +23,7 @@ from zkpy.base import zxid as zxids
 from zkpy.wire.errors import RemoteProtocolError
 from zkpy.wire.peer import (
     NO_CLUSTER,
+    OFFER,
     Ack,
     AckEpoch,
     Commit,
@@ -40,6 +41,8 @@ from zkpy.wire.peer import (
     SnapChunk,
     SnapEnd,
     Standing,
+    Successor,
+    Terms,
     Trunc,
     UpToDate,
 )
@@ -47,6 +50,7 @@ from zkpy.zab.counts import Counts
 from zkpy.zab.member import Member, Staging
 from zkpy.zab.quorum import VoterSet
 from zkpy.zab.role import ActiveRole
+from zkpy.zab.silence import Silence
 from zkpy.zab.standing import FOUNDERS
 from zkpy.zab.window import Window
 
@@ -101,6 +105,11 @@ class Learning(ActiveRole):
         """When DIFF, TRUNC or SNAP came."""
         self._heard = now
         self._stalled_at = now
+        self._is_stalled = False
+        """This process stood still for longer than syncLimit, and waits for its leader's word."""
+        self._silence: Silence | None = None
+        """None unless the leader's terms have a failover time."""
+        self._is_leader_cut_off = False
         self._give_up_at = now + member.options.tick_ms * member.options.connect_ticks
 
     def _enter(self, phase: Phase) -> None:
@@ -154,6 +163,10 @@ class Learning(ActiveRole):
             self.fail(f"unexpected {type(message).__name__} while {self.phase.value}")
         else:
             self._heard = now
+            if self._silence is not None and not self._is_leader_cut_off:
+                self._silence.hear(now)
+                if self.doubts:
+                    self._judge_leader()
             try:
                 handler(self, message)
             except RemoteProtocolError as error:
@@ -190,8 +203,12 @@ class Learning(ActiveRole):
             self.member.send(self.leader, Joined())
 
     def deadline(self) -> int:
+        due = self._link_deadline()
+        return due if self._silence is None else min(due, self._silence.deadline)
+
+    def _link_deadline(self) -> int:
         silence = self._heard + self.member.options.sync_ms + 1
-        if self.paused:
+        if self._is_stalled:
             return self._stalled_at + self.member.options.beat_ms
         if self.phase is Phase.LINKING:
             return self._give_up_at
@@ -199,6 +216,9 @@ class Learning(ActiveRole):
 
     def handle_timer(self, now: int) -> None:
         self._maybe_resume(now)
+        if self._silence is not None:
+            self._silence.look(now)
+        self._judge_leader()
         if self.phase in DISCOVERY and now >= self._give_up_at:
             self.fail(f"the leader did not answer in time ({self.phase.value})")
         elif self.phase is not Phase.LINKING and now - self._heard > self.member.options.sync_ms:
@@ -211,12 +231,17 @@ class Learning(ActiveRole):
             return
         self._heard = max(self._heard, now - options.sync_ms + options.beat_ms)
         self._stalled_at = now
-        self.paused = True
+        self._is_stalled = self.paused = True
+
+    def _judge_leader(self) -> None:
+        """Clients get no answer while another member may be taking over (C13)."""
+        self.doubts = self._silence is not None and self._silence.is_long
+        self.paused = self._is_stalled or self.doubts or self._is_leader_cut_off
 
     def _maybe_resume(self, now: int) -> None:
         grace_over = now >= self._stalled_at + self.member.options.beat_ms
-        if self.paused and grace_over:
-            self.paused = False
+        if self._is_stalled and grace_over:
+            self._is_stalled = False
             if self._heard < self._stalled_at:
                 self.fail("no message from the leader since this process stood still")
 
@@ -404,11 +429,31 @@ class Learning(ActiveRole):
 
     def on_ping(self, ping: Ping) -> None:
         member = self.member
+        options = member.options
+        if ping.round == OFFER and options.has_terms:
+            member.send(self.leader, Terms(options.failover_ms, options.keeps_clients, False))
+            return
         member.watch_disk(self._heard)
         if ping.payload:
             member.pings.append((self.leader, ping.payload))
         payload = member.ping_payload() if self.phase is Phase.BROADCAST else b""
         member.send(self.leader, Ping(ping.round, payload))
+
+    def on_terms(self, terms: Terms) -> None:
+        """A leader that says that it is cut off counts as silent from then on.  It may only be
+        unable to receive, and then its pings would keep its learners for the whole syncLimit."""
+        self.failover_ms = terms.failover_ms
+        self.keeps_clients = terms.keeps_clients and self.member.options.keeps_clients
+        self._silence = Silence(terms.failover_ms, self._heard) if terms.failover_ms > 0 else None
+        self._is_leader_cut_off = terms.is_cut_off
+        self._judge_leader()
+
+    def on_successor(self, successor: Successor) -> None:
+        """Only the successor is a candidate for a while, so it wins whatever its server id is."""
+        member = self.member
+        is_chosen = successor.sid == member.me
+        member.back_at = 0 if is_chosen else self._heard + member.options.hand_over_ms
+        self.fail(f"the leader hands over to server {successor.sid}")
 
     def on_replica_message(self, message: ReplicaMessage) -> None:
         self.member.replica_messages.append((self.leader, message.data))
@@ -416,6 +461,7 @@ class Learning(ActiveRole):
 
 Handler = Callable[[Learning, Any], None]
 _STREAM: Final = (Phase.SYNCING, Phase.TAIL, Phase.BROADCAST)
+_LINKED: Final = [phase for phase in Phase if phase is not Phase.LINKING]
 
 LEGAL: Final[dict[tuple[Phase, type], Handler]] = {
     (Phase.GREETING, LeaderInfo): Learning.on_leader_info,
@@ -428,6 +474,8 @@ LEGAL: Final[dict[tuple[Phase, type], Handler]] = {
     **{(phase, Commit): Learning.on_commit for phase in _STREAM},
     **{(phase, ReplicaMessage): Learning.on_replica_message for phase in _STREAM},
     (Phase.BROADCAST, UpToDate): Learning.on_up_to_date,
-    **{(phase, Ping): Learning.on_ping for phase in Phase if phase is not Phase.LINKING},
+    **{(phase, Ping): Learning.on_ping for phase in _LINKED},
+    **{(phase, Terms): Learning.on_terms for phase in _LINKED},
+    **{(phase, Successor): Learning.on_successor for phase in _LINKED},
 }
 """(phase, message) -> handler; any other message ends the link."""

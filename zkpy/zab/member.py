@@ -49,6 +49,13 @@ class ZabOptions:
     """Limit for discovery and synchronisation."""
     sync_ticks: int = 5
     """After this much silence a link is given up, and a leadership without a quorum."""
+    has_terms: bool = False
+    """Whether the member knows `wire.peer.Terms`.  Without them it behaves like the releases before
+    them, whatever the next two fields say."""
+    failover_ms: int = 0
+    """After this much silence a majority may replace the leader; 0: only after `sync_ticks`."""
+    keeps_clients: bool = False
+    """Whether the replica keeps its clients through a change of leader; zab only passes it on."""
     connect_ticks: int = 2
     """Limit for the link to an elected leader."""
     resend_ms: int = 150
@@ -95,6 +102,12 @@ class ZabOptions:
     def beat_ms(self) -> int:
         """Half a tick: the interval of pings, and of the check that a quorum answers."""
         return max(1, self.tick_ms // 2)
+
+    @property
+    def hand_over_ms(self) -> int:
+        """How long a leader waits until its successor has all entries, and how long the other
+        members then leave the election to that successor."""
+        return max(self.failover_ms, self.resend_cap_ms)
 
 
 # --- a SNAP coming in: events for the replica

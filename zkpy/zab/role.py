@@ -20,7 +20,14 @@ class ActiveRole:
         """Epoch of the leader; 0 while it is not known."""
         self.serving = False
         self.paused = False
-        """This process stood still, and its quorum or leader has not answered since."""
+        """No client may be answered: this process stood still, and its quorum or leader has not
+        answered since; or they have been silent for `failover_ms`."""
+        self.doubts = False
+        """A learner has not heard its leader for `failover_ms` (see `doubts`)."""
+        self.failover_ms = 0
+        """As it holds under this leader; 0: only syncLimit counts."""
+        self.keeps_clients = False
+        """Both this member and its leader take part in keeping clients connected."""
         self.failed: str | None = None
         """Why the member gives up its leader, or its leadership."""
         self.confirmed = 0
@@ -63,6 +70,10 @@ class ActiveRole:
 
     def resign(self, why: str, now: int) -> None:
         """Nothing to do: only a leader resigns."""
+
+    def hand_over(self, successor: int | None, why: str, now: int) -> bool:
+        """Only a leader hands over; returns whether it does."""
+        return False
 
     def hear_looking(self, vote: Notification, again: bool) -> None:
         """Another member looks for a leader in the round of the last election here, or `again`, in

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import Final
 
-from zkpy.wire.peer import Commit, Mark, Propose
+from zkpy.wire.peer import Commit, Mark, Propose, Terms
 from zkpy.zab.counts import Stopwatch
 from zkpy.zab.member import Member
 from zkpy.zab.window import bytes_of
@@ -87,6 +87,10 @@ class Progress:
     chunks_acked: int = 0
     watch: Stopwatch | None = None
     """Times its ACKs, once it is a member that is up to date."""
+    failover_ms: int | None = None
+    """Its own setting; 0 for a release without one; None until it has answered the offer."""
+    terms: Terms | None = None
+    """The terms that it was told last; None unless it knows that message."""
 
     def enter(self, stage: Stage) -> None:
         assert (self.stage, stage) in STAGES, f"from {self.stage} to {stage}"

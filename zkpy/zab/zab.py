@@ -118,6 +118,8 @@ class Zab:
         self.active: ActiveRole = Looking(self.member, self.election, {})
         self._counts = Counts()
         """Counts of earlier roles."""
+        self._served_epoch = 0
+        """The last epoch in which this member served."""
         self._looking_since = now
         self._idle_since: int | None = None
         """Since when this member has not served for want of a leader; None while it serves."""
@@ -257,6 +259,14 @@ class Zab:
         self.active.resign(why, now)
         self._settle(now)
 
+    def hand_over(self, successor: int | None, why: str, now: int) -> bool:
+        """Give up a leadership as soon as that voter, or any with None, has all entries.
+
+        Returns False, and changes nothing, if this member does not lead or has no such voter."""
+        is_begun = self.active.hand_over(successor, why, now)
+        self._settle(now)
+        return is_begun
+
     def receive_vote(self, sid: int, notification: Notification, now: int) -> None:
         """An election datagram. `sid` is the sender as the transport identified it."""
         if notification.sid != sid:
@@ -367,6 +377,8 @@ class Zab:
         """After any input: carry out its consequences, and update the public attributes."""
         self.stirred = True
         active = self.active
+        if active.doubts or self.election.doubts.is_own:
+            self._weigh_doubts(now)
         if active.is_over:
             if active.failed is not None:
                 self.why_looking = active.failed
@@ -382,6 +394,17 @@ class Zab:
             idle_ms, self._idle_since = now - self._idle_since, None
             self.member.timings.unavailable.add(idle_ms)
             self.active.time_return(idle_ms, now)
+            if 0 < self._served_epoch < self.epoch:
+                self._counts.leader_changes += 1
+            self._served_epoch = self.epoch
+
+    def _weigh_doubts(self, now: int) -> None:
+        """Leave a silent leader if a quorum does."""
+        active = self.active
+        if not self.election.doubts.is_own:
+            self._counts.doubts += 1
+        if self.election.doubt(active.doubts, active.failover_ms, now):
+            active.fail("a majority has not heard the leader within failoverTimeout")
 
     def _show(self) -> None:
         """Update the public attributes, and what the election answers."""
