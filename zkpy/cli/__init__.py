@@ -5,6 +5,7 @@ The table of commands is in `main`.  These modules are no commands of their own:
 
     of the shell  shell_commands; link, requests and watches, its connection
     shared        child, formatting, options, refusals, srvr
+    for tests     controlled_server, the process that `zkpy.testing.Server` starts
 """
 
 import sys

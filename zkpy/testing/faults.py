@@ -16,14 +16,26 @@ of its own, so that it finds no znodes of others.
 import contextlib
 from collections.abc import Iterator
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from zkpy.testing.proxy import Fault, FaultProxy, Link, When
 
 if TYPE_CHECKING:
     from kazoo.client import KazooClient
 
-    from zkpy.testing.base import ZooKeeper
+
+class ZooKeeper(Protocol):
+    """What a run needs of a server or an ensemble."""
+
+    chroot: str
+
+    @property
+    def entrance(self) -> tuple[str, int]: ...
+
+    def client(self, hosts: str = "", **options: Any) -> "KazooClient": ...
+
+    def own_chroot(self, name: str) -> contextlib.AbstractContextManager[object]: ...
+
 
 KINDS: Final = (
     ("the connection was lost", None, When.BEFORE),
@@ -36,7 +48,7 @@ KINDS: Final = (
 class Run:
     """One run of the block, to be used as `with run:`."""
 
-    def __init__(self, zookeeper: "ZooKeeper", what: str, fault: Fault | None) -> None:
+    def __init__(self, zookeeper: ZooKeeper, what: str, fault: Fault | None) -> None:
         self._zookeeper = zookeeper
         self._what = what
         self._fault = fault
@@ -103,7 +115,7 @@ class Run:
         self._stack.close()
 
 
-def runs(zookeeper: "ZooKeeper", most: int) -> Iterator[Run]:
+def runs(zookeeper: ZooKeeper, most: int) -> Iterator[Run]:
     plain = Run(zookeeper, "", None)
     yield plain
     if not plain.requests:

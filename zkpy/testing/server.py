@@ -166,7 +166,7 @@ class Server(ZooKeeper, RealServer):
         would wait for it until clients give up."""
         line = Line()
         theirs = line.theirs.fileno()
-        child = [sys.executable, "-m", "zkpy.testing.child", str(theirs), self.litter]
+        child = [sys.executable, "-m", "zkpy.cli.controlled_server", str(theirs), self.litter]
         try:
             process = super()._spawn([*child, *OPTIONS, command[-1]], [*handed, theirs], group)
         except BaseException:

@@ -1,7 +1,7 @@
-"""The process of a test's server: `python -m zkpy.testing.child FD LITTER ZOO.CFG`.
+"""The process of a test's server: `python -m zkpy.cli.controlled_server FD LITTER ZOO.CFG`.
 
 It is `zkpy serve`, except that its clock can be moved, and that it takes the commands of
-`control` from the socket FD.  `zkpy serve` itself has neither.
+`zkpy.testing.control` from the socket FD.  `zkpy serve` itself has neither.
 
 If the test run is killed, the process ends, and deletes the folder LITTER, unless that is "".
 
