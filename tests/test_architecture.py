@@ -24,7 +24,16 @@ BASE = {
     f"zkpy.{name}"
     for name in (
         *("compiled", "config", "crc", "effects", "errors", "hosts"),
-        *("config_keys", "config_values", "limits", "membership", "summary", "web", "zxid"),
+        *(
+            "config_keys",
+            "config_values",
+            "limits",
+            "membership",
+            "summary",
+            "web",
+            "web_pages",
+            "zxid",
+        ),
     )
 }
 CORE_SERVED = {"zkpy.wire", "zkpy.state", "zkpy.zab", "zkpy.replica"}
@@ -65,7 +74,14 @@ MAY_IMPORT = {
         "zkpy.base.hosts",
         "zkpy.base.summary",
     }
-    | {"zkpy.base.compiled", "zkpy.base.web", "zkpy.base.zxid", "zkpy.base.traffic", "zkpy.state"},
+    | {
+        "zkpy.base.compiled",
+        "zkpy.base.web",
+        "zkpy.base.web_pages",
+        "zkpy.base.zxid",
+        "zkpy.base.traffic",
+        "zkpy.state",
+    },
     "zkpy.etcd": {
         "zkpy.wire",
         "zkpy.state.keys",
@@ -89,6 +105,7 @@ MAY_IMPORT = {
         "zkpy.base.hosts",
         "zkpy.base.summary",
         "zkpy.base.web",
+        "zkpy.base.web_pages",
     }
     | {
         "zkpy.wire",

@@ -493,6 +493,15 @@ class Connection:
         """Whether the client has to read before it gets more to do."""
         return self.queued > self.queued_max
 
+    def finish(self, number: int) -> None:
+        """End an answer without trailers.  No data may wait on the stream."""
+        stream = self._streams.pop(number, None)
+        if stream is not None:
+            assert not stream.waiting
+            self._frame(DATA, END_STREAM, number, b"")
+            if not stream.ended:
+                self._send_reset(number, NO_ERROR)
+
     def waits(self, number: int) -> bool:
         """Whether data waits on the stream: a sender of many messages should wait, too."""
         return number in self._blocked

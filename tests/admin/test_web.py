@@ -68,7 +68,7 @@ def document(name, **changes):
     ],
 )
 def test_host_headers_that_mean_this_machine_are_accepted(host):
-    site = Pages("/commands", host="zk7.example")
+    site = Pages("/commands", names=("zk7.example",))
     assert ask("/commands/ruok", site=site, host=host).status == 200
 
 
@@ -88,9 +88,10 @@ def test_host_headers_that_mean_this_machine_are_accepted(host):
         "localhost evil.com",
     ],
 )
-def test_other_host_headers_are_refused_over_loopback(host):
+def test_other_host_headers_are_refused_to_browsers_over_loopback(host):
     for target in ("/commands/ruok", "/commands", "/metrics"):
-        assert ask(target, host=host).status == 403
+        assert ask(target, host=host, more={"user-agent": "Mozilla/5.0"}).status == 403
+        assert ask(target, host=host).status == 200
 
 
 def test_any_host_header_is_accepted_from_outside():

@@ -915,7 +915,6 @@ def test_server_with_several_addresses():
         "",
         "host",
         "host:1",
-        "host:1:1",
         "host:1:x",
         ":1:2",
         "host:1:70000",

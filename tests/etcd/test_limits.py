@@ -1,9 +1,10 @@
 """The limits that `etcdMaxTxnOps` and `etcdMaxRequestBytes` set."""
 
+import attrs
 import pytest
 
 from tests.etcd.scene import Scene
-from zkpy.base.limits import Limits
+from zkpy.config import option_setting, parse
 from zkpy.wire.etcd import PutRequest, RequestOp, TxnRequest
 
 
@@ -28,5 +29,6 @@ def puts(count):
     ids=["most operations", "too many operations", "largest value", "too large value"],
 )
 def test_the_limits_can_be_raised(name, request_, status):
-    scene = Scene(limits=Limits(etcd_operations_max=256, etcd_request_bytes_max=3_000_000))
+    lines = ["dataDir=/d", "etcdPort=2379", "etcdMaxTxnOps=256", "etcdMaxRequestBytes=3000000"]
+    scene = Scene(**attrs.asdict(parse(map(option_setting, lines), "zoo.cfg").limits))
     assert scene.start(name, request_).status == status

@@ -13,8 +13,7 @@ There is no authentication, so these rules limit what a request can do:
   `4lw.commands.whitelist`.  It is refused to browsers: any web page can make them send it.
 - A command that lists paths shows what its client could learn at the client port: everything if
   its four-letter word is allowed there, and otherwise the paths that an anonymous client can find.
-- A request over loopback must name a host that can only be this machine.  Else a web page whose
-  own host name points to 127.0.0.1 could read the answers.
+- A browser must name a host that can only be this server (`zkpy.base.web_pages`).
 """
 
 import html
@@ -39,7 +38,8 @@ from zkpy.admin.documents import (
 from zkpy.admin.fourletter import is_allowed
 from zkpy.admin.tables import is_public
 from zkpy.admin.view import ServerView, tables_of
-from zkpy.base.web import HTML, JSON, Request, Response, is_from_browser, is_own_host, say
+from zkpy.base.web import HTML, JSON, Request, Response, say
+from zkpy.base.web_pages import FOREIGN_HOST, is_from_browser, names_foreign_host
 from zkpy.config.reach import ZOOKEEPER, why_out_of_reach
 
 METRICS_PATH: Final = "/metrics"
@@ -51,11 +51,6 @@ OVERHEAD_BYTES: Final = 16 * 1024
 WORDS_WITH_PATHS: Final = ("dump", "wchc", "wchp")
 CONNECTIONS_MAX: Final = 64
 NAME_SHOWN_MAX: Final = 64
-OTHER_HOST: Final = (
-    "the Host header of a request over loopback must be localhost, an address, this machine's "
-    "name, or the one in admin.serverAddress (metricsProvider.httpHost for metrics); "
-    "configure your proxy to send one of them"
-)
 UNBUILT: Final = {
     ("snapshot", "snap"): "zkpy does not have this command: `zkpy export` backs up a running "
     "server, see docs/guides/operations/backup.md",
@@ -76,8 +71,8 @@ class Pages:
     """The path of the commands, `/commands`; None on a port for metrics alone."""
     words: tuple[str, ...] = ()
     """`4lw.commands.whitelist`"""
-    host: str = ""
-    """The name or address that the port listens on."""
+    names: tuple[str, ...] = ()
+    """The host names of this server."""
 
 
 @attrs.define(eq=False)
@@ -111,8 +106,8 @@ def is_for_console(path: str) -> bool:
 
 
 def respond(request: Request, pages: Pages, view: Callable[[], ServerView]) -> Response:
-    if request.on_loopback and not is_own_host(request.headers.get("host", ""), pages.host):
-        return say(403, OTHER_HOST)
+    if names_foreign_host(request, pages.names):
+        return say(403, FOREIGN_HOST)
     if request.method not in ("GET", "HEAD", "POST"):
         return say(405, "use GET, HEAD or POST", allow="GET, HEAD, POST")
     path = request.path

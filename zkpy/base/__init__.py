@@ -14,5 +14,6 @@ steps.py          the one way to pause long work
 summary.py        statistics of many values
 traffic.py        counts of the requests at one port
 web.py            HTTP requests and answers as data
+web_pages.py      keeps foreign web pages away from the HTTP ports
 zxid.py           transaction ids
 """

@@ -215,6 +215,18 @@ def names(text: str) -> tuple[str, ...]:
     return tuple(name.strip() for name in string(text).split(","))
 
 
+def host_names(text: str) -> tuple[str, ...]:
+    """Names without scheme or port.  `*` stands for any name, `*.example.org` for a domain."""
+    found = names(text)
+    try:
+        for name in found:
+            if name != "*":
+                check_host(name.removeprefix("*."))
+    except ValueError as why:
+        raise ValueError(f"must list host names, such as zk.example.org,*.lan: {why}") from None
+    return found
+
+
 def networks(text: str) -> tuple[str, ...]:
     """Networks such as 10.0.0.0/8, or single addresses."""
     try:

@@ -49,7 +49,8 @@ class Limits:
     etcd_request_bytes_max: int = key(
         "etcdMaxRequestBytes", config_values.whole(1024, 32 * 1024 * 1024, "bytes"), "1572864"
     )
-    """The size of the largest write through etcd's API, as etcd's `--max-request-bytes`."""
+    """The size of the largest write through etcd's API, as etcd's `--max-request-bytes`.  Give
+    all members the same value, since the leader checks it, too."""
     etcd_token_s: int = key("etcdTokenTtl", config_values.whole(1, 86400 * 365, "seconds"), "300")
     """The number of seconds after its last use at which the token of an etcd client ends, as
     etcd's `--auth-token-ttl`."""

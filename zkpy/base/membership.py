@@ -120,10 +120,7 @@ def _peer_role(text: str) -> bool:
 def _peer_address(parts: list[str]) -> PeerAddress:
     if not 3 <= len(parts) <= 4 or not _HOST.fullmatch(parts[0]):
         raise ValueError(_SERVER_FORM)
-    quorum, election = _port(parts[1]), _port(parts[2])
-    if quorum == election:
-        raise ValueError("quorum and election port must differ")
-    return PeerAddress(parts[0], quorum, election)
+    return PeerAddress(parts[0], _port(parts[1]), _port(parts[2]))
 
 
 def _client_address(text: str) -> ClientAddress:
@@ -330,6 +327,8 @@ def _parse_joiner(text: str) -> ServerSpec:
     if kind != "server":
         raise ValueError(f"{text}: must begin with server.N=")
     spec = parse_server(number, value)
+    if any(each.quorum_port == each.election_port for each in spec.addresses):
+        raise ValueError("quorum and election port must differ")  # earlier releases demand it
     if spec.client is None:
         raise ValueError(f"server.{number}: add the client port at the end: ;[address:]port")
     return spec

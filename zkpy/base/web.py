@@ -1,29 +1,20 @@
 """HTTP requests and answers as data, and what a site is.  No sockets here:
 `zkpy.server.http.connections` has them, and says how answers are sent.
 
-Anyone can have a browser send requests to this machine, so each site keeps two rules:
-
-- A request over loopback must name a host that can only be this machine (`is_own_host`).  Else a
-  web page whose own host name points to 127.0.0.1 could read the answers.
-- A request that changes something is refused if the page of another site may have caused it.  Where
-  no page of our own sends such requests, all that come from browsers are (`is_from_browser`).
+`zkpy.base.web_pages` has the rules by which every site keeps foreign web pages out.
 """
 
-import ipaddress
-import re
-import socket
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
-from typing import Final, Protocol
+from collections.abc import AsyncIterator, Awaitable, Iterator, Mapping
+from typing import TYPE_CHECKING, Final, Protocol
 
 import attrs
+
+if TYPE_CHECKING:
+    import asyncio
 
 JSON: Final = "application/json"
 HTML: Final = "text/html; charset=utf-8"
 TEXT: Final = "text/plain; charset=utf-8"
-_SENT_BY_BROWSERS: Final = ("origin", "referer", "sec-fetch-site")
-"""A browser sends at least one of these with a POST, and a page cannot prevent that.
-Sec-Fetch-Mode says nothing: Node.js sends it, too, and no browser does without Sec-Fetch-Site."""
-_HOST: Final = re.compile(r"(?:\[(?P<ipv6>[^\[\]]*)\]|(?P<host>[A-Za-z0-9._-]*))(?::[0-9]*)?")
 
 
 @attrs.define(frozen=True)
@@ -59,6 +50,8 @@ class Response:
     carried out."""
     headers: tuple[tuple[str, str], ...] = ()
     """Further headers."""
+    successor: "asyncio.Protocol | None" = None
+    """With the status 101, the protocol that takes the connection over."""
 
 
 class Site(Protocol):
@@ -79,32 +72,3 @@ class Site(Protocol):
 def say(status: int, text: str, allow: str = "") -> Response:
     """A line of text as an answer."""
     return Response(status, TEXT, f"{text}\n".encode(), allow)
-
-
-def is_from_browser(request: Request) -> bool:
-    """Whether a browser sent this request, whose method is neither GET nor HEAD."""
-    return any(name in request.headers for name in _SENT_BY_BROWSERS)
-
-
-def is_own_host(header: str, host: str) -> bool:
-    """Whether a `Host` header can only mean this machine; `host` is the name or address that the
-    port listens on.  An address can: a page can only make a browser look up a name.  HTTP/1.0 may
-    omit the header; no browser does."""
-    found = _HOST.fullmatch(header)
-    if found is None:
-        return False
-    if found["ipv6"] is not None:
-        return _is_address(found["ipv6"], ipaddress.IPv6Address)
-    named = found["host"].lower().removesuffix(".")
-    if not named or named == "localhost" or named.endswith(".localhost"):
-        return True
-    own = (host.lower(), socket.gethostname().lower())
-    return named in own or _is_address(named, ipaddress.IPv4Address)
-
-
-def _is_address(text: str, kind: Callable[[str], object]) -> bool:
-    try:
-        kind(text)
-    except ValueError:
-        return False
-    return True

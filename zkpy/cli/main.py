@@ -19,6 +19,7 @@ from zkpy.cli.formatting import escape_unprintable, suggest
 COMMANDS: Final = {
     "check": "zkpy.cli.check",
     "ensemble": "zkpy.cli.ensemble",
+    "etcd": "zkpy.cli.etcd",
     "export": "zkpy.cli.transfer",
     "import": "zkpy.cli.transfer",
     "init": "zkpy.cli.init",

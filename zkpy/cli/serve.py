@@ -7,12 +7,13 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final, NoReturn
 
+import attrs
 import click
 
 from zkpy import config as configs
 from zkpy.base.errors import ConfigError, Obstacle, StorageError
 from zkpy.cli.formatting import append_to_files
-from zkpy.config import Config, Setting
+from zkpy.config import Config, Setting, images
 from zkpy.config.log import read_log_variables
 from zkpy.server import log_format
 from zkpy.server.startup_retry import retry_start
@@ -75,7 +76,8 @@ def serve(
 ) -> None:
     """Run a server until SIGTERM or Ctrl-C.
 
-    Without ZOO.CFG the server is alone and listens on 127.0.0.1 only.
+    Without ZOO.CFG the server is alone and listens on 127.0.0.1 only, unless the variables of
+    ZooKeeper's container images, such as ZOO_MY_ID and ZOO_SERVERS, say otherwise.
     """
     build = partial(build_config, zoo_cfg, port, data_dir, properties)
     run_and_leave(lambda: run_server(retry_start(build)))
@@ -132,7 +134,10 @@ def build_config(
 ) -> Config:
     """All settings of a server, with the users in its JAAS file.  Other commands need no users,
     and may not be allowed to read that file."""
-    config = load_config(zoo_cfg, port, data_dir, properties)
+    return add_logins(load_config(zoo_cfg, port, data_dir, properties))
+
+
+def add_logins(config: Config) -> Config:
     if config.access.asks_for_sasl:
         from zkpy.config.sasl import with_users  # here: most servers have no users
 
@@ -147,16 +152,25 @@ def build_config(
 def load_config(
     zoo_cfg: str | None, port: int | None, data_dir: str | None, properties: tuple[str, ...]
 ) -> Config:
+    """Options win over the variables of ZooKeeper's images."""
+    zoo_cfg = zoo_cfg or images.find_file(os.environ)
+    variables = images.read_variables(os.environ)
+    variables = variables if zoo_cfg is None else variables.beside_a_file()
     options = [*read_log_variables(os.environ), *map(configs.option_setting, properties)]
-    if zoo_cfg is None:
-        return configs.standalone(
-            data_dir or DATA_DIR, configs.CLIENT_PORT if port is None else port, options
-        )
     if port is not None:
         options.append(Setting("clientPort", str(port), "--port"))
     if data_dir is not None:
         options.append(Setting("dataDir", data_dir, "--data-dir"))
-    return configs.load(zoo_cfg, options)
+    options = [*variables.settings, *options]
+    if zoo_cfg is None:
+        config = configs.standalone(images.find_data_dir(os.environ) or DATA_DIR, options=options)
+    else:
+        config = configs.load(zoo_cfg, options)
+    if not variables.unused:
+        return config
+    beside = "" if zoo_cfg is None else f" beside {zoo_cfg}"
+    warning = f"these variables have no effect{beside}: {', '.join(variables.unused)}"
+    return attrs.evolve(config, warnings=(warning, *config.warnings))
 
 
 def leave(code: int) -> NoReturn:

@@ -22,11 +22,16 @@ Warnings contain no values, and errors none of secrets.
     http.py            the admin server, metrics, the catalog
     etcd.py            the port for etcd's clients
     log.py             the level and the form of the log
+    urls.py            lists of URLs
+    one_certificate.py the keys `tls.*`, which secure all ports
     member_lines.py    server, group and weight lines
     ports.py           whether two uses have one port
     reach.py           whether a client of the admin server could connect to the other ports
     build.py           settings -> Config
     files.py           the files of a server, and options -> Config
+    images.py          the variables of ZooKeeper's container images -> settings
+    etcd_flags.py      etcd's flags, variables and file
+    etcd_settings.py   those flags -> Config
     principals.py      Kerberos principals -> names in ACLs
     jaas.py            JAAS files: sections, login modules, options
     sasl.py            the users in a JAAS file

@@ -10,6 +10,7 @@ from zkpy.base.config_values import bound, whole
 from zkpy.base.hosts import ANY_ADDRESS, ANY_IPV4
 from zkpy.base.limits import ENTRY_BYTES_CEILING, ENTRY_BYTES_LEAST, Limits, buffer
 from zkpy.base.membership import ClientAddress, ServerSpec
+from zkpy.config import one_certificate
 from zkpy.config.access import read_access
 from zkpy.config.config import Config
 from zkpy.config.etcd import Etcd, read_etcd
@@ -30,9 +31,12 @@ def parse(settings: Iterable[Setting], source: str, server_id: int | None = None
     Raises ConfigError, which names file, line and key.
     """
     given = Given.of(settings, source)
+    server_id = _find_id(given, server_id)
+    members = MemberLines.read(given)
+    joins = len(members.servers) > (0 if given.value("reconfigEnabled") else 1)
+    one_certificate.expand(given, is_ensemble=joins)
     config = given.read(Config, given=given, server_id=server_id)
     data_dir, log_dir = _find_dirs(config)
-    members = MemberLines.read(given)
     own = members.find_own(server_id, config.reconfig_enabled)
     members.check_hosts(own)
     if own is not None and "peerType" in given.lines and own.observer != config.observer:
@@ -45,11 +49,14 @@ def parse(settings: Iterable[Setting], source: str, server_id: int | None = None
         membership=members.configuration,
         observer=config.observer if own is None else own.observer,
     )
+    config = one_certificate.secure_clients(config)
     _check_effects(config)
     if config.reconfig_enabled:
         members.check_told()
     etcd = read_etcd(given)
-    admin, catalog = read_admin(given), read_catalog(given)
+    admin, catalog = one_certificate.secure_metrics(given, read_admin(given)), read_catalog(given)
+    if config.client is None and config.secure is None and (catalog.address or not etcd.urls):
+        raise given.lacks("clientPort", "2181")
     web_tls = _read_web_tls(given, admin, catalog)
     tls = _read_clients_tls(config, etcd, web_tls)
     config = attrs.evolve(
@@ -59,9 +66,7 @@ def parse(settings: Iterable[Setting], source: str, server_id: int | None = None
         members_tls=_read_members_tls(config, web_tls),
         members_access=read_members_access(given, is_alone=not config.is_ensemble),
         web_tls=web_tls,
-        metrics_tls=read_metrics_tls(
-            given, "metricsProvider.httpsPort" if admin.secure_metrics else None
-        ),
+        metrics_tls=_read_metrics_tls(given, admin, etcd, tls),
         access=read_access(given, tls),
         admin=admin,
         catalog=catalog,
@@ -72,6 +77,13 @@ def parse(settings: Iterable[Setting], source: str, server_id: int | None = None
     return attrs.evolve(
         config, warnings=tuple(sorted(given.warnings, key=lambda each: LOUD in each))
     )
+
+
+def _find_id(given: Given, in_file: int | None) -> int | None:
+    named: int | None = given.value("serverId")
+    if in_file is not None and named not in (None, in_file):
+        raise given.error("serverId", f"the file myid in the data directory says {in_file}")
+    return named if in_file is None else in_file
 
 
 def _find_dirs(config: Config) -> tuple[str, str]:
@@ -94,8 +106,6 @@ def _find_client(
     """The address in the server's own line wins; clientPort may repeat it."""
     given, asked = config.given, config.client
     if own is None or own.client is None:
-        if asked is None and config.secure is None:
-            raise given.lacks("clientPort", "2181")
         return asked
     listed, line = own.client, members.lines[own.server_id]
     hosts = (ANY_ADDRESS, ANY_IPV4, listed.host)
@@ -138,6 +148,9 @@ def _read_limits(config: Config) -> Limits:
             raise config.given.error(name, "must be at least 1 (ticks) in an ensemble")
     low, high = shared.session_min_ms, shared.session_max_ms
     extra = limits.frame_bytes_max if shared.extra_bytes is None else shared.extra_bytes
+    entry_bytes = max(limits.frame_bytes_max + extra, ENTRY_BYTES_LEAST)
+    if "etcdMaxRequestBytes" in config.given.lines:
+        entry_bytes = max(entry_bytes, limits.etcd_request_bytes_max + ENTRY_BYTES_LEAST)
     limits = attrs.evolve(
         limits,
         # 0 is the same as not set for a server alone, as in ZooKeeper.
@@ -145,9 +158,7 @@ def _read_limits(config: Config) -> Limits:
         sync_ticks=limits.sync_ticks or Limits().sync_ticks,
         session_timeout_min_ms=2 * limits.tick_ms if low == -1 else low,
         session_timeout_max_ms=20 * limits.tick_ms if high == -1 else high,
-        entry_bytes_max=min(
-            max(limits.frame_bytes_max + extra, ENTRY_BYTES_LEAST), ENTRY_BYTES_CEILING
-        ),
+        entry_bytes_max=min(entry_bytes, ENTRY_BYTES_CEILING),
         outstanding_max=min(limits.outstanding_max, shared.requests_max or limits.outstanding_max),
     )
     if limits.session_timeout_min_ms > limits.session_timeout_max_ms:
@@ -182,17 +193,23 @@ def _read_clients_tls(config: Config, etcd: Etcd, web_tls: Tls | None) -> Tls | 
     switches = {
         "secureClientPort": config.secure is not None,
         "client.portUnification": config.port_unification,
-        "etcdTls": etcd.tls,
+        "etcdListenUrls" if "etcdListenUrls" in config.given.lines else "etcdTls": etcd.tls,
+        "etcdMetricsUrls": etcd.has_secure_metrics,
     }
     asked = next((key for key, is_on in switches.items() if is_on), None)
     if asked is None and web_tls is not None and web_tls.prefix == CLIENTS:
         return None  # its settings have an effect
-    return read_tls(
-        config.given,
-        CLIENTS,
-        asked,
-        "without secureClientPort, client.portUnification=true or etcdTls=true",
-    )
+    unless = "without secureClientPort, client.portUnification=true or etcdTls=true"
+    tls = read_tls(config.given, CLIENTS, asked, unless)
+    return tls and attrs.evolve(tls, offers_http2=etcd.tls)
+
+
+def _read_metrics_tls(given: Given, admin: Admin, etcd: Etcd, clients: Tls | None) -> Tls | None:
+    """As in etcd, `etcdMetricsUrls` uses the certificates for clients, unless metrics have some."""
+    own = read_metrics_tls(given, "metricsProvider.httpsPort" if admin.secure_metrics else None)
+    if own is None and clients is not None and etcd.has_secure_metrics:
+        return attrs.evolve(clients, offers_http2=False)
+    return own
 
 
 def _read_members_tls(config: Config, web_tls: Tls | None) -> Tls | None:

@@ -11,7 +11,7 @@ import attrs
 from zkpy.base import config_values
 from zkpy.base.config_keys import key, listen, section
 from zkpy.base.limits import Limits
-from zkpy.base.membership import ClientAddress, Configuration, ServerSpec, parse_role
+from zkpy.base.membership import SERVER_ID_MAX, ClientAddress, Configuration, ServerSpec, parse_role
 from zkpy.config.access import Access
 from zkpy.config.etcd import Etcd
 from zkpy.config.given import Given
@@ -116,8 +116,14 @@ class Config:
     """If true, the server refuses a write that would exceed a hard quota of its znode. If false, it
     only logs a warning."""
 
-    server_id: int | None = None
-    """From `myid`; None without that file, which only a server alone can do without."""
+    host_names: tuple[str, ...] = key("httpHostNames", config_values.host_names, unset=())
+    """Further names by which a browser may reach the HTTP ports, such as that of a proxy;
+    `*.example.org` stands for all names in a domain.  The server refuses browsers under other
+    names than its own, since any web page can point its name at this machine.  Programs may use
+    any name."""
+
+    server_id: int | None = key("serverId", config_values.whole(0, SERVER_ID_MAX))
+    """The number N of this server's line `server.N`, in place of the file `myid`."""
     membership: Configuration = Configuration({})
     """The members as the files name them; those in the log win (`zkpy.server.members.connections`).
     Empty for a server alone."""
@@ -145,6 +151,9 @@ class Config:
     quorum_on_all_addresses: bool = key("quorumListenOnAllIPs", config_values.flag, "false")
     """If true, the server listens for other members on all its addresses. Set it when the host in
     its own `server.N` line is not an address of the machine, as behind NAT or in a container."""
+    quorum_host: str | None = key("quorumListenAddress", config_values.listen_host)
+    """The address on which this server listens for the other members, if it is not the host in its
+    line `server.N`, as behind a translation of addresses."""
     ensemble_autocreate: bool = key("db.autocreate", config_values.system_property, "true")
     """Decides when servers without data create a new ensemble. If the key is not set, they wait
     until all voters are present, so an absent server's data cannot be overlooked. With `true`, a
@@ -197,6 +206,15 @@ class Config:
     def own(self) -> ServerSpec | None:
         """The line of this server; None for a server alone."""
         return None if self.server_id is None else self.membership.servers.get(self.server_id)
+
+    @property
+    def own_names(self) -> tuple[str, ...]:
+        """The host names that the settings give to this server or to other members."""
+        urls = (*self.etcd.urls, *self.etcd.advertised, *self.etcd.metrics_urls)
+        places = [self.admin.address, self.admin.metrics, self.admin.secure_metrics]
+        places += [self.catalog.address, *[url.address for url in urls]]
+        members = [each.host for spec in self.servers for each in spec.addresses]
+        return (*self.host_names, *[each.host for each in places if each], *members)
 
     @property
     def members_authenticate(self) -> bool:

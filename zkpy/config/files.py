@@ -39,13 +39,15 @@ def load(path: str, options: Iterable[Setting] = (), *, elsewhere: bool = False)
         return parse(settings, path)
     members = [int(found[1]) for key in keys if (found := _SERVER.fullmatch(key))]
     if elsewhere and members:
-        return parse(settings, path, members[0])
+        return parse([each for each in settings if each.key != "serverId"], path, members[0])
+    if not members and has_data(data_dir.value):  # as in `from_settings`
+        settings = [each for each in settings if each.key != "serverId"]
     return parse(settings, path, read_myid(data_dir.value, _has_members(settings)))
 
 
 def standalone(data_dir: str, port: int = CLIENT_PORT, options: Iterable[Setting] = ()) -> Config:
-    """The Config of a server alone, without a zoo.cfg.  It listens on loopback unless an option
-    says otherwise."""
+    """The Config of a server without a zoo.cfg.  It listens on loopback unless an option says
+    otherwise."""
     settings = [
         Setting("dataDir", data_dir, "--data-dir"),
         Setting("clientPort", str(port), "--port"),
@@ -53,10 +55,32 @@ def standalone(data_dir: str, port: int = CLIENT_PORT, options: Iterable[Setting
         Setting("4lw.commands.whitelist", CHEAP_WORDS, "default"),
     ]
     given = {option.key: option for option in options}
+    if port == CLIENT_PORT and _name_client_ports(given.values()):
+        settings = [each for each in settings if not each.key.startswith("clientPort")]
     merged = {setting.key: setting for setting in settings} | given
-    directory = merged["dataDir"].value
-    server_id = read_myid(directory, _has_members(merged.values()))
-    return parse(merged.values(), "the command line", server_id)
+    return from_settings(merged.values(), "the command line")
+
+
+def from_settings(settings: Iterable[Setting], source: str) -> Config:
+    """The Config of settings that name a data directory, where `myid` may be.
+
+    A server alone that has data keeps the id in its data: there, `serverId` only numbers new data,
+    so that the server can become that member later."""
+    by_key = {setting.key: setting for setting in settings}
+    directory, has_members = by_key["dataDir"].value, _has_members(by_key.values())
+    if not has_members and has_data(directory):
+        by_key.pop("serverId", None)
+    return parse(by_key.values(), source, read_myid(directory, has_members))
+
+
+def has_data(data_dir: str) -> bool:
+    return os.path.exists(os.path.join(data_dir, "identity"))
+
+
+def _name_client_ports(settings: Iterable[Setting]) -> bool:
+    """Whether there are lines `server.N`, and each ends with the address for clients."""
+    lines = [setting.value for setting in settings if _SERVER.fullmatch(setting.key)]
+    return bool(lines) and all(";" in line for line in lines)
 
 
 def _has_members(settings: Iterable[Setting]) -> bool:

@@ -37,6 +37,7 @@ class Given:
     """The settings that have one, each with the value that counts."""
     warnings: list[str] = attrs.Factory(list)
     _values: dict[str, object] = attrs.Factory(dict)
+    _implied: set[str] = attrs.Factory(set)
 
     @classmethod
     def of(cls, settings: Iterable[Setting], source: str) -> "Given":
@@ -86,6 +87,13 @@ class Given:
                 f"{reads or f'{setting.key}, without the prefix'}"
             )
 
+    def imply(self, setting: Setting) -> None:
+        """Take a setting that another one stands for, unless its key is set."""
+        if setting.key not in self.lines:
+            self.lines[setting.key] = self.in_effect[setting.key] = setting
+            self._values[setting.key] = setting.read(KEYS[setting.key].parse)
+            self._implied.add(setting.key)
+
     def read(self, section: type[_Section], prefix: str = "", /, **made: object) -> _Section:
         """The section, with what its keys say.  `made` are the fields that no key sets."""
         for field in attrs.fields(section):
@@ -107,7 +115,8 @@ class Given:
         """Warn that settings have no effect beside the others."""
         for key in [key for key in self.in_effect if key in keys]:
             del self.in_effect[key]
-            self.warn(key, f"has no effect{why}")
+            if key not in self._implied:
+                self.warn(key, f"has no effect{why}")
 
     def warn(self, key: str, text: str) -> None:
         self.warnings.append(self.lines[key].warning(text))

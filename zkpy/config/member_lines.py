@@ -146,13 +146,20 @@ class MemberLines:
                 f"{directory}/myid: no such file: with server.N lines in {source} it must hold the "
                 f"number N of this server: echo N > {directory}/myid"
             )
+            line = next(iter(self.lines.values()))
+            if line.where.startswith("ZOO"):
+                raise ConfigError(
+                    f"{line.where} names several servers: set the number of this one in ZOO_MY_ID, "
+                    "ZOO_SERVER_ID or ZOOKEEPER_SERVER_ID"
+                )
             if os.path.isdir(directory) and os.listdir(directory):
                 raise ConfigError(missing)
             raise MissingError(f"{missing} (or is the disk of this directory not mounted yet?)")
         if server_id not in self.servers:
+            named = self.given.lines.get("serverId")
             raise ConfigError(
-                f"{source}: myid says that this is server {server_id}, but no line begins with "
-                f"server.{server_id}="
+                f"{source}: {named.where if named else 'myid'} says that this is server "
+                f"{server_id}, but no line begins with server.{server_id}="
             )
         return self.servers[server_id]
 
@@ -179,6 +186,8 @@ class MemberLines:
                     "has no client address (;port at its end): with reconfigEnabled=true, clients "
                     "and `zkpy reconfig` learn from it where this server is",
                 )
+            if any(each.quorum_port == each.election_port for each in spec.addresses):
+                raise line.error("with reconfigEnabled=true, quorum and election port must differ")
             wild = [each.host for each in spec.addresses if is_wildcard(each.host)]
             if wild:
                 raise line.error(

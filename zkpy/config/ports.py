@@ -27,7 +27,8 @@ def check_ports(config: Config, own: ServerSpec | None) -> Config:
         (admin.secure_metrics, "the secure metrics"),
         (catalog.address, "the catalog"),
         (catalog.dns, "the catalogDns"),
-        (config.etcd.address, "the etcd"),
+        *[(url.address, "the etcd") for url in config.etcd.urls],
+        *[(url.address, "the etcd metrics") for url in config.etcd.metrics_urls],
         (admin.address, "the admin"),
     ):
         other = _find_use(address, taken) if address else None

@@ -45,9 +45,9 @@ class Entrance:
 
 def entrances_of(config: Config, protocol: str) -> list[Entrance]:
     """The ports of this protocol; ZooKeeper's clients may have two."""
-    ports = {
+    ports: dict[str, list[tuple[ClientAddress | None, Tls | None]]] = {
         ZOOKEEPER: [(config.client, None), (config.secure, config.tls)],
-        ETCD: [(config.etcd.address, config.tls if config.etcd.tls else None)],
+        ETCD: [(url.address, config.tls if url.tls else None) for url in config.etcd.urls],
         CONSUL: [(config.catalog.address, config.web_tls if config.catalog.only_https else None)],
     }
     return [Entrance(address, tls) for address, tls in ports[protocol] if address is not None]

@@ -16,8 +16,14 @@ from zkpy.config.given import Given
 
 PROTOCOLS: Final = ("TLSv1.2", "TLSv1.3")
 """Oldest first."""
-SUFFIXES: Final = {".jks": "JKS", ".pem": "PEM", ".p12": "PKCS12"}
-"""File name ending -> type of a store, as ZooKeeper tells it without `.type`."""
+SUITES_1_3: Final = (
+    "TLS_AES_128_GCM_SHA256",
+    "TLS_AES_256_GCM_SHA384",
+    "TLS_CHACHA20_POLY1305_SHA256",
+)
+"""OpenSSL offers these suites with TLS 1.3, and Python's ssl cannot choose among them."""
+SUFFIXES: Final = {".jks": "JKS", ".pem": "PEM", ".p12": "PKCS12", ".crt": "PEM"}
+"""File name ending -> type of a store without `.type`."""
 CLIENT_AUTH: Final = ("none", "want", "need")
 CLIENTS: Final = "ssl"
 MEMBERS: Final = "ssl.quorum"
@@ -87,6 +93,8 @@ class Store:
     """The password of the store, or of an encrypted key in a PEM file."""
     password_path: str | None = key(".passwordPath", config_values.string)
     """A file that holds the password of the store. It wins over a password in zoo.cfg."""
+    key_path: str | None = key(".keyPath", config_values.string)
+    """A PEM file with the private key, for a key store in PEM that has only certificates."""
     prefix: str = ""
     """`ssl.keyStore`, for example."""
 
@@ -126,6 +134,8 @@ class Tls:
     is false."""
     hostnames: bool = True
     """Whether a member's certificate must name a host of its line."""
+    offers_http2: bool = False
+    """Whether the handshake offers HTTP/2, which only the port for etcd's clients speaks."""
 
     @property
     def protocols(self) -> tuple[str, ...]:
@@ -260,4 +270,6 @@ def _read_store(given: Given, prefix: str) -> Store | None:
             f"{prefix}.location",
             f"set {prefix}.type, or name the file with one of {', '.join(SUFFIXES)} at its end",
         )
+    if store.key_path and (kind != "PEM" or prefix.endswith("trustStore")):
+        raise given.error(f"{prefix}.keyPath", "only a key store in PEM can have its key elsewhere")
     return attrs.evolve(store, kind=kind)

@@ -54,7 +54,7 @@ from zkpy.server.disk.log_disk import Disk as LogFiles
 from zkpy.server.disk.log_disk import LogDisk
 from zkpy.server.disk.space import Space
 from zkpy.server.driver import Core, Driver
-from zkpy.server.http.admin_ports import ETCD, HttpServer, Port, import_for_start
+from zkpy.server.http.admin_ports import HttpServer, Port, find_etcd_urls, import_for_start
 from zkpy.server.members.connections import OtherMembers
 from zkpy.server.resources import acquire
 from zkpy.server.zookeeper import descriptors
@@ -188,8 +188,8 @@ def prepare_etcd(
 ) -> "Callable[[Driver, Reader], EtcdPort] | None":
     """What opens the port for etcd's clients in a reader, if there is one.  All readers share the
     memory of the modules."""
-    addresses = [port.bound for port in ports if port.name == ETCD]
-    if not addresses:
+    urls = find_etcd_urls(ports)
+    if not urls:
         return None
     from zkpy.server.etcd.port import EtcdPort
     from zkpy.server.http.connections import Hub
@@ -198,7 +198,7 @@ def prepare_etcd(
 
     def open_port(driver: Driver, reader: "Reader") -> EtcdPort:
         hub = Hub(asyncio.get_running_loop(), config.admin.idle_ms / 1000)
-        return EtcdPort(own, driver, reader, hub, addresses[0])
+        return EtcdPort(config, own, driver, reader, hub, urls)
 
     return open_port
 
@@ -472,9 +472,10 @@ class Server:
 
     @property
     def address(self) -> ClientAddress:
-        """Where clients connect, with the port that port 0 became."""
+        """Where clients connect, with the port that port 0 became; etcd's if ZooKeeper's cannot."""
         address = self.config.client or self.config.secure
-        assert address is not None, "clients have a port"
+        if address is None:
+            return self.config.etcd.urls[0].address
         return ClientAddress(address.host, (self._sockets or self._secure)[0].getsockname()[1])
 
     @property
@@ -600,10 +601,11 @@ def banner(
     hosts = ClientAddress(host, address.port)
     also = f", with TLS on port {secure_port}" if secure_port not in (None, address.port) else ""
     how = ", use_ssl=True" if config.client is None else ""
+    has_port = config.client or config.secure
+    hint = f'; connect with kazoo: KazooClient("{hosts}"{how})' if has_port else ""
     return (
         f"zkpy {zkpy.__version__} ({BUILD}) {describe_place(config.server_id, voters)} "
-        f"{address}{also}, data in {config.data_dir}; "
-        f'connect with kazoo: KazooClient("{hosts}"{how})'
+        f"{address}{also}, data in {config.data_dir}{hint}"
     )
 
 

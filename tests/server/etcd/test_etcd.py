@@ -190,7 +190,12 @@ def test_metrics_have_etcds_names(port):
 
 @pytest.mark.parametrize(
     ("headers", "status"),
-    [({"Origin": "http://evil.example"}, 403), ({"Host": "evil.example"}, 403), ({}, 200)],
+    [
+        ({"Origin": "http://evil.example"}, 403),
+        ({"Host": "evil.example", "Accept-Language": "en"}, 403),
+        ({"Host": "proxy.example"}, 200),
+        ({}, 200),
+    ],
 )
 def test_web_pages_are_refused(port, headers, status):
     connection = http.client.HTTPConnection(HOST, port, timeout=LIMIT_S)
@@ -368,7 +373,7 @@ def test_a_stream_of_json_that_goes_on_asks_for_a_pass():
     call.reply(PutRequest())
 
     async def read():
-        site = GatewaySite(api, HOST, 1, on_input, AsyncMock())
+        site = GatewaySite(api, (), 1, on_input, AsyncMock())
         return [piece async for piece in site._stream(call)]
 
     assert asyncio.run(read()) == [b"", b'{"result":{}}\n'] and on_input.called
@@ -394,7 +399,7 @@ def test_a_stream_ends_if_its_client_leaves_amid_many_requests():
         return finish(work)
 
     api, request = Mock(), Mock(headers={}, body=b"{}" * 5000)
-    site = GatewaySite(api, HOST, 1, Mock(), Mock(finish=leave_in_the_second))
+    site = GatewaySite(api, (), 1, Mock(), Mock(finish=leave_in_the_second))
     with pytest.raises(asyncio.CancelledError):
         asyncio.run(site._call(BY_ROUTE["/watch"], request))
     api.end.assert_called_once_with(api.open_stream.call_args.args[0])
@@ -403,7 +408,7 @@ def test_a_stream_ends_if_its_client_leaves_amid_many_requests():
 async def test_long_bodies_are_read_one_at_a_time(monkeypatch):
     """While it is read, a body may take 50 times its size."""
     monkeypatch.setattr(step_runner, "SLICE_NS", 1)
-    site = GatewaySite(Mock(), HOST, 1, Mock(), StepRunner(asyncio.get_running_loop()))
+    site = GatewaySite(Mock(), (), 1, Mock(), StepRunner(asyncio.get_running_loop()))
     steps = []
 
     def read(name):
@@ -431,7 +436,7 @@ def test_no_request_is_passed_on_behind_the_end_of_its_call(count):
 
 async def test_a_stream_ends_if_its_client_leaves_before_the_first_message():
     api = Scene().api
-    site = GatewaySite(api, HOST, 1, Mock(), AsyncMock())
+    site = GatewaySite(api, (), 1, Mock(), AsyncMock())
     answer = await site._call(BY_ROUTE["/watch"], Mock(headers={}, body=b'{"createRequest":{}}'))
     assert api.watches
     del answer  # as a lost connection does

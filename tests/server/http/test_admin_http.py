@@ -349,7 +349,7 @@ async def test_a_client_may_close_its_half_after_asking():
 async def test_a_rebound_host_name_is_refused():
     async with serving() as site:
         reader, writer = await site.connect()
-        writer.write(b"GET /metrics HTTP/1.1\r\nHost: evil.example\r\n\r\n")
+        writer.write(b"GET /metrics HTTP/1.1\r\nHost: evil.example\r\nAccept-Language: en\r\n\r\n")
         status, text = await read_answer(reader)
         assert status == 403 and "admin.serverAddress" in text
 
@@ -697,7 +697,7 @@ def test_a_slow_request_head_does_not_extend_its_deadline():
 )
 def test_a_foreign_host_header_is_refused_only_on_loopback(own, status):
     one = Alone(own=own)
-    one.feed(b"GET /metrics HTTP/1.1\r\nHost: evil.example\r\n\r\n")
+    one.feed(b"GET /metrics HTTP/1.1\r\nHost: evil.example\r\nAccept-Language: en\r\n\r\n")
     one.run(1)
     assert one.transport.sent.split()[1] == status
 

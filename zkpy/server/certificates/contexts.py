@@ -21,7 +21,7 @@ from datetime import UTC, datetime
 from typing import Final
 
 from zkpy.base.errors import ConfigError
-from zkpy.config.tls import MEMBERS, Store, Tls
+from zkpy.config.tls import MEMBERS, SUITES_1_3, Store, Tls
 from zkpy.server.certificates.facts import validity_of
 from zkpy.server.certificates.stores import StoreFile
 
@@ -29,10 +29,6 @@ log = logging.getLogger("zkpy.server")
 
 _VERIFY: Final = {"none": ssl.CERT_NONE, "want": ssl.CERT_OPTIONAL, "need": ssl.CERT_REQUIRED}
 _VERSIONS: Final = {"TLSv1.2": ssl.TLSVersion.TLSv1_2, "TLSv1.3": ssl.TLSVersion.TLSv1_3}
-_SUITES_1_3: Final = ("TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384") + (
-    "TLS_CHACHA20_POLY1305_SHA256",
-)
-"""OpenSSL offers these with TLS 1.3; Python's ssl cannot choose among them."""
 _CERTIFICATE: Final = re.compile(
     b"-----BEGIN (?:TRUSTED |X509 )?CERTIFICATE-----(.+?)-----END ", re.DOTALL
 )
@@ -52,8 +48,8 @@ def build_context(tls: Tls, *, dials: bool = False) -> ssl.SSLContext:
     context.options |= ssl.OP_CIPHER_SERVER_PREFERENCE
     if not dials:
         context.num_tickets = 0
-        # For etcd's clients; others ask for none.  Whoever takes both, such as curl, wants JSON.
-        context.set_alpn_protocols(["http/1.1", "h2"])
+        # HTTP/2 comes first: a proxy that offers both cannot pass gRPC on by HTTP/1.1.
+        context.set_alpn_protocols(["h2", "http/1.1"] if tls.offers_http2 else ["http/1.1"])
     _set_suites(context, tls)
     _load_key(context, tls)
     if tls.trust_store is not None:
@@ -68,7 +64,8 @@ def build_context(tls: Tls, *, dials: bool = False) -> ssl.SSLContext:
 def files_of(tls: Tls) -> list[str]:
     """The files that `build_context` reads."""
     stores = [store for store in (tls.key_store, tls.trust_store) if store is not None]
-    return [path for store in stores for path in (store.path, store.password_path) if path]
+    named = [(store.path, store.key_path, store.password_path) for store in stores]
+    return [path for paths in named for path in paths if path]
 
 
 # --- protocols and cipher suites ---------------------------------------------------------
@@ -76,15 +73,15 @@ def files_of(tls: Tls) -> list[str]:
 
 def _set_suites(context: ssl.SSLContext, tls: Tls) -> None:
     """TLS 1.3 has its own suites.  If `ssl.ciphersuites` names none of them, TLS 1.3 is off."""
-    named_1_3 = [name for name in tls.ciphers if name in _SUITES_1_3]
-    older = [name for name in tls.ciphers if name not in _SUITES_1_3]
+    named_1_3 = [name for name in tls.ciphers if name in SUITES_1_3]
+    older = [name for name in tls.ciphers if name not in SUITES_1_3]
     protocols = tls.protocols
     if tls.ciphers:
         usable = {"TLSv1.2": older, "TLSv1.3": named_1_3}
         protocols = tuple(name for name in protocols if usable[name])
         _set_older(context, tls, older)
-        if "TLSv1.3" in protocols and len(set(named_1_3)) < len(_SUITES_1_3):
-            lacking = [name for name in _SUITES_1_3 if name not in named_1_3]
+        if "TLSv1.3" in protocols and len(set(named_1_3)) < len(SUITES_1_3):
+            lacking = [name for name in SUITES_1_3 if name not in named_1_3]
             raise tls.error(
                 f"{tls.prefix}.ciphersuites",
                 "Python cannot choose among the suites of TLS 1.3: add "
@@ -150,7 +147,7 @@ def _refuse_pem(store: StoreFile, pem: bytes, why: Exception) -> ConfigError:
     if not _CERTIFICATE.search(pem):
         return store.error("the file has no certificate")
     if b"PRIVATE KEY-----" not in pem:
-        return store.error("the file has no private key")
+        return store.key_error("the file has no private key")
     if b"ENCRYPTED" in pem:
         return store.wrong_password("wrong password for the private key")
     return store.error(f"OpenSSL refuses the file ({reason or why})")

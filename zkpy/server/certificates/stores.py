@@ -42,14 +42,13 @@ class StoreFile:
         self._store = store
         self.path = store.path
         self.is_pem = store.kind == "PEM"
-        self.data = self._read("location", store.path)
-        if self.is_pem:  # text, which an editor may have saved with a byte-order mark
-            text = decode_text(self.data, store.path, "surrogateescape")
-            self.data = text.encode("utf-8", "surrogateescape")
+        self.data = (self._read_pem if self.is_pem else self._read)("location", store.path)
         self.password = self._read_password()
 
     def key(self) -> bytes:
         """The private key and its certificates, in PEM."""
+        if self._store.key_path is not None:
+            return self._read_pem("keyPath", self._store.key_path) + b"\n" + self.data
         return self.data if self.is_pem else _to_pem(self._only_key())
 
     def trusted(self) -> bytes:
@@ -61,6 +60,11 @@ class StoreFile:
 
     def error(self, why: str) -> ConfigError:
         return self._tls.error(f"{self._store.prefix}.location", why)
+
+    def key_error(self, why: str) -> ConfigError:
+        """An error at the setting that names the file with the private key."""
+        name = "location" if self._store.key_path is None else "keyPath"
+        return self._tls.error(f"{self._store.prefix}.{name}", why)
 
     def wrong_password(self, why: str) -> ConfigError:
         """Report a wrong password at the setting that it came from."""
@@ -74,6 +78,11 @@ class StoreFile:
         if path is None:
             return self._store.password or ""
         return decode_text(self._read("passwordPath", path), path).removesuffix("\n")
+
+    def _read_pem(self, key: str, path: str) -> bytes:
+        """PEM is text, which an editor may have saved with a byte-order mark."""
+        text = decode_text(self._read(key, path), path, "surrogateescape")
+        return text.encode("utf-8", "surrogateescape")
 
     def _read(self, key: str, path: str) -> bytes:
         try:

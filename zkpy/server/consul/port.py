@@ -21,7 +21,8 @@ import zkpy
 from zkpy.base.errors import ZkError
 from zkpy.base.hosts import is_loopback
 from zkpy.base.membership import ServerSpec
-from zkpy.base.web import JSON, Request, Response, is_from_browser, is_own_host, say
+from zkpy.base.web import JSON, Request, Response, say
+from zkpy.base.web_pages import FOREIGN_HOST, is_from_browser, names_foreign_host
 from zkpy.config import LOOPBACK, Config
 from zkpy.config.member_lines import is_wildcard
 from zkpy.consul.catalog import check_signatures, queries, registration_paths
@@ -67,10 +68,6 @@ PATIENCE_S: Final = 10.0
 BEHIND_PROXY: Final = ("forwarded", "via", "x-forwarded-for", "x-real-ip")
 """A proxy adds one of these headers."""
 SUPER: Final = (("super", ""),)
-OTHER_HOST: Final = (
-    "the Host header of a request over loopback must be localhost, an address, this machine's "
-    "name, or the one in catalogAddress"
-)
 FOR_PROGRAMS: Final = "requests that change something are refused to browsers"
 ANSWERS_KEPT: Final = 16
 SAY_WHEN: Final = ("index", "wait", "stale", "consistent", "token")
@@ -113,7 +110,7 @@ class CatalogSite:
         assert settings.address is not None
         self.connections_max = share_for_port(find_limit())
         self._config = config
-        self._host = settings.address.host
+        self._names = config.own_names
         self._replica = replica
         self._step_runner = step_runner
         self._catalog = Catalog(settings.path, settings.datacenter)
@@ -243,8 +240,8 @@ class CatalogSite:
     # --- requests
 
     def answer(self, request: Request) -> Response | Awaitable[Response]:
-        if request.on_loopback and not is_own_host(request.headers.get("host", ""), self._host):
-            return say(403, OTHER_HOST)
+        if names_foreign_host(request, self._names):
+            return say(403, FOREIGN_HOST)
         try:
             answer = self._answer(request)
         except Refusal as refusal:

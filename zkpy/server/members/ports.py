@@ -120,6 +120,8 @@ def is_here(address: PeerAddress) -> bool:
 def bind_port(host: str, port: int, kind: int, config: Config) -> list[socket.socket]:
     if config.quorum_on_all_addresses:
         host = ANY_ADDRESS
+    elif config.quorum_host is not None:
+        host = config.quorum_host
     try:
         return bind_everywhere(host, port, kind)
     except OSError as why:

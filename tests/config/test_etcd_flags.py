@@ -1,0 +1,149 @@
+"""etcd's flags, variables and file, as `zkpy etcd` reads them."""
+
+import re
+
+import pytest
+
+from zkpy.base.config_keys import KEYS
+from zkpy.base.errors import ConfigError
+from zkpy.config import etcd_flags
+from zkpy.config.etcd_flags import read_flags
+from zkpy.config.etcd_settings import load_flags, number_members, refuse_data_of_etcd
+
+THREE = "--name=b --initial-cluster=a=http://a:2380,b=http://b:2380,c=http://c:2380"
+SECURE = "--listen-client-urls=https://10.0.0.1:2379 --cert-file=s.crt --key-file=s.key"
+
+
+@pytest.fixture(autouse=True)
+def in_an_empty_directory(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+def load(flags="", **variables):
+    return load_flags(read_flags(flags.split(), variables))
+
+
+def test_without_flags_only_etcds_port_is_open(tmp_path):
+    config = load()
+    assert [str(url) for url in config.etcd.urls] == ["http://localhost:2379"]
+    assert (config.client, config.secure, config.admin.address) == (None, None, None)
+    assert (config.data_dir, config.warnings) == (str(tmp_path / "default.etcd"), ())
+
+
+def test_keys_of_zoo_cfg_open_further_ports():
+    config = load("-D clientPort=2181 -Dadmin.serverPort=9090")
+    assert (config.client.port, config.admin.address.port) == (2181, 9090)
+
+
+@pytest.mark.parametrize("flags", ["--max-txn-ops=7", "--max-txn-ops 7", "-max-txn-ops 7"])
+def test_a_flag_is_written_as_for_go_and_wins_over_its_variable(flags):
+    assert load(flags, ETCD_MAX_TXN_OPS="9").limits.etcd_operations_max == 7
+
+
+def test_each_flag_with_a_key_names_a_known_one():
+    assert set(etcd_flags.KEYS_OF_FLAGS.values()) <= set(KEYS)
+    assert set(etcd_flags.SWITCHES) <= etcd_flags.KNOWN
+
+
+def test_one_warning_names_all_that_has_no_effect():
+    flags = "--snapshot-count 10000 --experimental-initial-corrupt-check --auto-tls=false"
+    links = {"ETCD_PORT": "tcp://10.0.0.1:2379", "ETCD_SERVICE_HOST": "10.0.0.1"}
+    config = load(f"{flags} --watch-progress-notify-interval=5s", ETCD_NAEM="a", **links)
+    assert config.warnings == (
+        "these have no effect on zkpy: --snapshot-count, --experimental-initial-corrupt-check, "
+        "ETCD_NAEM",
+    )
+
+
+def test_members_become_server_lines():
+    config = load(
+        f"{THREE} --listen-peer-urls=http://0.0.0.0:2380 --initial-cluster-state=existing"
+    )
+    assert sorted(spec.text for spec in config.servers) == [f"{n}:2380:2380" for n in "abc"]
+    assert (config.own.text, config.quorum_host) == ("b:2380:2380", "0.0.0.0")
+    assert not config.ensemble_autocreate
+
+
+def test_the_id_of_a_member_depends_on_its_name_alone():
+    names = ["infra2", "etcd-0", "north", "ip-10-0-0-254", "default"]
+    ids = number_members(names)
+    assert ids == {name: number_members([name])[name] for name in names}
+    assert (ids["infra2"], ids["etcd-0"]) == (2, 0)
+    assert number_members(["b-1", "a-1"]) == number_members(["a-1", "b-1"]) == {"a-1": 1, "b-1": 2}
+
+
+def test_certificates_are_separate_files_of_any_name():
+    config = load(f"{SECURE} --trusted-ca-file=ca --client-cert-auth --tls-min-version=TLS1.3")
+    tls = config.tls
+    assert (tls.key_store.path, tls.key_store.key_path) == ("s.crt", "s.key")
+    assert (tls.trust_store.kind, tls.client_auth, tls.protocols) == ("PEM", "need", ("TLSv1.3",))
+    assert config.etcd.certificate_users and tls.reload and not config.warnings
+
+
+def test_an_authority_alone_demands_certificates_that_name_no_user():
+    config = load(f"{SECURE} --trusted-ca-file=ca")
+    assert (config.tls.client_auth, config.etcd.certificate_users) == ("need", False)
+    assert load(SECURE).tls.client_auth == "none"
+
+
+def test_a_file_replaces_flags_and_variables(tmp_path):
+    (tmp_path / "etcd.yml").write_bytes(
+        b"\xef\xbb\xbfname: 007\r\nwal-dir:\r\nlisten-client-urls: https://10.0.0.1:2379\r\n"
+        b"log-outputs: [stderr]\r\npeer-transport-security:\r\n  allowed-cn:\r\n"
+        b"client-transport-security:\r\n  cert-file: c\r\n  key-file: k\r\n  auto-tls: false\r\n"
+    )
+    config = load("--config-file etcd.yml", ETCD_NAME="other")
+    assert (config.etcd.name, config.tls.key_store.key_path) == ("007", "k")
+    assert config.warnings == ("these have no effect on zkpy: log-outputs in etcd.yml, ETCD_NAME",)
+
+
+def test_a_protection_in_the_file_stops_the_start(tmp_path):
+    (tmp_path / "etcd.yml").write_text("peer-transport-security:\n  allowed-cn: [etcd]\n")
+    with pytest.raises(ConfigError, match="peer-cert-allowed-cn in etcd.yml: this cannot be"):
+        load("--config-file etcd.yml")
+
+
+@pytest.mark.parametrize(
+    ("flags", "said"),
+    [
+        ("--data-dri=x", "--data-dri is no flag of etcd (did you mean --data-dir?)"),
+        ("--name", "--name needs a value"),
+        ("--client-cert-auth false", '"false" is no flag'),
+        ("--client-cert-auth=maybe", "--client-cert-auth: must be true or false"),
+        ("--max-txn-ops=many", "--max-txn-ops: etcdMaxTxnOps must be a whole number"),
+        ("--listen-client-urls=127.0.0.1:2379", "--listen-client-urls: the value must be URLs"),
+        ("--listen-client-urls=unix://a:1", "zkpy has no Unix sockets"),
+        ("--listen-metrics-urls=http://localhost:2379", "2379 is also the etcd port"),
+        ("--listen-client-urls=https://a:1", "https needs --cert-file"),
+        (f"{SECURE} --client-cert-auth", "https needs --trusted-ca-file"),
+        ("--client-cert-auth", "--listen-client-urls has no URL with https"),
+        (f"{THREE} --peer-client-cert-auth", "--initial-cluster has no URL with https"),
+        (THREE.replace("http", "https"), "https needs --peer-cert-file"),
+        (THREE.replace("c=http", "c=https"), "all members must use https, or all http"),
+        (f"{THREE} --name=d", 'it has no member "d"'),
+        (f"{THREE} --initial-advertise-peer-urls=http://c:2380", "has http://b:2380 for b"),
+        (f"{THREE} --listen-peer-urls=http://b:1", "scheme and port must be those"),
+        ("--initial-cluster=http://a:2380", "must look like name=https://"),
+        ("--auto-tls", "--auto-tls: this cannot be honoured"),
+        ("--peer-cert-allowed-cn=etcd", "--peer-cert-allowed-cn: this cannot be honoured"),
+        ("--client-crl-file=crl", "ssl.crl=true"),
+        ("--discovery-srv=example.org", "name all members in --initial-cluster"),
+        ("--force-new-cluster", "zkpy recover"),
+    ],
+)
+def test_a_wrong_flag_is_named(flags, said):
+    with pytest.raises(ConfigError, match=re.escape(said)):
+        load(flags)
+
+
+def test_the_password_of_bitnamis_image_stops_the_start_and_is_not_shown():
+    with pytest.raises(ConfigError, match="ETCD_ROOT_PASSWORD") as refused:
+        load(ETCD_ROOT_PASSWORD="hush")
+    assert "hush" not in str(refused.value)
+
+
+def test_a_directory_of_etcd_is_not_served_as_an_empty_one(tmp_path):
+    (tmp_path / "d/member/snap").mkdir(parents=True)
+    (tmp_path / "d/member/snap/db").touch()
+    with pytest.raises(ConfigError, match="holds etcd's data.*zkpy restore"):
+        refuse_data_of_etcd(load("--data-dir=d"))

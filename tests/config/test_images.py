@@ -1,0 +1,108 @@
+"""The variables of ZooKeeper's container images, as `zkpy serve` reads them."""
+
+import os
+
+import pytest
+
+from zkpy.base.errors import ConfigError
+from zkpy.cli.serve import load_config
+
+LINES = " ".join(f"server.{n}=zk{n}:2888:3888;2182" for n in (1, 2, 3))
+HOSTS = [f"zk{n}:2888:3888" for n in (1, 2, 3)]
+
+
+@pytest.fixture
+def load(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+    def load(*properties, file=None, **variables):
+        monkeypatch.setattr(os, "environ", variables)
+        return load_config(file, None, None, properties)
+
+    return load
+
+
+@pytest.mark.parametrize(
+    "variables",
+    [
+        {"ZOO_MY_ID": "2", "ZOO_SERVERS": LINES},
+        {"ZOO_MY_ID": "2\n", "ZOO_SERVERS": LINES.replace(" ", "\n  ")},
+        {"ZOO_SERVER_ID": "2", "ZOO_SERVERS": ",".join(HOSTS), "ZOO_PORT_NUMBER": "2182"},
+        {
+            "ZOO_SERVER_ID": "2",
+            "ZOO_SERVERS": " ".join(f"{HOSTS[n - 1]}::{n}" for n in (3, 1, 2)),
+            "ZOO_PORT_NUMBER": "2182",
+            "ZOO_ENABLE_AUTH": "no",
+        },
+        {
+            "ZOOKEEPER_SERVER_ID": "2",
+            "ZOOKEEPER_SERVERS": ";".join(HOSTS),
+            "ZOOKEEPER_CLIENT_PORT": "2182",
+            "ZOOKEEPER_PORT": "tcp://10.0.0.1:2181",
+            "ZOOKEEPER_SERVICE_HOST": "10.0.0.1",
+        },
+    ],
+    ids=["official", "in lines", "Bitnami", "Bitnami with ids", "Confluent in Kubernetes"],
+)
+def test_each_image_names_an_ensemble(load, variables):
+    config = load("clientPortAddress=0.0.0.0", **variables)
+    assert [spec.addresses[0].host for spec in config.servers] == ["zk1", "zk2", "zk3"]
+    assert (config.own.addresses[0].host, config.client.port, config.warnings) == ("zk2", 2182, ())
+
+
+def test_other_variables_are_keys_and_options_win(load):
+    config = load(
+        "syncLimit=9",
+        ZOO_TICK_TIME="500",
+        ZOO_SYNC_LIMIT="2",
+        ZOO_4LW_COMMANDS_WHITELIST="ruok, srvr",
+        ZOO_ADMINSERVER_ENABLED="false",
+        ZOO_CFG_EXTRA="etcdPort=2379 snapCount=77",
+        JVMFLAGS="-Xmx1g -Djute.maxbuffer=4000 -Dzookeeper.extendedTypesEnabled=true -Dlog4j=x",
+    )
+    limits = config.limits
+    assert (limits.tick_ms, limits.sync_ticks, limits.snap_entries) == (500, 9, 77)
+    assert (limits.frame_bytes_max, config.extended_types) == (4000, True)
+    assert (config.four_letter_words, config.admin.address) == (("ruok", "srvr"), None)
+
+
+def test_one_warning_names_the_variables_without_effect(load):
+    assert load(ZOO_SERVRES="a", ZOO_HEAP_SIZE="1", ETCD_NAME="a").warnings == (
+        "these variables have no effect: ZOO_HEAP_SIZE, ZOO_SERVRES, "
+        "ETCD_NAME (only `zkpy etcd` reads it)",
+    )
+
+
+def test_a_mounted_file_replaces_all_variables_but_the_id(load, tmp_path):
+    (tmp_path / "zoo.cfg").write_text(f"dataDir={tmp_path}\n" + LINES.replace(" ", "\n"))
+    config = load(ZOO_CONF_DIR=".", ZOO_MY_ID="3", ZOO_TICK_TIME="7")
+    assert (config.server_id, config.limits.tick_ms) == (3, 3000)
+    assert config.warnings == ("these variables have no effect beside ./zoo.cfg: ZOO_TICK_TIME",)
+
+
+def test_a_volume_of_another_image_gets_the_data(load, monkeypatch):
+    assert load(ZKPY_DATA_DIR="/data").data_dir == "/data"
+    monkeypatch.setattr(os.path, "ismount", "/bitnami/zookeeper".__eq__)
+    assert load(ZKPY_DATA_DIR="/data").data_dir == "/bitnami/zookeeper/data"
+    assert load(ZKPY_DATA_DIR="/data", ZOO_DATA_DIR="/other").data_dir == "/other"
+
+
+@pytest.mark.parametrize(
+    ("variables", "said"),
+    [
+        ({"ZOO_SERVERS": LINES}, "set the number of this one in ZOO_MY_ID"),
+        ({"ZOO_SERVERS": LINES, "ZOO_MY_ID": "4"}, "ZOO_MY_ID says that this is server 4"),
+        ({"ZOO_SERVERS": f'"{LINES}"', "ZOO_MY_ID": "1"}, "ZOO_SERVERS: .* must look like"),
+        ({"ZOO_MY_ID": "${ID}"}, "ZOO_MY_ID: serverId must be a whole number"),
+        ({"ZOO_ENABLE_AUTH": "yes"}, "ZOO_ENABLE_AUTH: this cannot be honoured"),
+    ],
+)
+def test_a_wrong_variable_is_named(load, variables, said):
+    with pytest.raises(ConfigError, match=said):
+        load(**variables)
+
+
+def test_an_id_that_contradicts_myid_is_refused(load, tmp_path):
+    (tmp_path / "myid").write_text("1\n")
+    with pytest.raises(ConfigError, match="ZOO_MY_ID: serverId=2: the file myid .* says 1"):
+        load(ZOO_DATA_DIR=str(tmp_path), ZOO_MY_ID="2", ZOO_SERVERS=LINES)

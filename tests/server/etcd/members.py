@@ -1,0 +1,141 @@
+"""Members that `zkpy etcd` runs with kubeadm's flags, and certificates like kubeadm's."""
+
+import http.client
+import json
+import signal
+import ssl
+import subprocess
+import sys
+
+from cryptography.hazmat.primitives.serialization import Encoding
+
+from tests.server.authority import Authority
+from tests.waiting import until
+from zkpy.testing.realserver import end, free_ports
+
+ZKPY = (sys.executable, "-m", "zkpy", "etcd")
+HOST, SECOND_HOST = "127.0.0.1", "127.0.0.2"
+
+
+def issue(authority, name, subject, hosts=(HOST, SECOND_HOST, "localhost")):
+    """Write NAME.crt and NAME.key, and return their paths."""
+    issued = authority.issue(f"CN={subject}", hosts=hosts)
+    certificate, key = (authority.directory / f"{name}.{end}" for end in ("crt", "key"))
+    certificate.write_bytes(issued.certificate.public_bytes(Encoding.PEM))
+    key.write_bytes(issued.key_pem())
+    return certificate, key
+
+
+def ask(port, path, body=None, tls=None, host=HOST, **headers):
+    """The status and the text of an answer; (0, "") without one.  `body` is sent as JSON."""
+    link = http.client.HTTPConnection(host, port, timeout=30)
+    if tls is not None:
+        link = http.client.HTTPSConnection(host, port, timeout=30, context=tls)
+    try:
+        link.request(
+            "GET" if body is None else "POST",
+            path,
+            None if body is None else json.dumps(body),
+            headers,
+        )
+        answer = link.getresponse()
+        return answer.status, answer.read().decode()
+    except OSError:
+        return 0, ""
+    finally:
+        link.close()
+
+
+class Member:
+    def __init__(self, cluster, name, ports):
+        self.cluster, self.name = cluster, name
+        self.port, self.peer_port, self.metrics_port = ports
+        self.url, self.peer_url = (f"https://{HOST}:{port}" for port in ports[:2])
+        self.data = cluster.directory / name
+        self.log = cluster.directory / f"{name}.log"
+        self.process = None
+
+    @property
+    def flags(self):
+        """Those of kubeadm 1.34's static pod."""
+        home, members = self.cluster.directory, self.cluster.members
+        return [
+            f"--advertise-client-urls={self.url}",
+            f"--cert-file={home}/server.crt",
+            "--client-cert-auth=true",
+            f"--data-dir={self.data}",
+            "--feature-gates=InitialCorruptCheck=true",
+            f"--initial-advertise-peer-urls={self.peer_url}",
+            "--initial-cluster=" + ",".join(f"{each.name}={each.peer_url}" for each in members),
+            f"--key-file={home}/server.key",
+            f"--listen-client-urls=https://{SECOND_HOST}:{self.port},{self.url}",
+            f"--listen-metrics-urls=http://{HOST}:{self.metrics_port}",
+            f"--listen-peer-urls={self.peer_url}",
+            f"--name={self.name}",
+            f"--peer-cert-file={home}/peer.crt",
+            "--peer-client-cert-auth=true",
+            f"--peer-key-file={home}/peer.key",
+            f"--peer-trusted-ca-file={home}/ca.crt",
+            "--snapshot-count=10000",
+            f"--trusted-ca-file={home}/ca.crt",
+            "--watch-progress-notify-interval=5s",
+        ]
+
+    def start(self, *more, program=ZKPY):
+        with self.log.open("ab") as log:
+            self.process = subprocess.Popen([*program, *self.flags, *more], stdout=log, stderr=log)
+
+    def wait(self):
+        until(lambda: self.process.poll() is not None or self.probe("/readyz")[0] == 200)
+        assert self.process.poll() is None, self.log.read_text()
+
+    def probe(self, path):
+        return ask(self.metrics_port, path)
+
+    def call(self, route, host=HOST, **body):
+        status, text = ask(self.port, f"/v3/{route}", body, self.cluster.tls, host)
+        assert status == 200, text
+        return json.loads(text)
+
+    def stop(self):
+        if self.process is not None:
+            self.process.send_signal(signal.SIGCONT)
+            end(self.process)
+
+
+class Cluster:
+    """All members stop when the `with` block ends."""
+
+    def __init__(self, directory, count):
+        self.directory = directory
+        self.authority = Authority(directory)
+        (directory / "ca.crt").write_bytes(self.authority.path.read_bytes())
+        for name in ("server", "peer"):
+            issue(self.authority, name, "control")
+        self.client_files = issue(self.authority, "client", "kube-apiserver-etcd-client")
+        self.tls = ssl.create_default_context(cafile=self.authority.path)
+        self.tls.verify_flags &= ~ssl.VERIFY_X509_STRICT
+        self.tls.load_cert_chain(*self.client_files)
+        ports = free_ports(3 * count)
+        names = ("north", "east", "west")[:count]
+        self.members = [Member(self, name, ports[n::count]) for n, name in enumerate(names)]
+
+    def start(self, *more, program=ZKPY):
+        for each in self.members:
+            each.start(*more, program=program)
+        for each in self.members:
+            each.wait()
+
+    def find_leader(self):
+        states = [(each, each.call("maintenance/status")) for each in self.members]
+        return next(each for each, now in states if now["leader"] == now["header"]["member_id"])
+
+    def stop(self):
+        for each in self.members:
+            each.stop()
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *failure):
+        self.stop()

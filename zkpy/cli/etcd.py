@@ -1,0 +1,66 @@
+"""`zkpy etcd`: run one server with etcd's flags and variables."""
+
+import os
+from functools import partial
+
+import click
+
+from zkpy import __version__
+from zkpy.cli.serve import add_logins, run_and_leave, run_server
+from zkpy.config import Config
+from zkpy.config.etcd_flags import read_flags
+from zkpy.config.etcd_settings import load_flags, refuse_data_of_etcd
+from zkpy.config.log import read_log_variables
+from zkpy.server.startup_retry import retry_start
+
+
+@click.command(
+    context_settings={"ignore_unknown_options": True, "help_option_names": ["--help"]},
+)
+@click.option(
+    "--print-config",
+    is_flag=True,
+    help="Print the zoo.cfg that means the same, and exit. Other commands of zkpy take that file.",
+)
+@click.option("--version", is_flag=True, help="Print the version of etcd's API, and exit.")
+@click.argument("flags", nargs=-1, type=click.UNPROCESSED, metavar="[--FLAG=VALUE]...")
+def etcd(print_config: bool, version: bool, flags: tuple[str, ...]) -> None:
+    """Run a server with etcd's flags, variables ETCD_* or --config-file.
+
+    The server opens only the ports that the flags name. One warning lists the flags that have no
+    meaning here. A flag that protects something and cannot be honoured stops the start.
+    -D KEY=VALUE sets any key of zoo.cfg.
+
+    \b
+    zkpy etcd --data-dir /var/lib/etcd --listen-client-urls http://127.0.0.1:2379
+    """
+    if version:
+        from zkpy.etcd.cluster import VERSION
+
+        click.echo(f"etcd Version: {VERSION}\nzkpy Version: {__version__}")
+    elif print_config:
+        show(load_config(flags))
+    else:
+        run_and_leave(lambda: run_server(retry_start(partial(build_config, flags))))
+
+
+def load_config(arguments: tuple[str, ...]) -> Config:
+    flags = read_flags(arguments, os.environ)
+    flags.options[:0] = read_log_variables(os.environ)
+    return load_flags(flags)
+
+
+def build_config(flags: tuple[str, ...]) -> Config:
+    config = load_config(flags)
+    refuse_data_of_etcd(config)
+    return add_logins(config)
+
+
+def show(config: Config) -> None:
+    for warning in config.warnings:
+        click.echo(f"zkpy: {warning}", err=True)
+    lines = {"tickTime": str(config.limits.tick_ms)}
+    lines |= {key: setting.value for key, setting in config.given.lines.items()}
+    lines["dataDir"] = config.data_dir
+    for key, value in lines.items():
+        click.echo(f"{key}={value}".replace("\\", "\\\\"))

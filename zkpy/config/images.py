@@ -1,0 +1,166 @@
+"""The variables of ZooKeeper's container images, as settings.
+
+The official image and Bitnami's begin their variables with `ZOO_`, Confluent's with `ZOOKEEPER_`.
+Most of them are a key of zoo.cfg in capitals, and every key can be written that way here:
+`ZOO_TICK_TIME`, `ZOO_ETCD_PORT`.  `ALIASES` has the others.
+"""
+
+import os
+import re
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+import attrs
+
+from zkpy.base.config_keys import KEYS
+from zkpy.base.errors import ConfigError
+from zkpy.config import etcd_flags
+from zkpy.config.http import PROMETHEUS
+from zkpy.config.ignored import IGNORED
+from zkpy.config.properties import PREFIX, Setting, option_setting
+
+ALIASES: Final = {
+    "MY_ID": "serverId",
+    "PORT": "clientPort",
+    "PORT_NUMBER": "clientPort",
+    "ADMINSERVER_ENABLED": "admin.enableServer",
+    "ENABLE_ADMIN_SERVER": "admin.enableServer",
+    "ADMIN_SERVER_PORT_NUMBER": "admin.serverPort",
+    "AUTOPURGE_INTERVAL": "autopurge.purgeInterval",
+    "AUTOPURGE_RETAIN_COUNT": "autopurge.snapRetainCount",
+    "LISTEN_ALLIPS_ENABLED": "quorumListenOnAllIPs",
+    "PROMETHEUS_METRICS_PORT_NUMBER": "metricsProvider.httpPort",
+    "LOG4J_ROOT_LOGLEVEL": "log.level",
+    "AUTH_PROVIDER_SASL": "authProvider.sasl",
+    "AUTH_PROVIDER_X509": "authProvider.x509",
+    "TLS_PORT_NUMBER": "secureClientPort",
+    "TLS_CLIENT_AUTH": "ssl.clientAuth",
+    "TLS_QUORUM_ENABLE": "sslQuorum",
+    "TLS_QUORUM_CLIENT_AUTH": "ssl.quorum.clientAuth",
+    **{
+        f"TLS_{use}_{store.upper()}_{part}": f"{prefix}.{store}.{key}"
+        for use, prefix in (("CLIENT", "ssl"), ("QUORUM", "ssl.quorum"))
+        for store in ("keyStore", "trustStore")
+        for part, key in (("FILE", "location"), ("PASSWORD", "password"))
+    },
+}
+"""The name of a variable without its prefix -> its key."""
+SWITCHES: Final = {
+    "TLS_CLIENT_ENABLE": ("secureClientPort", "3181"),
+    "ENABLE_PROMETHEUS_METRICS": ("metricsProvider.className", PROMETHEUS),
+}
+"""Bitnami's switches, and the setting that each stands for when it is on."""
+REFUSED: Final = {
+    "ENABLE_AUTH": "name a JAAS file with the users in java.security.auth.login.config",
+    "ENABLE_QUORUM_AUTH": "use a JAAS file and the keys quorum.auth.*",
+}
+"""Bitnami's switches that protect something and cannot be honoured, and what to do instead."""
+NO_SETTINGS: Final = ("CONF_DIR", "HOME", "VERSION", "PATH", "CLASSPATH")
+JVM_OPTIONS: Final = ("JVMFLAGS", "SERVER_JVMFLAGS", "KAFKA_OPTS")
+VOLUMES: Final = {
+    "/bitnami/zookeeper": "/bitnami/zookeeper/data",
+    "/var/lib/zookeeper": "/var/lib/zookeeper/data",
+    "/var/lib/zookeeper/data": "/var/lib/zookeeper/data",
+}
+"""Where people mount the volume of Bitnami's or Confluent's image -> its data directory."""
+_VARIABLE: Final = re.compile("(?:ZOO|ZOOKEEPER)_(.+)")
+
+
+@attrs.define
+class Variables:
+    """What the environment of a server says."""
+
+    settings: list[Setting] = attrs.Factory(list)
+    unused: list[str] = attrs.Factory(list)
+    """The variables that are no setting."""
+
+    def beside_a_file(self) -> "Variables":
+        """As in the official image, a zoo.cfg replaces all variables but the server's id."""
+        kept = [each for each in self.settings if each.key == "serverId"]
+        others = [each.where for each in self.settings if each.key != "serverId"]
+        return Variables(kept, list(dict.fromkeys([*others, *self.unused])))
+
+
+def read_variables(environment: Mapping[str, str]) -> Variables:
+    """Raises ConfigError, which names the variable."""
+    found = Variables()
+    keys = {_squeeze(key): key for key in (*IGNORED, *KEYS)}
+    for name, text in sorted(environment.items()):
+        value, match = text.strip(), _VARIABLE.fullmatch(name)
+        if not (match and value) or match[1] in NO_SETTINGS:
+            continue
+        if not etcd_flags.is_service_link(name, value):
+            settings = _translate(match[1], Setting(match[1], value, name), keys)
+            found.settings += settings or []
+            found.unused += [name] if settings is None else []
+    is_confluents = any(each.where.startswith("ZOOKEEPER_") for each in found.settings)
+    for name in JVM_OPTIONS if is_confluents else JVM_OPTIONS[:2]:
+        found.settings += _read_jvm_options(environment.get(name, ""), name)
+    for name, flag in etcd_flags.find_variables(environment):
+        if name in etcd_flags.KNOWN:
+            found.unused.append(f"{flag.where} (only `zkpy etcd` reads it)")
+    return found
+
+
+def find_file(environment: Mapping[str, str]) -> str | None:
+    """The zoo.cfg that is mounted where the official image expects it."""
+    path = os.path.join(environment.get("ZOO_CONF_DIR", ""), "zoo.cfg")
+    return path if environment.get("ZOO_CONF_DIR") and os.path.isfile(path) else None
+
+
+def find_data_dir(environment: Mapping[str, str]) -> str | None:
+    """zkpy's image names its data directory in `ZKPY_DATA_DIR`.  A volume at the place of another
+    image wins, or else the data would be lost with the container."""
+    if not environment.get("ZKPY_DATA_DIR"):
+        return None
+    mounted = (directory for point, directory in VOLUMES.items() if os.path.ismount(point))
+    return next(mounted, environment["ZKPY_DATA_DIR"])
+
+
+def _squeeze(name: str) -> str:
+    return re.sub("[._]", "", name).lower()
+
+
+def _translate(name: str, given: Setting, keys: Mapping[str, str]) -> list[Setting] | None:
+    """The settings of one variable; None if it is unknown."""
+    value, where = given.value, given.where
+    is_on = value.lower() in ("yes", "true", "1")
+    if name in REFUSED and is_on:
+        raise ConfigError(f"{where}: this cannot be honoured: {REFUSED[name]}")
+    if name in REFUSED or name in SWITCHES:
+        return [Setting(*SWITCHES[name], where)] if is_on else []
+    if name == "SERVERS":
+        return list(_read_servers(value, where))
+    if name == "CFG_EXTRA":
+        return [attrs.evolve(option_setting(each), where=where) for each in value.split()]
+    if name in ("GROUPS", "WEIGHTS"):
+        parts = enumerate(value.split(";"), 1)
+        return [Setting(f"{name[:-1].lower()}.{n}", part.strip(), where) for n, part in parts]
+    if member := re.fullmatch("SERVER_([0-9]+)", name):
+        return [Setting(f"server.{member[1]}", value, where)]
+    key = ALIASES.get(name) or keys.get(_squeeze(name))
+    return None if key is None else [Setting(key, value, where)]
+
+
+def _read_servers(text: str, where: str) -> Iterator[Setting]:
+    """The official image takes whole lines, `server.1=zk1:2888:3888;2181`.  The others take
+    `zk1:2888:3888`, and count from 1, unless the id follows as in `zk1:2888:3888::7`."""
+    has_lines = "=" in text
+    entries = re.findall(r"[^\s,]+" if has_lines else r"[^\s,;]+(?:;[0-9]+(?![^\s,;]))?", text)
+    for number, entry in enumerate(entries, 1):
+        if has_lines:
+            key, _, value = entry.partition("=")
+            if not re.fullmatch(r"(server|group|weight)\.[0-9]+", key):
+                raise ConfigError(f'{where}: "{entry}" must look like server.1=zk1:2888:3888;2181')
+            yield Setting(key, value, where)
+        elif numbered := re.fullmatch("(.+)::([0-9]+)", entry):
+            yield Setting(f"server.{numbered[2]}", numbered[1], where)
+        else:
+            yield Setting(f"server.{number}", entry, where)
+
+
+def _read_jvm_options(text: str, where: str) -> Iterator[Setting]:
+    """ZooKeeper's system properties among the options for the JVM."""
+    for word in text.split():
+        if word.startswith(f"-D{PREFIX}") or (word[:2] == "-D" and word[2:].split("=")[0] in KEYS):
+            yield attrs.evolve(option_setting(word[2:]), where=where)

@@ -1,0 +1,121 @@
+"""The keys `tls.*`: one certificate, its key and one authority secure all ports.
+
+These keys are short for ZooKeeper's many keys of TLS.  `expand` adds the ones that the configured
+ports need, unless zoo.cfg sets them itself, and the other modules read only those.
+"""
+
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+import attrs
+
+from zkpy.base import config_values
+from zkpy.base.config_keys import key, section
+from zkpy.base.errors import ConfigError
+from zkpy.config.config import Config
+from zkpy.config.given import Given
+from zkpy.config.http import PROMETHEUS, Admin
+from zkpy.config.ignored import LOUD
+from zkpy.config.properties import Setting
+from zkpy.config.tls import CLIENTS, MEMBERS, METRICS
+
+CERTIFICATE: Final = "tls.certFile"
+KEY: Final = "tls.keyFile"
+AUTHORITY: Final = "tls.caFile"
+CLIENT_AUTH: Final = "tls.clientAuth"
+
+
+def parse_client_auth(text: str) -> bool:
+    if text.lower() not in ("need", "none"):
+        raise ValueError("must be need or none")
+    return text.lower() == "need"
+
+
+@section()
+@attrs.frozen
+class OneCertificate:
+    certificate: str | None = key(CERTIFICATE, config_values.string)
+    """A PEM file with this server's certificate, followed by those of intermediate authorities.
+    With it, the ports for clients, HTTP and other members take only TLS.  A key `ssl.*` or a port's
+    own switch wins over it.  The server reads the files again when they change."""
+    private_key: str | None = key(KEY, config_values.string)
+    """A PEM file with the private key, unless `tls.certFile` contains it."""
+    authority: str | None = key(AUTHORITY, config_values.string)
+    """A PEM file with the authorities that sign the certificates of clients and members."""
+    needs_certificate: bool = key(CLIENT_AUTH, parse_client_auth, "need")
+    """With `need`, every client must show a certificate from `tls.caFile`.  With `none`, only other
+    members must."""
+
+
+def expand(given: Given, *, is_ensemble: bool) -> None:
+    """Add the settings that `tls.certFile` stands for.  Raises ConfigError."""
+    one = given.read(OneCertificate)
+    if one.certificate is None:
+        for name in (KEY, AUTHORITY):
+            if name in given.lines:
+                raise given.error(name, f"needs {CERTIFICATE}, for this server's certificate")
+        given.set_idle([CLIENT_AUTH], f" without {CERTIFICATE}{LOUD}")
+        return
+    if one.authority is None and (one.needs_certificate or is_ensemble):
+        raise _lacks_authority(given, is_ensemble=is_ensemble)
+    where = given.lines[CERTIFICATE].where
+    for name, value in list(_imply(given, one, is_ensemble=is_ensemble)):
+        given.imply(Setting(name, value, where))
+
+
+def secure_clients(config: Config) -> Config:
+    """`clientPort` takes only TLS, unless zoo.cfg says how it goes together with TLS."""
+    given = config.given
+    if CERTIFICATE not in given.lines or config.client is None:
+        return config
+    if config.secure is None and "client.portUnification" not in given.lines:
+        return attrs.evolve(config, client=None, secure=config.client)
+    given.warn(CERTIFICATE, f"leaves the port {config.client.port} open to clients without TLS")
+    return config
+
+
+def secure_metrics(given: Given, admin: Admin) -> Admin:
+    """`metricsProvider.httpPort` takes only TLS, unless there is another port for that."""
+    if CERTIFICATE not in given.lines or admin.secure_metrics is not None:
+        return admin
+    return attrs.evolve(admin, metrics=None, secure_metrics=admin.metrics)
+
+
+def _lacks_authority(given: Given, *, is_ensemble: bool) -> ConfigError:
+    whose = "the other members" if is_ensemble else f"clients (or set {CLIENT_AUTH}=none)"
+    return given.error(CERTIFICATE, f"needs {AUTHORITY}, to verify the certificates of {whose}")
+
+
+def _imply(given: Given, one: OneCertificate, *, is_ensemble: bool) -> Iterator[tuple[str, str]]:
+    lines, needs = given.lines, one.needs_certificate
+    yield from _name_files(lines, one, CLIENTS)
+    yield "ssl.clientAuth", "need" if needs else "none"
+    yield "client.certReload", "true"
+    if is_ensemble:
+        yield from _name_files(lines, one, MEMBERS)
+        yield from (("sslQuorum", "true"), ("sslQuorumReloadCertFiles", "true"))
+    if "etcdPort" in lines:
+        yield "etcdTls", "true"
+    if "catalogPort" in lines:
+        yield "catalogHttps", "true"
+    if not given.value("admin.portUnification"):
+        yield "admin.forceHttps", "true"
+    yield "admin.needClientAuth", str(needs).lower()
+    if given.value("metricsProvider.className") == PROMETHEUS:
+        yield from _name_files(lines, one, METRICS)
+        yield f"{METRICS}.need.client.auth", str(needs).lower()
+        yield f"{METRICS}.want.client.auth", "false"
+
+
+def _name_files(
+    lines: Mapping[str, Setting], one: OneCertificate, prefix: str
+) -> Iterator[tuple[str, str]]:
+    """A store that zoo.cfg names itself is left as it is."""
+    if one.certificate and f"{prefix}.keyStore.location" not in lines:
+        yield f"{prefix}.keyStore.location", one.certificate
+        yield f"{prefix}.keyStore.type", "PEM"
+        if one.private_key:
+            yield f"{prefix}.keyStore.keyPath", one.private_key
+    if one.authority and f"{prefix}.trustStore.location" not in lines:
+        yield f"{prefix}.trustStore.location", one.authority
+        yield f"{prefix}.trustStore.type", "PEM"
