@@ -20,151 +20,60 @@ SOURCES = (ROOT / "zkpy", ROOT / "zkpy" / "wire", ROOT / "zkpy" / "recipes")
 
 # --- the import table ------------------------------------------------------------
 
-BASE = {
-    f"zkpy.{name}"
-    for name in (
-        *("compiled", "config", "crc", "effects", "errors", "hosts"),
-        *(
-            "config_keys",
-            "config_values",
-            "limits",
-            "membership",
-            "summary",
-            "web",
-            "web_pages",
-            "zxid",
-        ),
-    )
-}
-CORE_SERVED = {"zkpy.wire", "zkpy.state", "zkpy.zab", "zkpy.replica"}
-ALL_BUT_TOP = (
-    BASE
-    | CORE_SERVED
-    | {"zkpy.storage", "zkpy.admin", "zkpy.console", "zkpy.consul", "zkpy.offline.zookeeper_files"}
-    | {"zkpy.etcd", "zkpy.formats"}
-)
+LAYERS = """
+    .base .config .wire .state .zab .replica .storage .admin .console .consul .etcd .formats
+    .offline.zookeeper_files
+"""
+IMPORTS = """
+.wire: cbor2
+.base: .wire.codes
+.base.crc: zlib_ng
+.config: .base .wire.codes
+.state: .base .wire
+.zab: .base .wire.errors .wire.peer
+.storage: .base
+.offline.zookeeper_files: .base .state .wire
+.replica: .base .state .wire .zab
+.admin: .base .config .replica.status .state .wire.codes
+.etcd: .base .replica.keys .state.keys .wire bcrypt
+.formats:
+.consul: .base .formats .state .wire
+.console: .admin .base .config .consul.catalog.instances .consul.catalog.registration_paths
+    .formats .replica.status .state .wire
+.offline: .base .config .consul.catalog.registration_paths .etcd.bolt_format .etcd.users
+    .offline.zookeeper_files .replica.membership .replica.snapshots .state .storage .wire .zab
+.server: LAYERS .offline asyncio_dgram h11 httptools uvloop
+.consul.catalog.dns: .base .consul dns
+.consul.filters: .consul re2
+.server.kerberos: .base .config .replica gssapi
+.server.certificates.stores: LAYERS .server cryptography
+.server.certificates.facts: cryptography
+.simulator: LAYERS
+.testing: LAYERS .server kazoo pytest
+.cli: .admin .base .config .etcd.cluster .etcd.users .offline .server .simulator .state
+    .storage .testing .wire click kazoo
+.cli.register: .base .cli .recipes click kazoo
+.__main__: .cli
+zkpy:
+.recipes: .formats .old_names kazoo
+.old_names:
+.recipes.registry.dubbo.rules: .recipes kazoo yaml
+.recipes.calls.httpx: .recipes anyio httpx
+.recipes.calls.requests: .recipes requests urllib3
+.recipes.calls.aiohttp: .recipes aiohttp yarl
+.recipes.calls.telemetry: .recipes opentelemetry
+"""
+"""A package, and what it may import besides itself, `EVERYWHERE` and the standard library.  A name
+that begins with a dot lies in zkpy."""
 
-MAY_IMPORT = {
-    "zkpy.wire": {"cbor2"},
-    **{name: {"zkpy.wire.codes"} | BASE for name in sorted(BASE)},
-    "zkpy.base.crc": {"zlib_ng"},
-    "zkpy.state": {
-        "zkpy.wire",
-        "zkpy.base.crc",
-        "zkpy.base.errors",
-        "zkpy.base.zxid",
-        "zkpy.base.limits",
-    },
-    "zkpy.zab": {"zkpy.base.zxid", "zkpy.base.effects", "zkpy.base.limits", "zkpy.base.summary"}
-    | {"zkpy.wire.peer", "zkpy.wire.errors"},
-    "zkpy.storage": {"zkpy.base.crc", "zkpy.base.errors", "zkpy.base.zxid", "zkpy.base.effects"},
-    "zkpy.offline.zookeeper_files": {
-        "zkpy.wire",
-        "zkpy.state",
-        "zkpy.base.errors",
-        "zkpy.base.zxid",
-    },
-    "zkpy.replica": {"zkpy.base.errors", "zkpy.base.zxid", "zkpy.base.effects", "zkpy.base.limits"}
-    | {"zkpy.base.membership", "zkpy.base.summary"}
-    | {"zkpy.wire", "zkpy.state", "zkpy.zab"},
-    "zkpy.admin": {
-        "zkpy.wire.codes",
-        "zkpy.replica.status",
-        "zkpy.config",
-        "zkpy.base.hosts",
-        "zkpy.base.summary",
-    }
-    | {
-        "zkpy.base.compiled",
-        "zkpy.base.web",
-        "zkpy.base.web_pages",
-        "zkpy.base.zxid",
-        "zkpy.base.traffic",
-        "zkpy.state",
-    },
-    "zkpy.etcd": {
-        "zkpy.wire",
-        "zkpy.state.keys",
-        "zkpy.replica.keys",
-        "zkpy.base.steps",
-        "bcrypt",
-    },
-    "zkpy.formats": set(),
-    "zkpy.base.long_json": set(),
-    "zkpy.consul": {
-        "zkpy.formats",
-        "zkpy.wire",
-        "zkpy.state",
-        "zkpy.base.errors",
-        "zkpy.base.hosts",
-    }
-    | {"zkpy.base.long_json"},
-    "zkpy.console": {
-        "zkpy.config",
-        "zkpy.base.errors",
-        "zkpy.base.hosts",
-        "zkpy.base.summary",
-        "zkpy.base.web",
-        "zkpy.base.web_pages",
-    }
-    | {
-        "zkpy.wire",
-        "zkpy.state",
-        "zkpy.admin",
-        "zkpy.replica.status",
-        "zkpy.consul.catalog.instances",
-        "zkpy.consul.catalog.registration_paths",
-    }
-    | {"zkpy.formats", "zkpy.base.zxid"},
-    "zkpy.offline": {
-        "zkpy.config",
-        "zkpy.base.errors",
-        "zkpy.base.membership",
-        "zkpy.base.zxid",
-        "zkpy.base.effects",
-    }
-    | {"zkpy.wire", "zkpy.state", "zkpy.zab", "zkpy.replica.snapshots", "zkpy.replica.membership"}
-    | {"zkpy.storage", "zkpy.offline.zookeeper_files", "zkpy.base.crc"}
-    | {"zkpy.etcd.users", "zkpy.etcd.bolt_format", "zkpy.consul.catalog.registration_paths"},
-    "zkpy.server": ALL_BUT_TOP | {"zkpy.offline", "asyncio_dgram", "h11", "httptools", "uvloop"},
-    "zkpy.consul.catalog.dns": {"dns", "zkpy.consul", "zkpy.base.hosts"},
-    "zkpy.consul.filters": {"re2", "zkpy.consul"},
-    "zkpy.server.kerberos": {"zkpy.config", "zkpy.base.errors", "zkpy.replica", "gssapi"},
-    "zkpy.server.certificates.stores": ALL_BUT_TOP | {"zkpy.server", "cryptography"},
-    "zkpy.server.certificates.facts": {"cryptography"},
-    "zkpy.simulator": ALL_BUT_TOP,
-    "zkpy.testing": ALL_BUT_TOP | {"zkpy.server", "zkpy.cli", "kazoo", "pytest"},
-    "zkpy.cli": {
-        "zkpy.config",
-        "zkpy.base.errors",
-        "zkpy.base.membership",
-        "zkpy.base.zxid",
-        "zkpy.base.effects",
-    }
-    | {"zkpy.base.config_keys", "zkpy.base.hosts", "zkpy.base.compiled"}
-    | {
-        "zkpy.wire",
-        "zkpy.state",
-        "zkpy.storage",
-        "zkpy.server",
-        "zkpy.admin",
-        "zkpy.simulator",
-        "zkpy.testing",
-    }
-    | {"zkpy.etcd.users"}
-    | {"zkpy.offline", "zkpy.offline.zookeeper_files", "kazoo", "click"},
-    "zkpy.cli.register": {"zkpy.cli", "zkpy.base.hosts", "zkpy.recipes", "kazoo", "click"},
-    "zkpy.__main__": {"zkpy.cli"},
-    "zkpy": set(),
-    "zkpy.recipes": {"kazoo", "zkpy.formats", "zkpy.old_names"},
-    "zkpy.old_names": set(),
-    "zkpy.recipes.registry.dubbo.rules": {"kazoo", "zkpy.recipes", "yaml"},
-    "zkpy.recipes.calls.httpx": {"zkpy.recipes", "httpx", "anyio"},
-    "zkpy.recipes.calls.requests": {"zkpy.recipes", "requests", "urllib3"},
-    "zkpy.recipes.calls.aiohttp": {"zkpy.recipes", "aiohttp", "yarl"},
-    "zkpy.recipes.calls.telemetry": {"zkpy.recipes", "opentelemetry"},
-}
-"""Package -> what it may import besides itself, `EVERYWHERE` and the standard library."""
+
+def read_table(text):
+    text = re.sub(r"\B\.", "zkpy.", text.replace("LAYERS", LAYERS))
+    _, *parts = re.split(r"^(\S+):", text, flags=re.MULTILINE)
+    return {home: set(names.split()) for home, names in zip(parts[::2], parts[1::2], strict=True)}
+
+
+MAY_IMPORT = read_table(IMPORTS)
 EVERYWHERE = ("attrs", "librt", "mypy_extensions")
 """The last two mean to compiled code what `struct` and `int` mean to Python."""
 TELLS_VERSION = {"zkpy.admin", "zkpy.console", "zkpy.server", "zkpy.cli"}
@@ -268,15 +177,10 @@ def check_imports(module):
             yield f"{module.name}:{line} imports {name}"
 
 
-MAY_SEE_REFERENCES = "zkpy.replica.spent"
-"""It asks `gc` and `sys` what refers to what, in order to free memory in parts."""
-
-
 def check_core_stdlib(module):
-    allowed = PURE_STDLIB | ({"gc", "sys"} if module.name == MAY_SEE_REFERENCES else set())
     for line, name in imports_of(module):
         top = name.split(".")[0]
-        if top in sys.stdlib_module_names and top not in allowed:
+        if top in sys.stdlib_module_names and top not in PURE_STDLIB:
             yield f"{module.name}:{line} imports {name}"
 
 
@@ -529,9 +433,24 @@ def test_storage_is_synchronous_and_clockless():
     assert complaints(check_no_async, storage) == []
 
 
+def with_their_imports(packages):
+    """The modules of these packages, and all that they import, directly or by way of others."""
+    by_name = {module.name: module for module in MODULES}
+    found = [module.name for module in MODULES if module.within(packages)]
+    for name in found:
+        imported = {each for _, each in imports_of(by_name[name])}
+        found += sorted(imported.intersection(by_name).difference(found))
+    return [by_name[name] for name in found]
+
+
+def test_the_core_imports_no_module_that_has_io_or_time():
+    below = with_their_imports(CORE)
+    assert complaints(check_storage_stdlib, [m for m in below if not m.within(CORE)]) == []
+
+
 def test_what_runs_without_a_server_needs_no_event_loop():
     """Nor does anything that it imports."""
-    below = [m for m in MODULES if m.within(["zkpy.offline", *MAY_IMPORT["zkpy.offline"]])]
+    below = with_their_imports(["zkpy.offline"])
     assert complaints(lambda module: banned_imports(module, frozenset({"asyncio"})), below) == []
 
 
@@ -582,7 +501,7 @@ def test_each_rule_finds_a_breach(rule, name, source):
 
 
 KEEPS = [
-    (check_imports, "zkpy.state.x", "from zkpy import zxid\nfrom . import tree\nimport attrs"),
+    (check_imports, "zkpy.state.x", "from zkpy.base import zxid\nfrom . import tree\nimport attrs"),
     (check_imports, "zkpy.admin.x", "from zkpy import __version__"),
     (check_imports, "zkpy.admin.x", "from zkpy.replica.status import StatusView"),
     (check_imports, "zkpy.testing.realserver", "from zkpy.server import app"),
