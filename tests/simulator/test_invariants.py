@@ -157,7 +157,7 @@ def answer_of_a_leader_that_is_cut_off(scene):
 
 def session_that_expires_too_early(scene):
     session = scene.stage.clients["a"].session
-    scene.leader.replica.backend._expiry._find(session).heard_ms = -100_000
+    scene.leader.replica.backend._expiry._tracked[session].heard_ms = -100_000
     scene.leader.replica.clients.links.by_session.clear()
     scene.stage.world.run_until(scene.stage.world.now + 5_000_000)
 

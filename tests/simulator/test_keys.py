@@ -88,7 +88,7 @@ def test_a_lease_that_is_ending_is_renewed_for_no_client():
     run(stage, SECOND)
     assert [(n, time.ttl) for n, time in keys.take_answers()] == [(number, 0)]
     assert ask(stage, follower, LeaseGrantRequest(ID=5, TTL=600)).ID == 5
-    leader.replica.backend.keys._ending[1, 5] = None
+    leader.replica.backend.keys._leases._expired.add((1, 5))
     numbers = [keys.renew(5, follower.clock.now_ms()) for _ in range(3)]
     follower._request_pass()
     run(stage, SECOND)
