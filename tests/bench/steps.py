@@ -300,10 +300,6 @@ REQUESTS = {
     "a Range of {:,} keys": (b"Range", lambda n: etcd.RangeRequest(**first(n))),
     "{:,} keys without values": (b"Range", lambda n: etcd.RangeRequest(**first(n), keys_only=True)),
     "{:,} keys sorted by value": (b"Range", lambda n: etcd.RangeRequest(**first(n), **BY_VALUE)),
-    "{:,} keys at an old revision": (
-        b"Range",
-        lambda n: etcd.RangeRequest(**first(n), revision=n // 100 + 2),
-    ),
     "a compare with {:,} keys": (b"Txn", compares),
     "a DeleteRange of {:,} keys": (b"DeleteRange", lambda n: etcd.DeleteRangeRequest(**first(n))),
 }
@@ -356,6 +352,12 @@ def large_values(count):
     size = most_admitted(table, lambda n: etcd.RangeRequest(**first(n)), count)
     read = etcd.RangeRequest(**first(size))
     yield f"a Range of {size:,} MB", table.world, partial(table.ask, b"KV/Range", read)
+
+    def in_txn(size):
+        return nested([etcd.RequestOp(request_range=etcd.RangeRequest(**first(size)))])
+
+    size = most_admitted(table, in_txn, count)
+    yield f"a Txn that reads {size} MB", table.world, partial(table.ask, b"KV/Txn", in_txn(size))
 
 
 def key_watchers(count):
@@ -415,7 +417,7 @@ LARGEST = [
     (ranges, 1_000_000),
     (transactions, 100_000),
     (refused_transaction, 190_000),
-    (large_values, 400),
+    (large_values, 1000),
     (lease, LIMIT // work_limit.DELETED),
     (consul, LIMIT // work_limit.CONSUL_LISTED - 10_000, LIMIT // work_limit.RELEASED),
 ]

@@ -1,4 +1,4 @@
-"""Transactions with thousands of operations, and other requests with very many fields."""
+"""Transactions with thousands of operations, requests with very many fields, and long answers."""
 
 import random
 from types import SimpleNamespace
@@ -12,6 +12,7 @@ from zkpy.state.keys.refusals import DUPLICATE_KEY, Refusal
 from zkpy.wire.etcd import (
     DeleteRangeRequest,
     PutRequest,
+    RangeRequest,
     RequestOp,
     TxnRequest,
 )
@@ -138,3 +139,16 @@ def test_keys_that_are_written_twice_are_found_by_etcds_rule(seed):
             with pytest.raises(Refusal, match=DUPLICATE_KEY[1]):
                 check(TxnRequest(failure=operations))
     assert verdicts == {False, True}
+
+
+@pytest.mark.parametrize("sizes", [[MIB, 10, MIB], [5000] * 300], ids=["long rows", "short rows"])
+def test_a_long_range_has_the_same_bytes_in_parts(scene, sizes):
+    for number, size in enumerate([*sizes, 0]):
+        scene.ask("Put", PutRequest(key=b"%03d" % number, value=bytes(size)))
+    request = RangeRequest(key=b"0", range_end=b"9", limit=len(sizes))
+    whole, client = scene.ask("Range", request).encode(), Client(scene)
+    stream = client.open("/etcdserverpb.KV/Range")
+    client.send(stream, request, ends=True)
+    client.read_all()
+    assert client.statuses == {stream: b"0"}
+    assert client.data == b"\0" + len(whole).to_bytes(4, "big") + whole

@@ -84,12 +84,22 @@ def test_a_write_beyond_the_limit_is_refused_before_it_is_proposed(keys):
     assert keys.write(pb.DeleteRangeRequest(key=b"0", range_end=b"05")).deleted == COUNT // 2
 
 
-def test_the_bytes_of_values_count_unless_they_are_left_out(keys):
-    keys.put(b"x", bytes(LIMIT * BYTES_A_UNIT))
-    assert is_too_much(keys.read(pb.RangeRequest(**NONE)))
+def test_the_bytes_of_values_count_where_they_are_copied(keys):
+    keys.put(b"x", bytes(LIMIT * BYTES_A_UNIT // 2))
+    assert is_too_much(keys.read(txn(pb.RangeRequest(**NONE))))
     assert is_too_much(keys.read(txn(*[pb.RangeRequest(key=b"x")] * 20)))
-    assert keys.read(pb.RangeRequest(**NONE, keys_only=True)).count == 1
-    assert keys.read(pb.RangeRequest(key=b"x")).count == 1
+    assert is_too_much(keys.write(pb.DeleteRangeRequest(**NONE, prev_kv=True)))
+    assert keys.read(txn(pb.RangeRequest(**NONE, keys_only=True))).header
+    assert keys.write(pb.DeleteRangeRequest(**NONE)).deleted == 1
+
+
+def test_a_range_counts_the_bytes_of_short_rows_and_shares_long_ones(keys):
+    keys.put(b"x", bytes(2 * LIMIT * BYTES_A_UNIT))
+    assert keys.read(pb.RangeRequest(**NONE)).count == 1
+    for number in range(LIMIT // 10):
+        keys.put(b"x%d" % number, bytes(10 * BYTES_A_UNIT))
+    assert is_too_much(keys.read(pb.RangeRequest(**NONE)))
+    assert keys.read(pb.RangeRequest(**NONE, limit=100)).more
 
 
 def test_a_range_counts_what_its_transaction_has_put(keys):

@@ -8,7 +8,6 @@ import stat
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from unittest.mock import Mock
 
 import pytest
 from cryptography.hazmat.primitives.serialization import Encoding
@@ -19,7 +18,6 @@ from zkpy.base.errors import ConfigError
 from zkpy.config.tls import MEMBERS
 from zkpy.server.boot import read_certificates
 from zkpy.server.certificates import contexts as tls
-from zkpy.server.certificates import stores
 from zkpy.server.certificates.contexts import (
     Certificates,
     build_context,
@@ -424,27 +422,19 @@ def test_files_are_read_again_when_they_change(authority, issued, tmp_path, capl
     assert shown(found.context, client) == der(other)
 
 
-@pytest.mark.parametrize(
-    "python", [sys.executable, "", None, "true"], ids=["found", "empty", "unknown", "silent"]
-)
-def test_a_changed_pkcs12_store_is_read_by_a_child(
-    authority, issued, tmp_path, monkeypatch, caplog, python
+def test_a_changed_pkcs12_store_is_read_unless_its_password_is_wrong(
+    authority, issued, tmp_path, caplog
 ):
-    """In a thread, that would stop the event loop."""
     path, other = tmp_path / "server.p12", authority.issue("CN=other")
     path.write_bytes(issued.pkcs12("secret"))
     lines = [f"ssl.keyStore.location={path}", "ssl.keyStore.password=secret"]
     found = Certificates(read_tls(*lines, f"ssl.trustStore.location={authority.path}"))
-    monkeypatch.setattr(stores, "_read_pkcs12", here := Mock(wraps=stores._read_pkcs12))
-    has_child = python == sys.executable
-    monkeypatch.setattr(sys, "executable", python)
     with ThreadPoolExecutor(1) as thread:
         for number, password in enumerate(("secret", "wrong")):
             path.write_bytes(other.pkcs12(password))
             os.utime(path, (number, number))
             thread.submit(found.look).result()
             assert shown(found.context, authority.client(issued)) == der(other)
-            assert here.call_count == (number if has_child else number + 1)
     assert "the password is wrong" in caplog.text
 
 

@@ -15,6 +15,7 @@ from zkpy.state.keys import consul_rules
 from zkpy.state.keys.etcd_rules import end_of, is_sorted, rows_needed
 from zkpy.state.keys.keyspace import Keyspace
 from zkpy.state.keys.refusals import RESOURCE_EXHAUSTED, Refusal
+from zkpy.state.keys.row import SHARED_ROW_BYTES
 from zkpy.state.keys.table import ALL, BLOCK
 from zkpy.wire.consul import ConsulRequest, Operation, Verb
 from zkpy.wire.etcd import (
@@ -23,6 +24,7 @@ from zkpy.wire.etcd import (
     PutRequest,
     RangeRequest,
     RequestOp,
+    SortTarget,
     TxnRequest,
 )
 
@@ -33,13 +35,16 @@ SORTED: Final = 4
 """The work for a key that is sorted or filtered."""
 DELETED: Final = 4
 CONSUL_LISTED: Final = 10
-RELEASED: Final = 40
+RELEASED: Final = 80
 """The work for a lock that the end of a Consul session releases."""
 OPERATION: Final = 100
 """The work for an operation or a compare of a transaction, which is decoded, checked and
 answered."""
 BYTES_A_UNIT: Final = 128
 """This many bytes of keys and values count as one more unit."""
+ENCODED: Final = 4
+"""Bytes count this many times in the answer to a transaction or a delete, which is copied several
+times when it is encoded."""
 FEW_OPERATIONS: Final = 16
 """The size of a single value matters only beyond this many operations."""
 
@@ -97,13 +102,14 @@ class _Estimate:
             )
 
     def _add_rows(
-        self, start: bytes, end: bytes | None, weight: int, with_values: bool, most: int = ALL
+        self, start: bytes, end: bytes | None, weight: int, copies: int, most: int = ALL
     ) -> None:
+        """Add `weight` for each of the first rows of a range, and `copies` times their bytes."""
         table = self._keys.table
         count = table.number(start, end)
         self._add(count // BLOCK + (min(count, most) + self._put) * weight)
-        if with_values:
-            self._add(sum(map(len, table.between(start, end, most))) // BYTES_A_UNIT)
+        if copies:
+            self._add(copies * sum(map(len, table.between(start, end, most))) // BYTES_A_UNIT)
 
     def _is_cheap(self, range_end: bytes) -> bool:
         """Whether an operation is on a single key, as in most requests, and needs no estimate."""
@@ -120,11 +126,24 @@ class _Estimate:
         if is_sorted(request):
             weight = SORTED
         end = end_of(request.key, request.range_end)
-        self._add_rows(request.key, end, weight, not request.keys_only, most)
+        is_alone = not self._operations
+        if request.sort_target == SortTarget.VALUE:
+            self._add_rows(request.key, end, weight, 1 if is_alone else ENCODED, most)
+        elif request.keys_only:
+            self._add_rows(request.key, end, weight, 0, most)
+        elif is_alone:
+            self._add_rows(request.key, end, weight, 0, most)
+            rows = keys.table.between(
+                request.key, end, request.limit if 0 < request.limit < most else most
+            )
+            self._add(sum([min(len(row), SHARED_ROW_BYTES) for row in rows]) // BYTES_A_UNIT)
+        else:
+            self._add_rows(request.key, end, weight, ENCODED, most)
 
     def add_delete(self, request: DeleteRangeRequest) -> None:
         if not self._is_cheap(request.range_end):
-            self._add_rows(request.key, end_of(request.key, request.range_end), DELETED, True)
+            end = end_of(request.key, request.range_end)
+            self._add_rows(request.key, end, DELETED, ENCODED if request.prev_kv else 1)
 
     def add_txn(self, request: TxnRequest) -> None:
         """Both branches count, because the compares are decided only when it is applied."""
@@ -132,7 +151,8 @@ class _Estimate:
         for compare in request.compare:
             if compare.range_end:
                 end = end_of(compare.key, compare.range_end)
-                self._add_rows(compare.key, end, EXAMINED, compare.target == CompareTarget.VALUE)
+                copies = 1 if compare.target == CompareTarget.VALUE else 0
+                self._add_rows(compare.key, end, EXAMINED, copies)
         self._add_branch(request.success)
         self._add_branch(request.failure)
 
@@ -154,14 +174,17 @@ class _Estimate:
         if request.lease:
             _check_room(self._keys, request.lease, request.key, self._limit // DELETED)
         if not self._is_cheap(b""):
-            self._add(len(self._keys.table.get(request.key) or b"") // BYTES_A_UNIT)
+            before = self._keys.table.get(request.key) or b""
+            self._add((ENCODED if request.prev_kv else 1) * len(before) // BYTES_A_UNIT)
 
     def add_consul(self, operation: Operation) -> None:
         verb = operation.verb
         if verb in (Verb.GET_TREE, Verb.DELETE_TREE):
             start, end = consul_rules.watched(operation.key, True)
-            lists = verb == Verb.GET_TREE
-            self._add_rows(start, end, CONSUL_LISTED if lists else DELETED, not lists)
+            if verb == Verb.GET_TREE:
+                self._add_rows(start, end, CONSUL_LISTED, 0)  # the port writes values in steps
+            else:
+                self._add_rows(start, end, DELETED, 1)
         elif verb == Verb.LOCK:
             lease = consul_rules.lease_of(operation.session)
             key = consul_rules.stored_key(operation.key)

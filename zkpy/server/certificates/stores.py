@@ -5,12 +5,7 @@ PKCS #12 into files named `.jks`.
 """
 
 import base64
-import pickle
 import ssl
-import subprocess
-import sys
-import threading
-from typing import Final
 
 from cryptography.hazmat.primitives.serialization import (
     Encoding,
@@ -23,14 +18,6 @@ from zkpy.base.errors import ConfigError
 from zkpy.config.text import decode_text
 from zkpy.config.tls import Store, Tls
 from zkpy.server.certificates.keystore import Contents, Key, StoreError, is_jks, read_jks
-
-_CHILD: Final = f"""
-import pickle, sys
-sys.path[:], data, password = pickle.load(sys.stdin.buffer)
-from {__name__} import _read_pkcs12
-pickle.dump(_read_pkcs12(data, password), sys.stdout.buffer)
-"""
-CHILD_S: Final = 30.0
 
 
 class StoreFile:
@@ -100,30 +87,11 @@ class StoreFile:
         return keys[0]
 
     def _open(self) -> Contents:
-        is_start = threading.current_thread() is threading.main_thread()
-        read = read_jks if is_jks(self.data) else _read_pkcs12 if is_start else _read_in_child
+        read = read_jks if is_jks(self.data) else _read_pkcs12
         try:
             return read(self.data, self.password)
         except StoreError as why:
             raise (self.wrong_password if why.password else self.error)(str(why)) from None
-
-
-def _read_in_child(data: bytes, password: str) -> Contents:
-    """Read PKCS #12 beside a running event loop.  `cryptography` checks an RSA key for 50 to 350
-    ms, and lets no other thread run meanwhile.  If the child fails, this process reads the store,
-    and says what is wrong with it."""
-    try:
-        child = subprocess.run(
-            [sys.executable, "-I", "-c", _CHILD],
-            input=pickle.dumps((sys.path, data, password)),
-            capture_output=True,
-            timeout=CHILD_S,
-            check=True,
-        )
-        found: Contents = pickle.loads(child.stdout)
-    except Exception:  # `sys.executable` may be None, or a program that prints anything
-        return _read_pkcs12(data, password)
-    return found
 
 
 def _read_pkcs12(data: bytes, password: str) -> Contents:

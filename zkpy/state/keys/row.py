@@ -13,6 +13,8 @@ from mypy_extensions import i64
 
 from zkpy.wire.protobuf import read_varint, write_varint
 
+SHARED_ROW_BYTES: Final = 16 * 1024
+"""The answer to a range refers to a longer row until it is sent, and does not copy it."""
 _KEY: Final = 0x0A
 CREATED: Final = 0x10
 MODIFIED: Final = 0x18
