@@ -7,7 +7,7 @@ messages from that, so that no order of events can send one too early.
 
 import random
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from typing import Final
 
 from zkpy.base import zxid as zxids
@@ -133,13 +133,11 @@ class SnapFinished:
 class SnapAdopted:
     zxid: int
     """The new state is in force, at this zxid."""
-    spent: Window | None = field(default=None, compare=False, repr=False)
-    """The log that is not used any more, and may take long to free."""
 
 
 @dataclass(slots=True)
 class SnapAborted:
-    spent: Window | None = field(default=None, compare=False, repr=False)
+    """The snapshot that was coming in is dropped."""
 
 
 SnapEvent = SnapStarted | SnapData | SnapFinished | SnapAdopted | SnapAborted
@@ -539,7 +537,7 @@ class Member:
         """
         if self.staging is None or self.staging.adopting:
             return
-        self.snaps.append(SnapAborted(self.staging.window))
+        self.snaps.append(SnapAborted())
         self.staging = None
         if self.identity is not None:
             self._steps.append(WriteIdentity(self.identity))
@@ -558,7 +556,7 @@ class Member:
         )
 
     def _finish_adoption(self, staging: Staging) -> None:
-        self.snaps.append(SnapAdopted(staging.window.base, self.window))
+        self.snaps.append(SnapAdopted(staging.window.base))
         self.window, self.history, self.digests = staging.window, staging.history, staging.digests
         self.staging = None
         self.suspect = self.wants_snapshot = False

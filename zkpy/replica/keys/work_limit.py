@@ -133,9 +133,8 @@ class _Estimate:
             self._add_rows(request.key, end, weight, 0, most)
         elif is_alone:
             self._add_rows(request.key, end, weight, 0, most)
-            rows = keys.table.between(
-                request.key, end, request.limit if 0 < request.limit < most else most
-            )
+            returned = request.limit if 0 < request.limit < most else most
+            rows = keys.table.between(request.key, end, returned)
             self._add(sum([min(len(row), SHARED_ROW_BYTES) for row in rows]) // BYTES_A_UNIT)
         else:
             self._add_rows(request.key, end, weight, ENCODED, most)

@@ -100,8 +100,8 @@ class WatchTable:
         """How many pairs there are of a connection and a path that it watches."""
         self.told: dict[EventType, Summary] = {event: Summary() for event in _EVENTS}
         """How many connections got each event; events without a watch are left out."""
-        self._flooded: dict[int, dict[int, None]] = {}
-        """The groups of watchers whose events `trigger` has left out, by their `id`."""
+        self._flooded: dict[tuple[Kind, str], None] = {}
+        """The kinds and paths of the watches whose events `trigger` has left out."""
 
     def add(self, kind: Kind, path: str, connection: int) -> None:
         watchers = self._tables[kind].get(path)
@@ -220,14 +220,25 @@ class WatchTable:
                     if len(firings) < events_max:
                         self._fire(firings, kinds, path, event)
                     else:
-                        for watchers in self._watchers_of(kinds, path, event):
-                            self._flooded[id(watchers)] = watchers
+                        self._leave_out(kinds, path, event)
         return firings
+
+    def _leave_out(self, kinds: tuple[Kind, ...], path: str, event: EventType) -> None:
+        for kind in kinds:
+            self._flooded[kind, path] = None
+        while event is not EventType.NODE_CHILDREN_CHANGED:
+            self._flooded[Kind.RECURSIVE, path] = None
+            if path == "/":
+                break
+            path = paths.parent(path)
 
     def take_flooded(self) -> list[int]:
         """The connections for which `trigger` has left out events.  They have to be closed."""
         flooded, self._flooded = self._flooded, {}
-        return list(dict.fromkeys(chain.from_iterable(flooded.values())))
+        connections: dict[int, None] = {}
+        for kind, path in flooded:
+            connections.update(self._tables[kind].get(path) or {})
+        return list(connections)
 
     def _fire(
         self, firings: list[Firing], kinds: tuple[Kind, ...], path: str, event: EventType
