@@ -301,7 +301,6 @@ REQUESTS = {
     "{:,} keys without values": (b"Range", lambda n: etcd.RangeRequest(**first(n), keys_only=True)),
     "{:,} keys sorted by value": (b"Range", lambda n: etcd.RangeRequest(**first(n), **BY_VALUE)),
     "a compare with {:,} keys": (b"Txn", compares),
-    "a DeleteRange of {:,} keys": (b"DeleteRange", lambda n: etcd.DeleteRangeRequest(**first(n))),
 }
 
 
@@ -326,6 +325,17 @@ def ranges(count):
     for what, (method, make) in REQUESTS.items():
         size = most_admitted(table, make, count)
         yield what.format(size), table.world, partial(table.ask, b"KV/" + method, make(size))
+
+
+def watched_delete(count):
+    table = Keys()
+    table.fill(count)
+    size = most_admitted(table, lambda n: etcd.DeleteRangeRequest(**first(n)), count)
+    watch = etcd.WatchCreateRequest(**first(size))
+    table.ask(b"Watch/Watch", etcd.WatchRequest(create_request=watch), ends=False)
+    delete = b"KV/DeleteRange", etcd.DeleteRangeRequest(**first(size))
+    yield f"a watched DeleteRange of {size:,} keys", table.world, partial(table.ask, *delete)
+    assert table.keys.count() == count - size
 
 
 def transactions(count):
@@ -405,6 +415,7 @@ ORDINARY = [
     (sessions, 10_000),
     (znodes, 1_000_000),
     (ranges, 10_000),
+    (watched_delete, 10_000),
     (transactions, 1000),
     (key_watchers, 10_000),
     (lease, 10_000),
@@ -415,6 +426,7 @@ LARGEST = [
     (watchers, 1000, LIMIT // EVENT_WORK // 1000),
     (watchers, 10_000, 19_000),
     (ranges, 1_000_000),
+    (watched_delete, 500_000),
     (transactions, 100_000),
     (refused_transaction, 190_000),
     (large_values, 1000),

@@ -48,7 +48,7 @@ def _decode_names(block: bytes) -> list[str]:
 
 
 class Listing:
-    """At least `NARROW` names."""
+    """A large set of names, with at least `NARROW` of them."""
 
     __slots__ = ("_blocks", "_count", "_fresh", "_number", "_numbers")
 
@@ -115,7 +115,7 @@ def _has_at(block: bytes, at: "i64", text: bytes) -> bool:
 
 
 def select(block: bytes, prefix: bytes) -> tuple[int, list[bytes]]:
-    """How many names of a block begin so, and these names as they are there."""
+    """How many names of a block have the prefix, and those names in their encoded form."""
     count = 0
     kept: list[bytes] = []
     begin: i64 = 0

@@ -1,4 +1,4 @@
-"""Tables that may have millions of rows, in parts.
+"""ShardedDict: a table by paths that may have millions of rows.
 
 A Python dictionary that grows moves all of its entries at once: at a million this takes 60 ms, in
 which the server would answer no client.  To copy it takes 30 to 100 ms.  So a table is a list of
@@ -47,13 +47,13 @@ class _Part:
     def __init__(self, rows: dict[str, Any], bits: i64) -> None:
         self.rows = rows
         self.bits = bits
-        """So many last bits are the same in the numbers of all its keys."""
+        """How many of the last bits are the same in the numbers of all keys of the part."""
         self.room = _room_of(bits)
-        """It is split when it has more rows."""
+        """The part is split when it has more rows than this."""
 
 
 def _number_of(key: str) -> i64:
-    """Its last bits tell the part.
+    """The number of a key, whose last bits choose its part.
 
     Names that were created in a row mostly differ in their last characters.  So they are together,
     in this table as in memory: snapshots take half of the time.  Beyond ASCII, two characters could
@@ -75,7 +75,7 @@ def _with_hashes() -> dict[str, Any]:
 
 
 class ShardedDict(Generic[V]):
-    """A dictionary whose longest step is short."""
+    """A dictionary that never moves or copies all of its rows at once."""
 
     __slots__ = ("_copies", "_mask", "_only", "_places", "_rows")
 
@@ -84,10 +84,10 @@ class ShardedDict(Generic[V]):
         """The rows of a table with one part."""
         self._places = [_Part(self._only, 0)]
         self._rows = [self._only]
-        """Those of the part in each place: a look-up saves a cache miss."""
+        """The rows of the part in each place.  This saves a look-up one cache miss."""
         self._mask: i64 = 0
         self._copies: list[Copy[V]] = []
-        """Those that are not complete."""
+        """The copies of this table that are not complete yet."""
         self.update(rows)
 
     def _part_of(self, key: str) -> _Part:
@@ -226,7 +226,7 @@ class Copy(Generic[V]):
         return not self._waiting
 
     def note(self, part: _Part, key: str) -> None:
-        """This key is about to change."""
+        """Remember the value of a key that is about to change, unless its part is copied."""
         if part in self._waiting:
             before = self._waiting[part]
             if before is None:
@@ -271,7 +271,7 @@ class Copy(Generic[V]):
 
 
 def _put_all(rows: dict[str, Any], values: dict[str, Any]) -> None:
-    """None means no value."""
+    """Set the rows to these values, and remove a row whose value is None."""
     for key, value in values.items():
         if value is None:
             rows.pop(key, None)
@@ -290,7 +290,7 @@ class ZnodeTable(ShardedDict[bytes]):
 
     def __init__(self, rows: Iterable[Row] = ()) -> None:
         self._near: dict[str, bytes] = _with_hashes()
-        """Emptied when it has too many."""
+        """A small cache of popular znodes, which is emptied when it is full."""
         self._missed = 0
         ShardedDict.__init__(self, rows)
 

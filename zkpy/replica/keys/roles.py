@@ -14,9 +14,9 @@ from zkpy.wire import forwarding
 from zkpy.wire.txn import KeysTxn
 
 FIRST_KEYS_NUMBER: Final = 1 << 62
-"""Numbers of requests on keys begin behind this one, so behind those of the tree's clients."""
+"""Requests on keys have higher numbers than this, and requests on znodes lower ones."""
 NUMBER_BITS: Final = 40
-"""Requests of one process.  Those of reader n (`zkpy.replica.readers`) begin n << 40 later."""
+"""The bits that count the requests of one process.  Reader n begins to count at n << 40."""
 READS_KEYS: Final = b"\1"
 """The last byte of a ping."""
 _MARKED: Final = 1
@@ -33,7 +33,7 @@ def has_mark(payload: bytes) -> bool:
 
 
 class KeysRole:
-    """Without a leader."""
+    """The role of a member without a leader, and the base class of the other roles."""
 
     @property
     def ready(self) -> bool:
@@ -42,7 +42,7 @@ class KeysRole:
 
     @property
     def mark(self) -> bytes:
-        """What ends this member's pings."""
+        """The last byte of this member's pings, if they have one."""
         return READS_KEYS
 
     def hear(self, sid: int, payload: bytes) -> bool:
@@ -50,7 +50,7 @@ class KeysRole:
         return False
 
     def why_not(self) -> str:
-        """Why they are not."""
+        """Why writes are not accepted."""
         return "no leader"
 
     def submit(self, number: int, txn: KeysTxn) -> None:
@@ -66,19 +66,20 @@ class KeysRole:
         raise AssertionError("no leader")
 
     def time_left(self, space: int, lease: int) -> int | None:
-        """ms, or `ENDED`; None if the leader does not know the lease yet, so it has just begun."""
+        """The ms that a lease has left, or `ENDED`.  None means that the lease has just begun, and
+        the leader does not know it yet."""
         return None
 
     def on_times(self, message: forwarding.LeaseTimes) -> None:
         """The leader has said how much time leases have left."""
 
     def ask_for(self, message: forwarding.Leases) -> None:
-        """Ask as another process does."""
+        """Take a question about leases that a learner or a reader process has sent."""
         leases = [lease for (lease,) in _LEASE.iter_unpack(message.leases)]
         self.ask(message.space, leases, message.renew)
 
     def times_of(self, message: forwarding.Leases) -> forwarding.LeaseTimes:
-        """The answer to that process."""
+        """The answer to a question about leases."""
         leases = [lease for (lease,) in _LEASE.iter_unpack(message.leases)]
         known = [(lease, self.time_left(message.space, lease)) for lease in leases]
         times = [_TIME.pack(lease, left) for lease, left in known if left is not None]

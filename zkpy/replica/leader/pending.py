@@ -104,7 +104,7 @@ class Pending:
         self._latest: dict[str, _Change] = {}
         """The last change of each path that outstanding transactions touch."""
         self._changes: list[_Change] = []
-        """Those of the transaction being prepared."""
+        """The changes of the transaction that is being prepared."""
         self._growths: dict[str, tuple[int, int]] = {}
         """What `growth` has found since the tree changed last: each write below a quota asks."""
         self._owned: dict[int, dict[str, None]] = {}

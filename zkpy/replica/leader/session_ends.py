@@ -1,11 +1,11 @@
 """The end of a session with many ephemerals, in steps.
 
 One transaction closes a session and deletes its ephemerals.  With 200,000 of them, each server
-would apply it for a second, and answer nobody meanwhile.  So the leader first deletes most of them
-by transactions of its own in the session's name, one after the other, and closes the session with
-the rest.
+would apply it for a second, and answer no client meanwhile.  So the leader first deletes most of
+them by transactions of its own in the session's name, one after the other, and closes the session
+with the rest.
 
-From the first of these on, nobody may resume the session, since it has lost ephemerals.  All
+After the first such step, the session cannot be resumed, since it has lost ephemerals.  All
 members know that by the transaction (`SessionTable.ending`), so the next leader goes on.  A client
 that tries is answered only at the end: its old ephemerals would be in the way of its new ones.
 """

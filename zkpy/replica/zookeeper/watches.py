@@ -34,7 +34,7 @@ ALL: Final = 1 << 62
 
 
 class Kind(IntEnum):
-    """The tables."""
+    """The kinds of watches, each with its own table."""
 
     DATA = 0
     CHILD = 1
@@ -54,7 +54,7 @@ _WATCHER_KINDS: dict[int, tuple[Kind, ...]] = {
 _KINDS_OF = tuple(
     tuple(kind for kind in Kind if bits >> kind & 1) for bits in range(1 << len(Kind))
 )
-"""By the bits of several kinds."""
+"""A bit for each kind -> those kinds."""
 _DATA_TABLE = (Kind.DATA, Kind.PERSISTENT_DATA)
 _CHILD_TABLE = (Kind.CHILD, Kind.PERSISTENT_CHILD)
 _BOTH_TABLES = (*_DATA_TABLE, *_CHILD_TABLE)

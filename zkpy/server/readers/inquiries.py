@@ -37,7 +37,7 @@ class _Question:
     """The readers that have not answered."""
     answered: asyncio.Future[None]
     pieces: list[bytes] = attrs.field(factory=list)
-    """Those of tables, as they came: one read from a line may bring a dozen."""
+    """The pieces of tables, not yet parsed: one read from a line may bring a dozen."""
 
     def settle(self, reader: int) -> None:
         self.missing.pop(reader, None)
@@ -135,7 +135,7 @@ class _Asking:
         return True  # the reader drops what comes too late
 
     def hold(self) -> None:
-        """The reader has done it."""
+        """Nothing to do: the reader has stopped reading from the connection."""
 
     def send(self, data: bytes) -> None:
         if data:

@@ -45,7 +45,7 @@ def pack(key: bytes, created: i64, modified: i64, version: i64, value: bytes, le
 
 
 def pack_gone(key: bytes, modified: i64) -> bytes:
-    """What is told of a key that is gone, and of the revision without it."""
+    """The row in the event of a delete: the key, and the revision that deleted it."""
     out = BytesWriter()
     out.append(_KEY)
     write_varint(out, len(key))
@@ -84,7 +84,7 @@ def value_of(row: bytes) -> bytes:
 
 
 def start_of_value(row: bytes, size: i64) -> bytes:
-    """So many bytes at most."""
+    """The first `size` bytes of the row's value."""
     at, end = _find_value(row)
     at = at if at == end else read_varint(row, at + 1, end)[1]
     return row[at : min(end, at + size)]
@@ -97,7 +97,7 @@ def without_value(row: bytes) -> bytes:
 
 
 def _find_value(row: bytes) -> tuple[i64, i64]:
-    """Where the field begins and ends; the same twice if there is none."""
+    """Where the value's field begins and ends; two equal places if the value is empty."""
     end: i64 = len(row)
     size, at = read_varint(row, 1, end)
     at += size
@@ -118,7 +118,7 @@ def _signed(number: int) -> int:
 
 
 class Fields:
-    """What stands behind the key of a row."""
+    """The numbers and the value of a row, unpacked."""
 
     __slots__ = ("_row", "created", "lease", "modified", "version")
 
