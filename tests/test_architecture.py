@@ -37,10 +37,10 @@ IMPORTS = """
 .admin: .base .config .replica.status .state .wire.codes
 .etcd: .base .replica.keys .state.keys .wire bcrypt
 .formats:
-.consul: .base .formats .state .wire
-.console: .admin .base .config .consul.catalog.instances .consul.catalog.registration_paths
+.consul: .base .formats .replica.zookeeper.digest_md5 .replica.zookeeper.identities .state .wire
+.console: .admin .base .config .consul.catalog.instances
     .formats .replica.status .state .wire
-.offline: .base .config .consul.catalog.registration_paths .etcd.bolt_format .etcd.users
+.offline: .base .config .etcd.bolt_format .etcd.users
     .offline.zookeeper_files .replica.membership .replica.snapshots .state .storage .wire .zab
 .server: LAYERS .offline asyncio_dgram h11 httptools uvloop
 .consul.catalog.dns: .base .consul dns
@@ -177,10 +177,14 @@ def check_imports(module):
             yield f"{module.name}:{line} imports {name}"
 
 
+def is_pure_part(name):
+    return name.startswith("urllib.parse")
+
+
 def check_core_stdlib(module):
     for line, name in imports_of(module):
         top = name.split(".")[0]
-        if top in sys.stdlib_module_names and top not in PURE_STDLIB:
+        if top in sys.stdlib_module_names and top not in PURE_STDLIB and not is_pure_part(name):
             yield f"{module.name}:{line} imports {name}"
 
 

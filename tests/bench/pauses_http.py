@@ -15,7 +15,6 @@ from tests.bench.big import creating
 from tests.bench.pauses import HOST, fetch
 from tests.etcd.client import calls_of, watch_call
 from zkpy.consul.catalog.instances import encode
-from zkpy.consul.steps import finish
 from zkpy.wire.codes import OpCode
 from zkpy.wire.etcd import PutRequest, RangeRequest, WatchCreateRequest, WatchRequest
 from zkpy.wire.records import SetDataRequest
@@ -24,7 +23,7 @@ from zkpy.wire.records import SetDataRequest
 def large_service(run):
     """One of 10,000 instances changes between two rounds of questions."""
     run.start({"catalogPort": run.catalog})
-    session, data = run.session(), finish(encode("web", "a", "10.0.0.5", 80, {}, [], "", 1))
+    session, data = run.session(), encode("web", "a", "10.0.0.5", 80, {}, [], "", 1)
     for path in ("/services", "/services/web"):
         session.create(path)
     for first in range(0, 10_000, 100):
@@ -44,7 +43,7 @@ def many_tags(run):
     session, tags = run.session(), [f"tag-{number * 7919 % 35_000:06}" for number in range(35_000)]
     checks = [{"CheckID": f"c{number}", "TTL": "60s", "Status": "passing"} for number in range(8)]
     body = json.dumps({"Name": "web", "Port": 80, "Tags": tags, "Checks": checks})
-    data = finish(encode("web", "b", "10.0.0.5", 80, dict.fromkeys(tags, "v"), [], "", 1))
+    data = encode("web", "b", "10.0.0.5", 80, dict.fromkeys(tags, "v"), [], "", 1)
     fetch(run.catalog, "/v1/catalog/services")
     with run.measured():
         fetch(run.catalog, "/v1/agent/service/register", body)

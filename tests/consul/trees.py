@@ -1,13 +1,16 @@
 """A tree whose znodes tests create, change and delete one after the other."""
 
-from zkpy.consul.catalog.changes import encode
-from zkpy.consul.steps import finish
+from zkpy.consul.catalog.view import View
+from zkpy.consul.ensemble import Server, Servers
 from zkpy.state import paths
 from zkpy.state import znode as zn
 from zkpy.state.tree import DataTree
 from zkpy.wire.codes import CreateMode, OpCode
 from zkpy.wire.records import ACL, OPEN_ACL, CreateRequest, DeleteRequest, SetDataRequest
 from zkpy.wire.txn import CreateTxn, SetDataTxn
+
+ME = Server("zkpy", "127.0.0.1", 2181)
+ENSEMBLE = Servers("1.0", ME, (ME,), ME.address)
 
 
 class Tree:
@@ -81,5 +84,12 @@ class Tree:
             self.data.delete(path, self.zxid, self.changes)
 
 
-def encoded(service):
-    return finish(encode(service, ""))
+def shown(tree, catalog, name, who=()):
+    """The instances of a service that a client sees once the catalog has heard of all changes."""
+    return view_of(tree, catalog, who).instances(name)
+
+
+def view_of(tree, catalog, who=(), machines=()):
+    for path in tree.take_events():
+        catalog.note(tree.data, path)
+    return View(catalog, tree.data, who, ENSEMBLE, machines)

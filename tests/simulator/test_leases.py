@@ -4,14 +4,14 @@ import random
 
 import pytest
 
-from tests.consul.trees import encoded
 from tests.simulator.raw import TICK_MS, Raw
 from tests.simulator.stages import begin, leader_of, play, run
-from zkpy.consul.catalog import definitions, registration_paths
+from zkpy.consul.catalog import definitions
 from zkpy.consul.catalog.changes import Planner
 from zkpy.consul.catalog.definitions import Check, Service
 from zkpy.consul.catalog.model import Catalog
 from zkpy.simulator.world import MS, SECOND
+from zkpy.state import registration_paths
 from zkpy.state import znode as zn
 from zkpy.wire.client import Reply
 from zkpy.wire.codes import OpCode
@@ -44,7 +44,7 @@ class Heart:
         record = state.tree.nodes.get(path)
         before = None if record is None else definitions.decode(zn.data_of(record), path)
         planner = Planner(state.tree, Catalog("/services"), SERVICE, has_user=False)
-        plan = planner.change(before, encoded(SERVICE), "beat")
+        plan = planner.change(before, SERVICE, "beat")
         held = state.sessions.get(plan.session)
         if plan.session and held is None:
             return False

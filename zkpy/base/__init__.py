@@ -8,7 +8,6 @@ effects.py        the records by which the core asks for I/O
 errors.py         errors, by what must happen next
 hosts.py          host names and addresses
 limits.py         every limit and timeout of the core
-long_json.py      reads JSON in short steps
 membership.py     the members of an ensemble as text
 steps.py          the one way to pause long work
 summary.py        statistics of many values

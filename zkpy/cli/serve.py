@@ -142,6 +142,10 @@ def add_logins(config: Config) -> Config:
         from zkpy.config.sasl import with_users  # here: most servers have no users
 
         config = with_users(config)
+    if config.catalog.token_file:
+        from zkpy.config.tokens import with_tokens
+
+        config = with_tokens(config)
     if config.members_access.enabled:
         from zkpy.config.logins import with_logins
 

@@ -147,6 +147,12 @@ class Catalog:
     """The other data centres, each with the addresses of its members' `catalogPort`, such as
     `dc2=zk4:8500|zk5:8500,dc3=zk7:8500`. The server forwards requests for those data centres to
     them."""
+    token_file: str = key("catalogTokenFile", config_values.string, unset="")
+    """A file that ties Consul's tokens to users. Each line has a token, a space, and
+    `user:password`; `#` begins a comment. A token that is not listed, and is not `user:password`
+    itself, counts as no token. The server reads the file when it starts."""
+    tokens: Mapping[str, str] = attrs.field(factory=dict, repr=False)
+    """Token -> `user:password`, if that file was read (`zkpy.config.tokens`)."""
 
 
 def read_catalog(given: Given) -> Catalog:

@@ -16,10 +16,10 @@ import attrs
 from zkpy.base.errors import ZkError
 from zkpy.base.zxid import show
 from zkpy.console.znode_purposes import Purpose, find_lock, recognise
-from zkpy.consul.catalog.registration_paths import RECORDS
 from zkpy.replica.status import Tables
 from zkpy.state.lifetimes import TTL_MS_MAX, is_container, is_session, is_ttl
 from zkpy.state.paths import ROOT, SYSTEM_PATHS, lineage, parent, prefix_of
+from zkpy.state.registration_paths import RECORDS
 from zkpy.wire.codes import CreateMode, ErrorCode, OpCode, Perm
 from zkpy.wire.jute import Record
 from zkpy.wire.records import (

@@ -19,6 +19,7 @@ from typing import Any, Final, NoReturn
 import attrs
 
 from zkpy.consul.errors import bad_request
+from zkpy.consul.query import Query
 
 Test = Callable[[Mapping[str, Any]], bool]
 Selector = Callable[[Mapping[str, Any]], list[Any]]
@@ -43,6 +44,12 @@ _MISSING: Final = object()
 class _Token:
     kind: str
     text: str
+
+
+def filter_of(query: Query) -> Test | None:
+    """The test that `?filter` asks for, if any.  Raises Refusal."""
+    expression = query.first("filter")
+    return compile_filter(expression) if expression.strip() else None
 
 
 def compile_filter(expression: str) -> Test:

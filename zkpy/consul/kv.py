@@ -10,25 +10,35 @@ client may.
 
 import base64
 import binascii
-from collections.abc import Iterable
+import posixpath
+from collections.abc import Iterable, Iterator, Sequence
+from functools import lru_cache
 from typing import Any, Final
 
 import attrs
 
+from zkpy.base.steps import Steps
+from zkpy.base.web import TEXT, Response
+from zkpy.consul import answers
+from zkpy.consul.answers import Answer
 from zkpy.consul.catalog.definitions import Fields
-from zkpy.consul.catalog.queries import Query, parse_whole
 from zkpy.consul.errors import Refusal, bad_request
-from zkpy.consul.steps import Steps, collect, encode, use_up
+from zkpy.consul.query import Query, parse_whole
 from zkpy.state.acl import Identity, allowed
+from zkpy.state.keys import consul_rules
+from zkpy.state.keys.keyspace import Keyspace
+from zkpy.state.keys.row import key_of
 from zkpy.state.tree import DataTree
 from zkpy.wire.codes import Perm
-from zkpy.wire.consul import ConsulError, ConsulRequest, Entry, Operation, Verb
+from zkpy.wire.consul import ConsulError, Entry, Operation, Verb
 
 RULES: Final = "/zkpy/kv"
-VALUE_BYTES_MAX: Final = 512 * 1024
 OPERATIONS_MAX: Final = 64
 """In a transaction, as in Consul."""
 INDEX_MAX: Final = 2**64 - 1
+ROWS_KEPT: Final = 4096
+KEPT_ROW_BYTES: Final = 512
+"""The JSON of the last rows up to this length is kept: about 6 MB at most."""
 _VERBS: Final = {
     "set": Verb.SET,
     "cas": Verb.CAS,
@@ -52,7 +62,7 @@ READS: Final = (
 # --- access
 
 
-@attrs.frozen
+@attrs.define
 class Access:
     """What a client may do with keys."""
 
@@ -70,16 +80,24 @@ class Access:
         acl = self.tree.acls.get(path)
         return acl is None or allowed(acl, perm, self.identities)
 
-    def may_read(self, entry: Entry) -> bool:
-        """A prefix may have keys with another ACL below it."""
-        return self.permits(entry.key.decode(errors="replace"), Perm.READ)
+    def may_read(self, key: bytes) -> bool:
+        return self.permits(key.decode(errors="replace"), Perm.READ)
+
+    def readable(self, rows: list[bytes]) -> Iterable[bytes | None]:
+        """The rows of a prefix that the client may read, with None for each row that a deeper ACL
+        hides."""
+        if RULES not in self.tree.children:
+            return rows
+        return (row if self.may_read(key_of(row)[1:]) else None for row in rows)
 
     def check(self, operation: Operation) -> None:
         """Raise Refusal if the client may not have this carried out."""
+        if RULES not in self.tree.nodes:
+            return
         key = operation.key.decode(errors="replace")
         perm = Perm.READ if operation.verb in READS else Perm.WRITE
         keys = [key]
-        if operation.verb == Verb.DELETE_TREE and RULES in self.tree.nodes:
+        if operation.verb == Verb.DELETE_TREE:
             known = (path.removeprefix(f"{RULES}/") for path in self.tree.walk(RULES))
             keys += [each for each in known if each.startswith(key)]
         if not all(self.permits(each, perm) for each in keys):
@@ -87,6 +105,22 @@ class Access:
 
 
 # --- /v1/kv
+
+
+def clean_key(keys: Keyspace, query: Query, key: str) -> str:
+    """The key that a URL means.  Consul removes doubled slashes and the segments `.` and `..` from
+    it, so `/shop/colour` is `shop/colour`.
+
+    A transaction or an earlier release may have stored a key with such a name.  While that key is
+    there, the URL means it."""
+    if "//" not in f"/{key}" and "/." not in f"/{key}":
+        return key
+    stored = consul_rules.stored_key(key.encode())
+    is_tree = "recurse" in query.parameters or "keys" in query.parameters
+    if keys.read(stored, consul_rules.after_prefix(stored) if is_tree else stored + b"\0", 1):
+        return key
+    clean = posixpath.normpath("/" + key.lstrip("/"))[1:]
+    return f"{clean}/" if clean and key.endswith("/") else clean
 
 
 def parse_read(query: Query, key: str) -> Operation:
@@ -99,8 +133,6 @@ def parse_read(query: Query, key: str) -> Operation:
 def parse_write(query: Query, key: str, body: bytes) -> Operation:
     if not key:
         raise bad_request("Missing key name")
-    if len(body) > VALUE_BYTES_MAX:
-        raise Refusal(413, f"Request body({len(body)} bytes) too large, max: {VALUE_BYTES_MAX}")
     flags = _whole(query, "flags")
     operation = Operation(verb=Verb.SET, key=key.encode(), value=body, flags=flags)
     named = [name for name in ("cas", "acquire", "release") if name in query.parameters]
@@ -131,15 +163,53 @@ def _whole(query: Query, name: str) -> int:
     return parse_whole(text, f"{name} must be a whole number, not {text!r:.50}")
 
 
-def show_keys(entries: Iterable[Entry], prefix: str, separator: str) -> Steps[list[str]]:
+def show_rows(
+    query: Query,
+    operation: Operation,
+    rows: Iterable[bytes | None],
+    index: int,
+    *,
+    has_leader: bool,
+) -> Steps[Answer]:
+    """The answer to a read.  `rows` has None for each row that the client may not see."""
+    headers = answers.headers_of(index, has_leader)
+    if operation.verb == Verb.GET and "raw" in query.parameters:
+        for row in filter(None, rows):
+            value = consul_rules.entry_of(row).value
+            return Answer(Response(200, "text/plain", value, headers=headers), index)
+    if "keys" in query.parameters:
+        pieces = yield from answers.join(_encode_keys(rows, query, operation.key.decode()))
+    else:
+        pieces = yield from answers.join(map(encode_row, rows))
+    if pieces == [b"[]"]:
+        return Answer(Response(404, TEXT, b"", headers=headers), index)
+    return (yield from answers.show(query, pieces, index, has_leader=has_leader))
+
+
+def _encode_keys(rows: Iterable[bytes | None], query: Query, prefix: str) -> Iterator[bytes | None]:
     """For `?keys`: each key up to the first separator behind the prefix, once."""
-    shown: dict[str, None] = {}
-    for entry in entries:
-        key = entry.key.decode(errors="replace")
-        end = key.find(separator, len(prefix)) if separator else -1
-        shown[key if end < 0 else key[: end + len(separator)]] = None
-        yield
-    return [*shown]
+    separator = query.first("separator") or query.first("seperator")  # Consul takes both
+    last = None
+    for row in rows:
+        key = last if row is None else key_of(row)[1:].decode(errors="replace")
+        if key and separator and (end := key.find(separator, len(prefix))) >= 0:
+            key = key[: end + len(separator)]
+        yield None if key == last else answers.encode(key)
+        last = key
+
+
+def encode_row(row: bytes | None) -> bytes | None:
+    """The JSON of a key.  A row includes its index, so equal rows have equal JSON."""
+    if row is None:
+        return None
+    return _encode_short_row(row) if len(row) <= KEPT_ROW_BYTES else _encode_row(row)
+
+
+def _encode_row(row: bytes) -> bytes:
+    return answers.encode(show_entry(consul_rules.entry_of(row)))
+
+
+_encode_short_row: Final = lru_cache(ROWS_KEPT)(_encode_row)
 
 
 def show_entry(entry: Entry) -> dict[str, Any]:
@@ -157,14 +227,23 @@ def show_entry(entry: Entry) -> dict[str, Any]:
 # --- /v1/txn
 
 
-def parse_txn(plain: object) -> ConsulRequest:
+def parse_txn(plain: object) -> list[Operation]:
     if not isinstance(plain, list):
         raise bad_request("Failed to parse body: it must be a list of operations")
     if len(plain) > OPERATIONS_MAX:
         raise Refusal(
             413, f"Transaction contains too many operations ({len(plain)} > {OPERATIONS_MAX})"
         )
-    return ConsulRequest(operations=[_parse_operation(each) for each in plain])
+    return [_parse_operation(each) for each in plain]
+
+
+def find_keyless(operations: Sequence[Operation]) -> list[ConsulError]:
+    """The errors of operations that need a key and have none."""
+    return [
+        ConsulError(operation=number, what="Must provide key")
+        for number, each in enumerate(operations)
+        if not each.key and each.verb not in (Verb.GET_TREE, Verb.DELETE_TREE, Verb.DESTROY_SESSION)
+    ]
 
 
 def _parse_operation(plain: object) -> Operation:
@@ -182,14 +261,10 @@ def _parse_operation(plain: object) -> Operation:
     if verb is None:
         raise bad_request(f"unknown KV verb {fields.text('Verb')!r:.50}")
     key = fields.text("Key")
-    if not key and verb not in (Verb.GET_TREE, Verb.DELETE_TREE):
-        raise bad_request("Missing key name")
     try:
         value = base64.b64decode(fields.text("Value"), validate=True)
     except (binascii.Error, ValueError):
         raise fields.wrong("Value", "in base64") from None
-    if len(value) > VALUE_BYTES_MAX:
-        raise Refusal(413, f"Value for key {key!r:.100} is too large, max: {VALUE_BYTES_MAX}")
     return Operation(
         verb=verb,
         key=key.encode(),
@@ -208,16 +283,14 @@ def _uint64(fields: Fields, name: str) -> int:
 
 
 def encode_txn(
-    entries: Iterable[Entry], errors: Iterable[ConsulError], *, is_pretty: bool
+    entries: Iterable[Entry | None], errors: Sequence[ConsulError], *, is_read: bool
 ) -> Steps[list[bytes]]:
-    """The results are encoded by themselves: get-tree may have many."""
-    results = yield from collect({"KV": show_entry(each)} for each in entries)
-    inner = yield from encode(results or None, is_pretty=is_pretty)
-    failed = [{"OpIndex": each.operation, "What": each.what} for each in errors]
-    outer = yield from encode({"Results": None, "Errors": failed or None}, is_pretty=is_pretty)
-    if is_pretty:
-        inner = yield from collect(each.replace(b"\n", b"\n    ") for each in use_up(inner))
-    before, _, behind = b"".join(outer).partition(b"null")
-    inner[0] = before + inner[0]
-    inner[-1] += behind
-    return inner
+    """`entries` has None for each one that the client may not read."""
+    end = b"}"
+    if is_read:
+        end = b',"Index":0,"LastContact":0,"KnownLeader":true,"ConsistencyLevel":""}'
+    if errors:
+        failed = [{"OpIndex": each.operation, "What": each.what} for each in errors]
+        return [b'{"Results":null,"Errors":%b%b' % (answers.encode(failed), end)]
+    results = (answers.encode({"KV": show_entry(each)}) if each else None for each in entries)
+    return (yield from answers.join(results, b'{"Results":[', b'],"Errors":null' + end))

@@ -96,6 +96,8 @@ class InProcessClient:
         self.address = address
         self.on_event: Callable[[str, EventType], object] = _ignore
         """Called with the path and the kind of each event."""
+        self.event_zxid = 0
+        """The zxid of the change that `on_event` was last called for."""
         self.on_state: Callable[[KeeperState], object] = _ignore
         self.state = KeeperState.DISCONNECTED
         self._driver = driver
@@ -240,9 +242,8 @@ class InProcessClient:
             elif isinstance(event, Reply):
                 self._on_reply(event)
             elif isinstance(event, WatchEvent):
-                what = event.event
                 # Behind the coroutines that earlier replies have woken.
-                self._loop.call_soon(self._tell, self.on_event, what.path, EventType(what.type))
+                self._loop.call_soon(self._tell_event, event)
         if connection.error is not None:
             log.error("the client %s cannot read an answer: %s", self.address, connection.error)
             self._link.leave()
@@ -299,6 +300,10 @@ class InProcessClient:
                 self._xid = self._xid % _XID_MAX + 1
                 self._in_flight.append(asked)
                 self._say(Request(self._xid, asked.opcode, asked.body))
+
+    def _tell_event(self, event: WatchEvent) -> None:
+        self.event_zxid = event.zxid
+        self._tell(self.on_event, event.event.path, EventType(event.event.type))
 
     def _tell(self, callback: Callable[..., object], *arguments: object) -> None:
         """An exception of the client's user must not end the server."""

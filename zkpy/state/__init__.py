@@ -13,4 +13,6 @@ sessions.py   open sessions
 quota.py      limits on branches, and their usage
 digest.py     a number that is equal on all members at the same zxid
 snapshot.py   the whole state as bytes, and back
+
+registration_paths.py  where the registrations of Consul's clients are in the tree
 """

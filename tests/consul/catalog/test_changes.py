@@ -2,11 +2,11 @@
 
 import attrs
 
-from tests.consul.trees import Tree, encoded
-from zkpy.consul.catalog import registration_paths
+from tests.consul.trees import Tree, shown
 from zkpy.consul.catalog.changes import Planner
 from zkpy.consul.catalog.definitions import Check, Service
 from zkpy.consul.catalog.model import Catalog
+from zkpy.state import registration_paths
 from zkpy.state import znode as zn
 from zkpy.wire.codes import OpCode
 
@@ -24,7 +24,7 @@ class Scene:
 
     def change(self, before, after, heard=""):
         planner = Planner(self.tree.data, self.catalog, after, has_user=False)
-        plan = planner.change(before, encoded(after), heard)
+        plan = planner.change(before, after, heard)
         self.last = self.tree.carry_out(plan)
         self.service = after
         return plan
@@ -35,7 +35,7 @@ class Scene:
 
     @property
     def status(self):
-        (entry,) = self.catalog.entries(self.tree.data, "web")
+        (entry,) = shown(self.tree, self.catalog, "web")
         return entry.status
 
     @property
@@ -50,7 +50,7 @@ def test_a_service_without_checks_stays_until_it_is_deregistered():
     planner = Planner(scene.tree.data, scene.catalog, scene.service, has_user=False)
     scene.tree.carry_out(planner.remove(scene.service))
     assert not scene.is_callable
-    assert scene.catalog.entries(scene.tree.data, "web") == []
+    assert shown(scene.tree, scene.catalog, "web") == []
 
 
 def test_a_service_with_a_ttl_is_critical_until_its_first_heartbeat():
@@ -154,7 +154,7 @@ def test_an_expired_check_hides_an_instance_that_another_session_owns():
 
 def test_a_users_registration_can_be_changed_by_that_user_alone():
     tree, catalog, service = Tree(), Catalog("/services"), Service("web", "a")
-    plan = Planner(tree.data, catalog, service, has_user=True).change(None, encoded(service))
+    plan = Planner(tree.data, catalog, service, has_user=True).change(None, service)
     acls = {body.path: body.acl for opcode, body in plan.operations if opcode == OpCode.CREATE}
     assert [each.scheme for each in acls[INSTANCE]] == ["auth", "world"]
     assert [each.scheme for each in acls["/services"]] == ["world"]

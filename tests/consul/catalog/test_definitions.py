@@ -6,7 +6,6 @@ from zkpy.consul.catalog import definitions
 from zkpy.consul.catalog.definitions import parse_check, parse_service, read_json
 from zkpy.consul.durations import parse_ms, show_ms
 from zkpy.consul.errors import Refusal
-from zkpy.consul.steps import finish
 
 
 def test_names_are_read_in_any_case_and_with_underscores():
@@ -54,7 +53,7 @@ def test_several_checks_are_numbered():
         ({"Name": "web", "Check": {"Args": ["/bin/true"], "Interval": "1s"}}, "scripts"),
         ({"Name": "web", "Check": {"TTL": "soon"}}, "is not a duration"),
         ({"Name": "web", "Check": {"HTTP": "http://h/"}}, "Interval"),
-        ({"Name": "web", "Check": {"TTL": "1s", "TCP": "h:1"}}, "one of TTL, HTTP and TCP"),
+        ({"Name": "web", "Check": {"TTL": "1s", "TCP": "h:1"}}, "one of TTL, HTTP, TCP and GRPC"),
         ({"Name": "web", "Check": {"TTL": "0s"}}, "TTL must be > 0"),
         ({"Name": "web", "Address": "0.0.0.0"}, "Invalid service address"),
         ({"Name": "web", "Address": "[::]"}, "Invalid service address"),
@@ -81,8 +80,8 @@ def test_a_registration_survives_its_znode():
         "h",
     )
     path = "/zkpy/catalog/web/web"
-    assert definitions.decode(finish(definitions.encode(service)), path) == service
-    newer = finish(definitions.encode(service)).replace(b'{"name"', b'{"later":1,"name"', 1)
+    assert definitions.decode(definitions.encode(service), path) == service
+    newer = definitions.encode(service).replace(b'{"name"', b'{"later":1,"name"', 1)
     assert definitions.decode(newer, path) == service
 
 

@@ -7,12 +7,11 @@ import dns.rcode
 import pytest
 
 from tests.consul.catalog.test_model import instance
-from tests.consul.catalog.test_queries import ENSEMBLE
-from tests.consul.trees import Tree
+from tests.consul.trees import ENSEMBLE, Tree
+from zkpy.base.steps import finish
 from zkpy.consul.catalog.dns import UDP_BYTES_MAX, Zone, find_datacenter
 from zkpy.consul.catalog.model import Catalog
-from zkpy.consul.catalog.queries import View
-from zkpy.consul.steps import finish
+from zkpy.consul.catalog.view import View
 
 ADDRESSES = {"a": "10.0.0.5", "b": "10.0.0.6", "c": "fd00::1"}
 

@@ -4,11 +4,11 @@ import json
 
 import pytest
 
-from zkpy.consul.catalog import instances, registration_paths
-from zkpy.consul.steps import finish
+from zkpy.consul.catalog import instances
 from zkpy.formats.departures import decode_departed
 from zkpy.formats.instances import DUBBO, SPRING
 from zkpy.recipes.registry import instance as recipe
+from zkpy.state import registration_paths
 
 WHOLE = {
     "name": "orders",
@@ -69,7 +69,7 @@ def test_both_refuse_what_is_no_json():
 
 
 def test_recipes_read_what_the_catalog_writes():
-    data = finish(instances.encode("web", "a", "10.0.0.5", 80, {"zone": "x"}, ["v2", "a,b"], "", 5))
+    data = instances.encode("web", "a", "10.0.0.5", 80, {"zone": "x"}, ["v2", "a,b"], "", 5)
     found = recipe.decode(data, "a")
     assert (found.url, found.metadata["zone"], found.registered_at) == (
         "http://10.0.0.5:80",
@@ -77,7 +77,7 @@ def test_recipes_read_what_the_catalog_writes():
         5,
     )
     assert recipe.encode(found) == data
-    assert finish(instances.decode(data, "a").find_tags()) == ["v2", "a,b", "zone=x"]
+    assert instances.decode(data, "a").tags == ["v2", "a,b", "zone=x"]
 
 
 def test_recipes_learn_which_instances_left_on_purpose():
@@ -96,6 +96,6 @@ def test_a_payload_has_the_class_of_the_services_others():
         ("", {"a": "b"}, SPRING),
         (DUBBO, {}, DUBBO),
     ):
-        data = finish(instances.encode("web", "a", "h", 80, metadata, [], form, 5))
+        data = instances.encode("web", "a", "h", 80, metadata, [], form, 5)
         payload = json.loads(data)["payload"]
         assert (payload and payload["@class"]) == wanted

@@ -3,17 +3,16 @@
 import random
 
 import attrs
-import pytest
 
-from tests.consul.trees import Tree, encoded
-from zkpy.consul.catalog import definitions, registration_paths
+from tests.consul.trees import Tree, shown
+from zkpy.base.steps import finish
+from zkpy.consul.catalog import definitions
 from zkpy.consul.catalog.changes import Planner
 from zkpy.consul.catalog.definitions import Check, Service
 from zkpy.consul.catalog.instances import encode
 from zkpy.consul.catalog.model import Catalog
-from zkpy.consul.steps import finish
 from zkpy.formats.instances import DUBBO
-from zkpy.state.listing import WIDE
+from zkpy.state import registration_paths
 from zkpy.state.tree import LARGE_PARENT_BYTES
 from zkpy.wire.records import ACL
 
@@ -21,7 +20,12 @@ PRIVATE = (ACL(31, "digest", "ann:x"),)
 
 
 def instance(name, id, port=80, **metadata):
-    return finish(encode(name, id, "10.0.0.5", port, metadata, [], "", 1))
+    return encode(name, id, "10.0.0.5", port, metadata, [], "", 1)
+
+
+def read(tree, catalog, name):
+    found = shown(tree, catalog, name)
+    return catalog.index_of(tree.data, name), found
 
 
 def ids(entries):
@@ -34,22 +38,9 @@ def test_instances_of_zookeepers_clients_are_listed_by_id():
     tree.create("/services/orders/a", instance("orders", "a"))
     tree.create("/services/orders/junk", b"not an instance")
     tree.create("/services/shop/billing/c", instance("shop/billing", "c"))
-    assert ids(catalog.entries(tree.data, "orders")) == ["a", "b"]
-    assert ids(catalog.entries(tree.data, "shop/billing")) == ["c"]
-    assert {"orders", "shop/billing"} <= {*finish(catalog.names(tree.data))}
-
-
-@pytest.mark.parametrize("count", [10, WIDE + 10])
-def test_services_may_come_and_go_while_their_names_are_listed(count):
-    tree, names = Tree(), [f"s{number:04}" for number in range(count)]
-    for name in names:
-        tree.create(f"/services/{name}/a")
-    steps = Catalog("/services").names(tree.data)
-    next(steps)
-    tree.delete(f"/services/{names[-1]}/a")
-    tree.delete(f"/services/{names[-1]}")
-    tree.create("/services/new/a")
-    assert finish(steps) == names[:-1]
+    assert ids(shown(tree, catalog, "orders")) == ["a", "b"]
+    assert ids(shown(tree, catalog, "shop/billing")) == ["c"]
+    assert {"orders", "shop/billing"} <= {*catalog.names()}
 
 
 def test_a_large_instance_is_not_lost_if_it_is_noted_amid_a_multi_below_it():
@@ -60,24 +51,24 @@ def test_a_large_instance_is_not_lost_if_it_is_noted_amid_a_multi_below_it():
     catalog.note(tree.data, path)
     tree.data.put_all_back(tree.changes)
     catalog.note(tree.data, f"{path}/below")
-    assert ids(catalog.entries(tree.data, "orders")) == ["a"]
+    assert ids(shown(tree, catalog, "orders")) == ["a"]
 
 
 def test_an_instance_that_went_without_an_event_is_freed():
     """There are no events while a member is without a leader."""
     tree, catalog = Tree(), Catalog("/services")
     tree.create("/services/orders/a", instance("orders", "a"))
-    assert ids(catalog.entries(tree.data, "orders")) == ["a"]
+    assert ids(shown(tree, catalog, "orders")) == ["a"]
     tree.delete("/services/orders/a")
     finish(catalog.load(tree.data))
-    assert not (catalog._entries or catalog._read or catalog._shown)
+    assert not (catalog.instances("orders") or catalog.at_node)
 
 
 def test_metadata_are_shown_as_tags():
     tree, catalog = Tree(), Catalog("/services")
     data = instance("web", "a", **{"traefik.enable": "true", "tags": "v2, eu", "weight": "7"})
     tree.create("/services/web/a", data)
-    (entry,) = catalog.entries(tree.data, "web")
+    (entry,) = shown(tree, catalog, "web")
     assert entry.service.tags == ["v2", "eu", "traefik.enable=true", "weight=7"]
     assert entry.service.weights["Passing"] == 7
 
@@ -85,7 +76,7 @@ def test_metadata_are_shown_as_tags():
 def test_an_instance_out_of_service_is_critical():
     tree, catalog = Tree(), Catalog("/services")
     tree.create("/services/web/a", instance("web", "a", instance_status="OUT_OF_SERVICE"))
-    (entry,) = catalog.entries(tree.data, "web")
+    (entry,) = shown(tree, catalog, "web")
     assert entry.status == "critical"
 
 
@@ -93,16 +84,16 @@ def test_only_readers_of_a_znode_see_its_instance():
     tree, catalog = Tree(), Catalog("/services")
     tree.create("/services/web/a", instance("web", "a"), acl=PRIVATE)
     tree.create("/services/web/b", instance("web", "b"))
-    assert ids(catalog.entries(tree.data, "web")) == ["b"]
-    assert ids(catalog.entries(tree.data, "web", (("digest", "ann:x"),))) == ["a", "b"]
+    assert ids(shown(tree, catalog, "web")) == ["b"]
+    assert ids(shown(tree, catalog, "web", (("digest", "ann:x"),))) == ["a", "b"]
 
 
 def test_a_registration_is_found_by_its_id_and_its_checks():
     tree, catalog = Tree(), Catalog("/services")
     service = Service("web", "a/1", checks=(Check("beat", "beat", "ttl", ttl_ms=1000),))
     path = registration_paths.record_path("web", "a/1")
-    tree.create(path, finish(definitions.encode(service)))
-    assert catalog.note(tree.data, path) == "web"
+    tree.create(path, definitions.encode(service))
+    assert catalog.note(tree.data, path) == ["web"]
 
     def find(*machines):
         found = catalog.find_service(tree.data, machines, "a/1")
@@ -111,7 +102,7 @@ def test_a_registration_is_found_by_its_id_and_its_checks():
 
     assert find("10.0.0.7") == service  # a release without owners has stored it
     service = attrs.evolve(service, owner="10.0.0.5", address="10.1.0.5")
-    tree.set(path, finish(definitions.encode(service)))
+    tree.set(path, definitions.encode(service))
     catalog.note(tree.data, path)
     assert find("zk1", "10.0.0.5") == find("10.1.0.5") == service
     assert find("10.0.0.7") is None
@@ -124,31 +115,27 @@ def test_a_service_is_found_in_any_case():
     tree, catalog = Tree(), Catalog("/services")
 
     def find():
-        for path in tree.take_events():
-            catalog.note(tree.data, path)
-        index, found = finish(catalog.read(tree.data, "orders"))
+        index, found = read(tree, catalog, "orders")
         return index, ids(found)
 
     tree.create("/services/Orders/a", instance("Orders", "a"))
     first = find()
     tree.create("/services/ORDERS/b", instance("ORDERS", "b"))
     both = find()
-    assert len(finish(catalog.names(tree.data))) == 1
+    assert catalog.names() == ["orders"]
     tree.delete("/services/Orders/a")
     left = find()
-    assert (first[1], both[1], left[1]) == (["a"], ["b", "a"], ["b"])
+    assert (first[1], both[1], left[1]) == (["a"], ["a", "b"], ["b"])
     assert first[0] < both[0] < left[0]
 
 
 def test_a_registration_whose_instance_was_deleted_is_not_shown():
     tree, catalog = Tree(), Catalog("/services")
     service = Service("web", "a")
-    tree.carry_out(
-        Planner(tree.data, catalog, service, has_user=False).change(None, encoded(service))
-    )
-    assert ids(catalog.entries(tree.data, "web")) == ["a"]
+    tree.carry_out(Planner(tree.data, catalog, service, has_user=False).change(None, service))
+    assert ids(shown(tree, catalog, "web")) == ["a"]
     tree.delete("/services/web/a")
-    assert ids(catalog.entries(tree.data, "web")) == []
+    assert ids(shown(tree, catalog, "web")) == []
 
 
 # --- indexes
@@ -159,20 +146,20 @@ def test_a_change_of_another_service_leaves_the_index_alone():
     tree.create("/services/web/a", instance("web", "a"))
     tree.create("/services/db/a", instance("db", "a"))
     finish(catalog.load(tree.data))
-    before = finish(catalog.read(tree.data, "web")), catalog.latest
+    before = read(tree, catalog, "web"), catalog.latest
     tree.set("/services/db/a", instance("db", "a", 81))
     catalog.note(tree.data, "/services/db/a")
-    assert finish(catalog.read(tree.data, "web")) == before[0]
+    assert read(tree, catalog, "web") == before[0]
     assert catalog.latest > before[1]
 
 
 def test_registrations_take_the_form_of_dubbos_instances_beside_them():
     tree, catalog = Tree(), Catalog("/services")
     tree.create("/services/web/a", instance("web", "a"))
-    assert catalog.form_of(tree.data, "web") == ""
-    tree.create("/services/web/b", finish(encode("web", "b", "10.0.0.5", 80, {}, (), DUBBO, 0)))
+    assert catalog.form_of("web") == ""
+    tree.create("/services/web/b", encode("web", "b", "10.0.0.5", 80, {}, (), DUBBO, 0))
     catalog.note(tree.data, "/services/web/b")
-    assert catalog.form_of(tree.data, "web") == DUBBO
+    assert catalog.form_of("web") == DUBBO
 
 
 NAMES = ("web", "db", "shop/web", "shop")
@@ -182,7 +169,7 @@ def test_an_index_never_goes_back_and_grows_with_each_new_answer():
     """For any order of changes, and the same for a member that starts now."""
     for seed in range(12):
         rng, tree, catalog = random.Random(seed), Tree(), Catalog("/services")
-        shown = {}
+        seen = {}
         finish(catalog.load(tree.data))
         for _ in range(60):
             change(rng, tree, catalog)
@@ -194,40 +181,18 @@ def test_an_index_never_goes_back_and_grows_with_each_new_answer():
             assert catalog.latest == fresh.latest
             everything = {}
             for name in NAMES:
-                index, entries = finish(catalog.read(tree.data, name))
-                assert (index, entries) == finish(fresh.read(tree.data, name))
-                check_index(shown, name, entries, index)
+                index, entries = read(tree, catalog, name)
+                assert (index, entries) == read(tree, fresh, name)
+                check_index(seen, name, entries, index)
                 everything[name] = entries
-            check_index(shown, "", everything, catalog.latest)
+            check_index(seen, "", everything, catalog.latest)
 
 
-def test_no_index_runs_ahead_of_an_answer_that_changes_while_it_is_made():
-    """Else a client that waits for the next index would never see the change."""
-    for seed in range(12):
-        rng, tree, catalog = random.Random(seed), Tree(), Catalog("/services")
-        for _ in range(20):
-            change(rng, tree, catalog)
-        last = 0
-        for _ in range(40):
-            reading = catalog.read(tree.data, "web")
-            try:
-                while True:
-                    next(reading)
-                    if rng.random() < 0.3:
-                        change(rng, tree, catalog)
-            except StopIteration as end:
-                index, shown = end.value
-            now, entries = finish(catalog.read(tree.data, "web"))
-            assert last <= index <= now
-            assert now > index or shown == entries
-            last = index
-
-
-def check_index(shown, name, answer, index):
-    before, at = shown.get(name, (answer, 0))
+def check_index(seen, name, answer, index):
+    before, at = seen.get(name, (answer, 0))
     assert index >= at
     assert answer == before or index > at
-    shown[name] = answer, index
+    seen[name] = answer, index
 
 
 def change(rng, tree, catalog):
@@ -248,7 +213,7 @@ def change(rng, tree, catalog):
         case 3 | 4:
             service = Service(name, f"ours-{id}", port=rng.randrange(9), checks=(TTL_CHECK,))
             planner = Planner(tree.data, catalog, service, has_user=False)
-            tree.carry_out(planner.change(None, encoded(service), rng.choice(("", "beat"))))
+            tree.carry_out(planner.change(None, service, rng.choice(("", "beat"))))
         case 5:
             tree.expire(rng.randrange(8, tree.session + 2))
 
@@ -260,48 +225,27 @@ def test_a_change_of_one_instance_leaves_the_entries_of_the_others():
     tree, catalog = Tree(), Catalog("/services")
     for id in "abc":
         tree.create(f"/services/web/{id}", instance("web", id))
-    before = catalog.entries(tree.data, "web")
-    tree.set("/services/web/b", instance("web", "b", 81))  # of which it has not heard yet
+    before = shown(tree, catalog, "web")
+    tree.set("/services/web/b", instance("web", "b", 81))
     tree.delete("/services/web/c")
     catalog.note(tree.data, "/services/web/c")
-    same, changed = catalog.entries(tree.data, "web")
+    same, changed = shown(tree, catalog, "web")
     assert same is before[0] and changed.service.port == 81
-    assert "/services/web/c" not in catalog._entries
 
 
-def test_a_long_instance_is_read_in_steps_and_only_once():
+def test_no_index_runs_ahead_of_the_events():
+    """A client that waits for the next index would never see the change."""
     tree, catalog = Tree(), Catalog("/services")
-    pairs = {f"k{number}": "v" for number in range(3000)}
-    tree.create("/services/web/a", instance("web", "a", tags="x,y,x", **pairs))
-    catalog.note(tree.data, "/services/web/a")
-    assert not catalog._read
-    assert len([*catalog.read(tree.data, "web")]) > len(pairs)
+    tree.create("/services/web/a", instance("web", "a"))
+    index, _ = read(tree, catalog, "web")
+    catalog.noted_zxid = tree.zxid
     tree.create("/services/web/b", instance("web", "b"))
-    assert len([*catalog.read(tree.data, "web")]) < 20
-    service = catalog.entries(tree.data, "web")[0].service
-    assert (service.meta, service.tags) == (pairs, ["x", "y", *(f"{key}=v" for key in pairs)])
-
-
-def test_an_instance_of_dubbos_is_not_parsed_when_it_is_noted():
-    tree, catalog = Tree(), Catalog("/services")
-    assert catalog.form_of(tree.data, "web") == ""
-    tree.create("/services/web/a", finish(encode("web", "a", "10.0.0.5", 80, {}, [], DUBBO, 0)))
-    catalog.note(tree.data, "/services/web/a")
-    assert not catalog._read and catalog.form_of(tree.data, "web") == DUBBO
+    assert catalog.index_of(tree.data, "web") == catalog.index == index
+    catalog.noted_zxid = tree.zxid
+    assert read(tree, catalog, "web")[0] == catalog.index > index
 
 
 def test_an_instance_is_no_json_with_other_white_space():
     tree, catalog = Tree(), Catalog("/services")
     tree.create("/services/web/a", instance("web", "a") + b"\f")
-    assert catalog.entries(tree.data, "web") == []
-
-
-def test_an_instance_that_goes_while_it_is_read_leaves_nothing():
-    tree, catalog = Tree(), Catalog("/services")
-    tree.create("/services/web/a", instance("web", "a", **{f"k{n}": "v" for n in range(3000)}))
-    reading = catalog.read(tree.data, "web")
-    for _ in range(100):
-        next(reading)
-    tree.delete("/services/web/a")
-    catalog.note(tree.data, "/services/web/a")
-    assert finish(reading)[1] == [] and not catalog._read and not catalog._entries
+    assert shown(tree, catalog, "web") == []

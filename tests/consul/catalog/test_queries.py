@@ -1,19 +1,21 @@
 """Answers to Consul's read requests."""
 
 import json
+from types import SimpleNamespace
 
 import attrs
 import pytest
 
 from tests.consul.catalog.test_changes import BEAT, CALL, Scene
 from tests.consul.catalog.test_model import instance
+from tests.consul.trees import view_of
+from zkpy.base.steps import finish
+from zkpy.consul import answers
 from zkpy.consul.catalog import queries
-from zkpy.consul.catalog.queries import Server, Servers, View
+from zkpy.consul.catalog.view import View
 from zkpy.consul.errors import Refusal
-from zkpy.consul.steps import finish
-
-ME = Server("zkpy", "127.0.0.1", 2181)
-ENSEMBLE = Servers("1.0", ME, (ME,), ME.address)
+from zkpy.consul.query import parse_query
+from zkpy.consul.routes import find_route
 
 
 class Site(Scene):
@@ -24,13 +26,18 @@ class Site(Scene):
         self.tree.create("/services/web/b", instance("web", "b", 81, tags="v2"))
         self.tree.create("/services/db/c", instance("db", "c", 5432))
 
+    def begin(self, target, machines=("10.0.0.5",)):
+        path, _, parameters = target.partition("?")
+        route, rest = find_route("GET", path if path[0] == "/" else f"/v1/{path}")
+        handler = getattr(queries, route.name.removeprefix("catalog."))
+        view = view_of(self.tree, self.catalog, (), machines)
+        return handler(parse_query(parameters), view, rest)
+
     def get(self, target, **view):
-        whole = View(self.catalog, self.tree.data, (), ENSEMBLE, ("10.0.0.5",))
-        query = queries.parse_query(f"/v1/{target}")
-        route, rest = queries.find_route(query)
-        queries.check_query(query)
-        answer = finish(queries.respond(query, attrs.evolve(whole, **view), route, rest))
-        return attrs.evolve(answer, content=json.loads(b"".join(answer.content)))
+        answer = finish(self.begin(target, **view))
+        body = answer.response.body
+        content = json.loads(body if isinstance(body, bytes) else b"".join(body))
+        return SimpleNamespace(content=content, index=answer.version, status=answer.response.status)
 
 
 @pytest.fixture
@@ -71,9 +78,8 @@ def test_a_query_selects_instances(site, query, wanted):
 
 def test_the_catalog_lists_services_with_their_tags(site):
     assert site.get("catalog/services").content == {"consul": [], "db": [], "web": ["v2"]}
-    assert site.get("catalog/datacenters").content == ["dc1"]
     nodes = site.get("catalog/nodes").content
-    assert [each["Node"] for each in nodes] == ["zkpy", "10.0.0.5"]
+    assert [each["Node"] for each in nodes] == ["10.0.0.5", "zkpy"]
     assert {*site.get("catalog/node/10.0.0.5").content["Services"]} == {"a", "b", "c"}
     assert site.get("catalog/node/other").content is None
 
@@ -87,12 +93,11 @@ def test_the_agent_has_what_was_registered_over_http(site):
     assert site.get("agent/health/service/id/a").status == 503
     other = {"machines": ("10.0.0.6",)}
     assert site.get("agent/services", **other).content == {}
-    with pytest.raises(Refusal):
-        site.get("agent/service/a", **other)
+    assert site.get("agent/service/a", **other).status == 200, "its id is unique"
 
 
 def test_checks_are_listed_by_state(site):
-    assert [each["ServiceID"] for each in site.get("health/state/any").content] == ["", "", "a"]
+    assert [each["ServiceID"] for each in site.get("health/state/any").content] == ["a", "", ""]
     assert site.get("health/state/critical").content == []
     assert [each["CheckID"] for each in site.get("health/checks/web").content] == ["beat"]
     assert [each["CheckID"] for each in site.get("health/node/zkpy").content] == ["serfHealth"]
@@ -116,7 +121,10 @@ def test_a_missing_service_has_an_empty_answer_that_can_be_waited_for(site):
         ("health/service/web?filter=Nonsense==1", 400, "is not valid"),
         ("health/service/web?ns=team", 400, "one namespace"),
         ("agent/service/none", 404, "unknown service ID"),
-        ("agent/health/service/name", 404, "ask for"),
+        ("agent/health/service/name", 400, "Missing service Name"),
+        ("catalog/nodes?segment=alpha", 400, "one network segment"),
+        ("agent/check/pass/a", 405, "method GET not allowed"),
+        ("acl/token/self", 401, "ACL support disabled"),
         ("event/list", 501, "there is no gossip"),
         ("nonsense", 404, "no such page"),
     ],
@@ -128,72 +136,40 @@ def test_a_refusal_says_why(site, target, status, text):
 
 
 def test_a_long_poll_waits_as_long_as_consul_allows():
-    assert queries.parse_query("/v1/x?wait=2s").wait_ms == 2000
-    assert queries.parse_query("/v1/x").wait_ms == 300_000
-    assert queries.parse_query("/v1/x?wait=1h").wait_ms == 600_000
+    assert parse_query("wait=2s").wait_ms == 2000
+    assert parse_query("").wait_ms == 300_000
+    assert parse_query("wait=1h").wait_ms == 600_000
+
+
+@pytest.mark.parametrize(
+    "target", ["catalog/service/db", "health/service/db?filter=Service.Port==1"]
+)
+def test_a_long_answer_pauses(site, target):
+    for number in range(3 * answers.ITEMS_AT_ONCE):
+        site.tree.create(f"/services/db/{number}", instance("db", str(number)))
+    assert sum(1 for _ in site.begin(target)) >= 3
 
 
 @pytest.mark.parametrize(
     "target",
-    [
-        "agent/services",
-        "catalog/services",
-        "catalog/nodes",
-        "catalog/service/db",
-        "health/state/any",
-        "health/state/critical",
-        "health/service/db?passing&tag=none",
-    ],
+    ["catalog/node/10.0.0.5", "health/node/10.0.0.5", "health/state/critical", "agent/services"],
 )
-def test_a_long_answer_is_made_in_short_steps(site, target):
-    for number in range(100):
-        site.tree.create(f"/services/db/{number}", instance("db", str(number)))
-    query = queries.parse_query(f"/v1/{target}")
-    view = View(site.catalog, site.tree.data, (), ENSEMBLE)
-    assert sum(1 for _ in queries.respond(query, view, *queries.find_route(query))) >= 300
+def test_a_small_answer_looks_at_no_instance_of_other_nodes(site, target, monkeypatch):
+    for number in range(50):
+        data = instance(f"s{number}", "a").replace(b"10.0.0.5", b"10.0.1.%d" % number)
+        site.tree.create(f"/services/s{number}/a", data)
+    looked = []
+    monkeypatch.setattr(View, "may_read", lambda view, path: looked.append(path) or True)
+    site.get(target)
+    assert not [path for path in looked if path.startswith("/services/s")]
 
 
-@pytest.mark.parametrize("target", ["state/any", "state/critical", "node/10.0.0.5"])
-def test_a_step_looks_at_the_checks_of_one_instance_even_if_none_is_shown(site, target):
-    looks = [0]
-
-    class Checks(tuple):
-        def __iter__(self):
-            looks[-1] += 1
-            return super().__iter__()
-
-    site.tree.create("/services/db/a", instance("db", "a"))
-    entry = next(e for e in site.catalog.entries(site.tree.data, "db") if e.service.id == "a")
-
-    class Many(View):
-        def everything(self):
-            yield
-            return [attrs.evolve(entry, checks=Checks(entry.checks))] * 100
-
-    query = queries.parse_query(f"/v1/health/{target}")
-    view = Many(site.catalog, site.tree.data, (), ENSEMBLE)
-    for _ in queries.respond(query, view, *queries.find_route(query)):
-        looks.append(0)
-    assert sum(looks) >= 100 and max(looks) == 1
-
-
-def test_a_step_shows_one_instance_of_the_agent_at_most(site, monkeypatch):
-    for number in range(5):
-        site.change(None, attrs.evolve(site.service, id=f"a{number}", checks=()))
-    shown = []
-    monkeypatch.setattr(queries.consul_json, "show_agents_service", shown.append)
-    query = queries.parse_query("/v1/agent/health/service/name/web")
-    view = View(site.catalog, site.tree.data, (), ENSEMBLE, ("10.0.0.5",))
-    counts = {len(shown) for _ in queries.respond(query, view, *queries.find_route(query))}
-    assert counts == set(range(7))
-
-
-def test_nodes_are_in_order_behind_the_servers(site):
+def test_nodes_are_in_order(site):
     for last in "739":
         data = instance("db", f"d{9 - int(last)}").replace(b"0.0.5", b"0.0." + last.encode())
         site.tree.create(f"/services/db/d{9 - int(last)}", data)
     nodes = [each["Node"] for each in site.get("catalog/nodes").content]
-    assert nodes == ["zkpy", "10.0.0.3", "10.0.0.5", "10.0.0.7", "10.0.0.9"]
+    assert nodes == ["10.0.0.3", "10.0.0.5", "10.0.0.7", "10.0.0.9", "zkpy"]
 
 
 def test_secrets_of_a_check_are_not_shown():
@@ -203,9 +179,7 @@ def test_secrets_of_a_check_are_not_shown():
 
 def test_targets_have_consuls_labels_and_stay_when_they_are_critical(site):
     site.beat(status="critical")
-    whole = View(site.catalog, site.tree.data, (), ENSEMBLE)
-    query = queries.parse_query("/targets?service=web")
-    found = json.loads(b"".join(finish(queries.respond(query, whole, queries.TARGETS)).content))
+    found = site.get("/targets?service=web").content
     assert [each["targets"] for each in found] == [["10.0.0.5:80"], ["10.0.0.5:81"]]
     assert found[0]["labels"] == {
         "__meta_consul_address": "10.0.0.5",

@@ -17,12 +17,11 @@ from tests.server.test_garbage import collect
 from zkpy.base.errors import ZkError
 from zkpy.config import option_setting, standalone
 from zkpy.consul.catalog import definitions, queries
-from zkpy.consul.steps import finish
 from zkpy.offline.data import open_storage
 from zkpy.replica.status import Tables, status_of
 from zkpy.server.app import Server
 from zkpy.server.boot import bind_clients, build_replica
-from zkpy.server.consul import registrations, short_connections
+from zkpy.server.consul import catalog_reads, short_connections
 from zkpy.server.consul.checks import Calls
 from zkpy.server.consul.short_connections import Login, send_requests
 from zkpy.server.http.admin_ports import CATALOG, DNS, bind_http
@@ -162,17 +161,19 @@ async def test_a_long_poll_ends_with_a_change_of_its_own_service(tmp_path):
 async def test_a_long_poll_sees_a_change_that_comes_while_its_answer_is_made(tmp_path, monkeypatch):
     begun, changed = [], []
 
-    def respond(query, view, route, rest, original=queries.respond):
-        made = yield from original(query, view, route, rest)
+    def health(query, view, rest, original=queries.health):
+        made = yield from original(query, view, rest)
         begun.append(rest)
-        while rest and not changed:  # other clients are served meanwhile
+        while "passing" in query.parameters and not changed:  # other clients are served meanwhile
             yield
         return made
 
+    monkeypatch.setattr(queries, "health", health)
+    monkeypatch.setattr(catalog_reads, "ABOUT_ONE_SERVICE", [health])
     async with serving(tmp_path) as port:
         await port.register(ID="a")
         _, index, _ = await port.get("health/service/web")
-        monkeypatch.setattr(queries, "respond", respond)
+        begun.clear()
         path = f"health/service/web?passing&index={index}&wait=60s"
         poll = asyncio.create_task(port.get(path))
         await until(lambda: begun)
@@ -182,26 +183,6 @@ async def test_a_long_poll_sees_a_change_that_comes_while_its_answer_is_made(tmp
         _, later, found = await poll
         assert later > index
         assert [each["Service"]["ID"] for each in found] == ["a", "b"]
-
-
-async def test_a_registration_that_goes_while_it_is_encoded_stays_away(tmp_path, monkeypatch):
-    begun, paths = [], ["/services/web/a", "/zkpy/catalog/web/a"]
-
-    def encode(service, form, original=registrations.encode):
-        begun.append(service)
-        while port.has(paths[-1]):  # other clients are served meanwhile
-            yield
-        return (yield from original(service, form))
-
-    async with serving(tmp_path) as port:
-        await port.register(ID="a")
-        monkeypatch.setattr(registrations, "encode", encode)
-        change = asyncio.create_task(port.put("agent/service/maintenance/a?enable=true"))
-        await until(lambda: begun)
-        deletes = [(OpCode.DELETE, DeleteRequest(path, -1)) for path in paths]
-        await send_requests(port.driver, Login((), timeout_ms=1000), [*deletes, CLOSE])
-        assert await change == (200, "")
-        assert not any(map(port.has, paths))
 
 
 async def test_a_registration_whose_two_znodes_fit_no_request_is_refused(tmp_path):
@@ -225,8 +206,6 @@ async def test_a_users_service_is_changed_by_that_user_alone(tmp_path):
         assert (await port.put(PASS + "a", Authorization="Bearer ann:secret"))[0] == 200
         assert await port.ids("?passing") == ["a"]
         assert (await port.put("agent/service/deregister/a", **ann))[0] == 200
-        status, text = await port.put("agent/service/register", body, X_Consul_Token="uuid")
-        assert (status, "user:password" in text) == (403, True)
 
 
 async def test_an_acl_on_the_services_says_which_users_may_register(tmp_path):
@@ -310,7 +289,7 @@ async def test_a_service_that_an_older_release_has_stored_is_everybodys(tmp_path
         znodes = dict.fromkeys(parents, b"")
         for id in ("a", "b"):
             service = definitions.Service("web", id, "127.0.0.2", 80)
-            znodes[f"/zkpy/catalog/web/{id}"] = finish(definitions.encode(service))
+            znodes[f"/zkpy/catalog/web/{id}"] = definitions.encode(service)
             znodes[f"/services/web/{id}"] = b"{}"
         create = [
             (OpCode.CREATE, CreateRequest(path, data, anyone, 0)) for path, data in znodes.items()
@@ -399,7 +378,7 @@ async def test_machines_without_an_agent_are_described_by_others(tmp_path):
         await port.put("catalog/deregister", {"Node": "n1", "ServiceID": "a"})
         assert await port.ids() == ["a"]
         _, _, nodes = await port.get("catalog/nodes")
-        assert [each["Node"] for each in nodes] == ["zkpy", "n1", "n2"]
+        assert [each["Node"] for each in nodes] == ["n1", "n2", "zkpy"]
         for number in (1, 2):
             await port.put("catalog/deregister", {"Node": f"n{number}"})
         _, _, nodes = await port.get("catalog/nodes")
@@ -493,7 +472,7 @@ def ask_for_everything(port):
         ("GET", "session/list", 200),
         ("PUT", "session/renew/none", 404),
     ):
-        for headers, wanted in (({}, status), ({"X-Consul-Token": "nonsense"}, 403)):
+        for headers, wanted in (({}, status), ({"Authorization": "Basic nonsense"}, 403)):
             client = http.client.HTTPConnection("127.0.0.1", port)
             client.request(method, f"/v1/{path}", body if method == "PUT" else None, headers)
             answer = client.getresponse()
@@ -595,7 +574,7 @@ async def test_no_client_of_zookeeper_can_have_the_server_call_others(tmp_path, 
         known = definitions.decode(data_of(service.nodes[path]), path)
         (check,) = known.checks
         forged = attrs.evolve(check, target=f"127.0.0.1:{there.port}")
-        data = finish(definitions.encode(known.with_check(forged)))
+        data = definitions.encode(known.with_check(forged))
         await send_requests(
             port.driver,
             Login((), timeout_ms=1000),
@@ -629,9 +608,9 @@ async def test_no_spelling_of_an_address_gets_around_the_networks(host):
         assert there.transports == []
 
 
-async def test_a_check_follows_no_redirect():
+async def test_a_check_follows_no_redirect_to_another_host():
     async with target() as there, target() as elsewhere:
-        there.status, there.more = 302, f"Location: http://127.0.0.1:{elsewhere.port}/\r\n"
+        there.status, there.more = 302, f"Location: http://localhost:{elsewhere.port}/\r\n"
         url = f"http://127.0.0.1:{there.port}/"
         check = definitions.Check("a", "a", "http", target=url, timeout_ms=10_000)
         status, output = await Calls(["127.0.0.0/8"], bytes).run(check)

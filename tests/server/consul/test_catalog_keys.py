@@ -8,8 +8,9 @@ import pytest
 from tests.server.consul.test_catalog import CLOSE, serving
 from tests.server.fakes import until
 from zkpy.consul import sessions
-from zkpy.consul.steps import PIECE_BYTES
-from zkpy.server.consul import keys
+from zkpy.consul.answers import PIECE_BYTES
+from zkpy.server.consul import key_store
+from zkpy.server.consul import sessions as session_handlers
 from zkpy.server.consul.short_connections import Login, send_requests
 from zkpy.state.keys import consul_rules
 from zkpy.state.keys.keyspaces import CONSUL
@@ -101,7 +102,7 @@ async def test_many_keys_are_read_and_their_deletion_wakes_queries(tmp_path):
             for key in (names[-1], "b")
         ]
         await get(port, "a/?keys")  # both wait by now
-        assert len(names) > keys.CHANGES_MAX
+        assert len(names) > key_store.CHANGES_MAX
         assert (await port.ask("DELETE", "/v1/kv/a/?recurse"))[0] == 200
         assert (await concerned)[0] == 404
         await put(port, "b", 1)
@@ -138,7 +139,7 @@ async def test_a_session_ends_unless_it_is_renewed(tmp_path, monkeypatch):
 
 
 async def test_a_session_ends_with_a_check_that_it_names(tmp_path, monkeypatch):
-    monkeypatch.setattr(keys, "GUARD_S", 0.01)
+    monkeypatch.setattr(session_handlers, "GUARD_S", 0.01)
     async with serving(tmp_path) as port:
         wanted = {**DAY, "Checks": ["serfHealth", "beat"]}
         status, text = await port.put("session/create", wanted)

@@ -20,7 +20,7 @@ from tests.etcd.client import calls_of, watch_call
 from tests.etcd.scene import Scene
 from tests.server.authority import Authority, lines_of
 from zkpy.base.limits import Limits
-from zkpy.consul.steps import finish
+from zkpy.base.steps import finish
 from zkpy.etcd.json_codec import to_pieces
 from zkpy.etcd.methods import BY_ROUTE
 from zkpy.server.etcd.gateway import GatewaySite, JsonCall, _pass_on, decode_parts

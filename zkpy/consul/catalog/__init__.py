@@ -1,12 +1,16 @@
 """The catalog: services in the form in which Consul's clients read and register them.
 
-registration_paths.py  where registrations are in the tree
-instances.py           znodes of instances, in Curator's format
-definitions.py         registrations over HTTP, as they arrive and as they are stored
-model.py               all services, their health, and the indexes of answers
-changes.py             the writes that carry out a registration or a heartbeat
-dns.py                 DNS questions
-queries.py             Consul's read requests, and targets for Prometheus
-check_signatures.py    which addresses a health check may call
-check_counts.py        how many health checks have each status
+`zkpy.state.registration_paths` says where they are in the tree.
+
+definitions.py       registrations over HTTP, as they arrive and as they are stored
+instances.py         the znodes of instances, in Curator's format
+edits.py             what a request changes in a registration
+changes.py           the writes that carry out such a change, or a heartbeat
+check_signatures.py  which addresses a health check may call
+entries.py           instances, nodes and checks as clients see them
+model.py             all entries by service, node and health, and the indexes of answers
+view.py              the entries that one client may see
+queries.py           answers to reads, and targets for Prometheus
+consul_json.py       Consul's JSON for an entry
+dns.py               answers to DNS questions
 """

@@ -19,11 +19,10 @@ from typing import Final, TypeAlias
 
 import attrs
 
-from zkpy.consul.catalog import definitions, instances, registration_paths
+from zkpy.consul.catalog import definitions, instances
 from zkpy.consul.catalog.definitions import CRITICAL, TTL, Check, Service
 from zkpy.consul.catalog.model import Catalog
-from zkpy.consul.steps import Steps
-from zkpy.state import paths
+from zkpy.state import paths, registration_paths
 from zkpy.state import znode as zn
 from zkpy.state.acl import Identity, allowed
 from zkpy.state.tree import DataTree
@@ -45,31 +44,6 @@ class Plan:
     """The timeout of a new session that goes on afterwards; 0: close the session."""
     closes: tuple[int, ...] = ()
     """Further sessions to close afterwards: they own nothing then, and a TTL may be weeks."""
-
-
-@attrs.frozen
-class Encoded:
-    """A service, with the data of its two znodes."""
-
-    service: Service
-    record: bytes
-    instance: bytes
-
-
-def encode(service: Service, form: str) -> Steps[Encoded]:
-    """`form`: see `instances.encode`."""
-    record = yield from definitions.encode(service)
-    instance = yield from instances.encode(
-        service.name,
-        registration_paths.node_of(service.key),
-        service.address,
-        service.port,
-        service.meta,
-        service.tags,
-        form,
-        service.registered_ms,
-    )
-    return Encoded(service, record, instance)
 
 
 def may_change(tree: DataTree, service: Service, who: Sequence[Identity]) -> bool:
@@ -106,10 +80,11 @@ class Planner:
         self._hide()
         return self._plan()
 
-    def change(self, before: Service | None, wanted: Encoded, heard: str = "") -> Plan:
-        """Store `wanted`.  `heard` is the id of a check with a TTL that was heard from just now."""
-        after = wanted.service
-        self._store(wanted.record)
+    def change(self, before: Service | None, after: Service, heard: str = "") -> Plan:
+        """Store `after`.  `heard` is the id of a check with a TTL that was heard from just now."""
+        is_same = after is before
+        if not is_same:
+            self._store(definitions.encode(after))
         ended = []
         """Checks whose session does not fit any more."""
         checks = {check.id: check for check in reversed(after.checks)}
@@ -135,7 +110,9 @@ class Planner:
             self._create(self._lease(beating), b"", CreateMode.EPHEMERAL)
         alive = [check for check in after.checks if self._is_well(check, owners, heard)]
         is_wanted = len(alive) == len(after.checks) and after.maintenance is None
-        needs_session = self._show(wanted, owners, is_wanted=is_wanted)
+        if is_wanted and self._catalog.is_node_critical(self._tree, after):
+            is_wanted = False
+        needs_session = self._show(after, owners, is_wanted=is_wanted, is_same=is_same)
         if beating is not None and begins:
             return self._plan(0, beating.ttl_ms)
         if beating is not None:
@@ -168,10 +145,12 @@ class Planner:
         elif zn.data_of(znode) != data:
             self._set(self._record, data, znode)
 
-    def _show(self, wanted: Encoded, owners: dict[str, int], *, is_wanted: bool) -> bool:
+    def _show(
+        self, service: Service, owners: dict[str, int], *, is_wanted: bool, is_same: bool
+    ) -> bool:
         """Create, change or delete the instance's znode; returns whether that needs the session of
-        one of the checks."""
-        service, data = wanted.service, wanted.instance
+        one of the checks.  `is_same` says that the record has not changed, as after most
+        heartbeats."""
         if not service.name:  # a machine
             return False
         znode = self._tree.nodes.get(self._instance)
@@ -182,16 +161,29 @@ class Planner:
         if znode is not None:
             owner = zn.ephemeral_owner(znode)
             if owner in owners.values() if is_mortal else not owner:
-                if zn.data_of(znode) != data:
+                is_current = is_same and not self._catalog.form_of(self._name)
+                if not is_current and (data := self._encode(service)) != zn.data_of(znode):
                     self._set(self._instance, data, znode)
                 return False
             self._delete(self._instance)
         else:
             self._make_parents(self._instance)
-        self._create(
-            self._instance, data, CreateMode.EPHEMERAL if is_mortal else CreateMode.PERSISTENT
-        )
+        mode = CreateMode.EPHEMERAL if is_mortal else CreateMode.PERSISTENT
+        self._create(self._instance, self._encode(service), mode)
         return is_mortal
+
+    def _encode(self, service: Service) -> bytes:
+        """The data of the instance's znode."""
+        return instances.encode(
+            service.name,
+            registration_paths.node_of(service.key),
+            service.address,
+            service.port,
+            service.meta,
+            service.tags,
+            self._catalog.form_of(service.name),
+            service.registered_ms,
+        )
 
     def _hide(self) -> None:
         """Delete the instance's znode, and note that this is on purpose.

@@ -5,12 +5,11 @@ names in any case and with underscores, and ignore what they do not know.  `enco
 for the znode that keeps a registration.
 
 A check's status is stored only when it changes.  Whether a check with a TTL was heard from in time
-is not in here: see `zkpy.consul.catalog.model`.
+is not in here: see `zkpy.consul.catalog.entries`.
 """
 
 import json
 from collections.abc import Sequence
-from functools import lru_cache
 from types import UnionType
 from typing import Any, Final, TypeVar, get_args, get_origin
 
@@ -18,16 +17,17 @@ import attrs
 
 from zkpy.base.errors import ZkError
 from zkpy.base.hosts import is_any_address
-from zkpy.consul.catalog.registration_paths import record_path
-from zkpy.consul.durations import parse_ms
+from zkpy.consul.durations import parse_ms, show_ms
 from zkpy.consul.errors import Refusal, bad_request
-from zkpy.consul.steps import Steps, dump
 from zkpy.state import paths
+from zkpy.state.registration_paths import NAME_MAX, record_path
 
 _T = TypeVar("_T")
 PASSING, WARNING, CRITICAL = "passing", "warning", "critical"
 STATUSES: Final = (PASSING, WARNING, CRITICAL)
-TTL, HTTP, TCP = "ttl", "http", "tcp"
+TTL, HTTP, TCP, GRPC = "ttl", "http", "tcp", "grpc"
+CALLED: Final = (HTTP, TCP, GRPC)
+"""The kinds of checks that call the service."""
 TOLD: Final = ""
 """The kind of checks whose status `catalog/register` tells."""
 PORT_MAX: Final = 65_535
@@ -35,11 +35,10 @@ CHECKS_MAX: Final = 64
 """Checks of one service."""
 OUTPUT_MAX: Final = 4096
 """Characters that are kept of a check's output."""
-NAME_MAX: Final = 512
 DEREGISTER_MIN_MS: Final = 60_000
 """The shortest DeregisterCriticalServiceAfter, as in Consul."""
 INTERVAL_MIN_MS: Final = 1000
-"""The shortest interval between two HTTP or TCP checks, as in Consul."""
+"""The shortest interval between two calls of a check, as in Consul."""
 TIMEOUT_MS: Final = 10_000
 TIMEOUT_MAX_MS: Final = 60_000
 """How long a call may take at most: others wait for their turn."""
@@ -48,7 +47,6 @@ _ELSEWHERE: Final = {
     "scriptargs": "scripts",
     "script": "scripts",
     "dockercontainerid": "checks in containers",
-    "grpc": "gRPC checks",
     "udp": "UDP checks",
     "h2ping": "HTTP/2 pings",
     "osservice": "checks of system services",
@@ -62,11 +60,11 @@ class Check:
     id: str
     name: str
     kind: str
-    """TTL, HTTP, TCP or TOLD."""
+    """TTL, TOLD, or one of CALLED."""
     notes: str = ""
     ttl_ms: int = 0
     target: str = ""
-    """The URL or `host:port` to call."""
+    """The URL, `host:port`, or for gRPC `host:port/service`."""
     method: str = "GET"
     header: dict[str, list[str]] = attrs.field(factory=dict)
     body: str = ""
@@ -88,6 +86,13 @@ class Check:
     only `catalogCheckNetworks` allows it."""
     seal: str = ""
     """Proves that a server has set `caller`: see `zkpy.consul.catalog.check_signatures`."""
+    uses_tls: bool = False
+    """GRPCUseTLS or TCPUseTLS"""
+    follows_redirects: bool = True
+    warnings: int = 0
+    """FailuresBeforeWarning"""
+    described: dict[str, Any] = attrs.field(factory=dict)
+    """The Definition of a TOLD check, for a program that runs such checks for the catalog."""
 
 
 @attrs.frozen
@@ -112,6 +117,10 @@ class Service:
     owner: str = ""
     """The address of the client that has registered it with its agent: ids are unique there alone.
     "" after `catalog/register`, and if a release without this field has stored the service."""
+    is_id_shared: bool = False
+    """Whether another machine has had the id of the service or of one of its checks."""
+    node_id: str = ""
+    """The ID of a machine."""
 
     @property
     def key(self) -> str:
@@ -122,6 +131,11 @@ class Service:
     def has_agent(self) -> bool:
         """Whether it was registered as with the agent of its machine."""
         return bool(self.owner) or not self.node
+
+    @property
+    def node_name(self) -> str:
+        """The name of the node that clients see it on."""
+        return self.owner or self.node or self.address
 
     def is_on(self, machines: Sequence[str]) -> bool:
         """Whether the agent of the machine with these names would have it."""
@@ -298,18 +312,18 @@ def parse_check(plain: object, id: str = "", name: str = "") -> Check:
     fields = Fields(plain, "the check")
     for other, what in _ELSEWHERE.items():
         if other in fields:
-            raise bad_request(f"{what} are not supported: use a check with TTL, HTTP or TCP")
+            raise bad_request(f"{what} are not supported: use a check with TTL, HTTP, TCP or GRPC")
     name = fields.text("Name") or name
     id = fields.text("CheckID") or fields.text("ID") or id or name
     ttl_ms, interval_ms = fields.duration("TTL"), fields.duration("Interval")
-    kinds = [kind for kind in (HTTP, TCP) if kind in fields] + ([TTL] if ttl_ms else [])
+    kinds = [kind for kind in CALLED if kind in fields] + ([TTL] if ttl_ms else [])
     if len(kinds) > 1:
-        raise bad_request("a check must have one of TTL, HTTP and TCP")
+        raise bad_request("a check must have one of TTL, HTTP, TCP and GRPC")
     if not kinds:
-        raise bad_request("TTL must be > 0 for TTL checks; others have HTTP or TCP")
+        raise bad_request("TTL must be > 0 for TTL checks; others have HTTP, TCP or GRPC")
     kind = kinds[0]
     if kind != TTL and not interval_ms:
-        raise bad_request("Interval must be > 0 for HTTP and TCP checks")
+        raise bad_request("Interval must be > 0 for HTTP, TCP and GRPC checks")
     status = fields.text("Status") or CRITICAL
     if status not in STATUSES:
         raise fields.wrong("Status", "passing, warning or critical")
@@ -332,6 +346,9 @@ def parse_check(plain: object, id: str = "", name: str = "") -> Check:
         fields.number("FailuresBeforeCritical"),
         max(after_ms, DEREGISTER_MIN_MS) if after_ms else 0,
         status,
+        uses_tls=kind in (TCP, GRPC) and fields.flag(f"{kind}UseTLS"),
+        follows_redirects=not fields.flag("DisableRedirects"),
+        warnings=fields.number("FailuresBeforeWarning"),
     )
 
 
@@ -342,36 +359,41 @@ class Entity:
     node: Service
     """The machine, as a service without a name."""
     service: Service | None
+    checks: dict[str, list[Check]]
+    """The checks by the id of their service, which is "" for the machine."""
     skips_node: bool
-    """The machine stays as it is, if it is known."""
+    """Whether the machine stays as it is, if it is known."""
 
 
-def parse_entity(plain: object) -> Entity:
-    fields = Fields(plain, "the registration")
-    node, address = fields.text("Node"), _address(fields)
-    if not node or not address:
-        raise bad_request("Must provide node and address")
+def parse_entity(fields: Fields, known_address: str) -> Entity:
+    """`known_address` is that of the node, if it is registered already."""
+    node, skips_node = fields.text("Node"), fields.flag("SkipNodeUpdate")
+    if not node:
+        raise bad_request("Must provide node")
     check_name(node, "node name")
-    checks = [*fields.items("Checks"), *filter(None, [fields.get("Check")])]
-    told = [(Fields(each, "the check").text("ServiceID"), parse_told(each)) for each in checks]
+    address = (skips_node and known_address) or _address(fields)
+    if not address and not skips_node:
+        raise bad_request("Must provide address if SkipNodeUpdate is not set")
+    checks: dict[str, list[Check]] = {}
+    for each in [*fields.items("Checks"), *filter(None, [fields.get("Check")])]:
+        checks.setdefault(Fields(each, "the check").text("ServiceID"), []).append(parse_told(each))
     machine = Service(
         "",
         "",
         address,
         tagged_addresses=fields.named_texts("TaggedAddresses"),
         meta=fields.named_texts("NodeMeta"),
-        checks=tuple(check for id, check in told if not id),
         node=node,
+        node_id=fields.text("ID"),
     )
     if not fields.get("Service"):
-        return Entity(machine, None, fields.flag("SkipNodeUpdate"))
+        return Entity(machine, None, checks, skips_node)
     inner = Fields(fields.get("Service"), "the service")
+    if inner.text("ID") and not inner.text("Service"):
+        raise bad_request("Must provide service name with ID")
     body = {**inner.plain, "name": inner.text("Service"), "checks": None, "check": None}
-    service = parse_service(body, address)
-    service = attrs.evolve(
-        service, node=node, checks=tuple(check for id, check in told if id == service.id)
-    )
-    return Entity(machine, service, fields.flag("SkipNodeUpdate"))
+    service = attrs.evolve(parse_service(body, address), node=node)
+    return Entity(machine, service, checks, skips_node)
 
 
 def parse_told(plain: object) -> Check:
@@ -383,7 +405,21 @@ def parse_told(plain: object) -> Check:
     if status not in STATUSES:
         raise fields.wrong("Status", "passing, warning or critical")
     notes, output = fields.text("Notes"), fields.text("Output")[:OUTPUT_MAX]
-    return Check(id, name or id, TOLD, notes, status=status, output=output)
+    described = _describe(Fields(fields.mapping("Definition"), "Definition"))
+    return Check(id, name or id, TOLD, notes, status=status, output=output, described=described)
+
+
+def _describe(fields: Fields) -> dict[str, Any]:
+    """The fields of a check's Definition that are set, as Consul shows them."""
+    texts = ("HTTP", "TCP", "GRPC", "Method", "Body", "TLSServerName")
+    durations = ("Interval", "Timeout", "DeregisterCriticalServiceAfter")
+    found = {
+        **{name: fields.text(name) for name in texts},
+        **{name: fields.flag(name) for name in ("TLSSkipVerify", "GRPCUseTLS", "TCPUseTLS")},
+        **{name: show_ms(ms) for name in durations if (ms := fields.duration(name))},
+        "Header": _header(fields),
+    }
+    return {name: value for name, value in found.items() if value}
 
 
 def _header(fields: Fields) -> dict[str, list[str]]:
@@ -409,13 +445,12 @@ def check_name(name: str, what: str) -> str:
 # --- the znode
 
 
-def encode(service: Service) -> Steps[bytes]:
+def encode(service: Service) -> bytes:
     plain = attrs.asdict(service, recurse=False)
     plain["checks"] = [attrs.asdict(check, recurse=False) for check in service.checks]
-    return (yield from dump(plain)).encode()
+    return json.dumps(plain, ensure_ascii=False, separators=(",", ":")).encode()
 
 
-@lru_cache(maxsize=1)  # a change is noted twice in a row: by the watch, and by its writer
 def decode(data: bytes | None, path: str) -> Service | None:
     """The registration in the data of the znode at `path`.  Fields that a later release adds are
     ignored.

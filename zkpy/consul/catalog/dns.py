@@ -40,10 +40,10 @@ import dns.rrset
 from dns.rdatatype import RdataType
 
 from zkpy.base.hosts import check_host, is_address
+from zkpy.base.steps import Steps
 from zkpy.consul.catalog.definitions import CRITICAL, PASSING
-from zkpy.consul.catalog.model import Entry
-from zkpy.consul.catalog.queries import SERVERS, View
-from zkpy.consul.steps import Steps
+from zkpy.consul.catalog.entries import Entry
+from zkpy.consul.catalog.view import View
 
 _T = TypeVar("_T")
 TTL_S: Final = 0
@@ -186,7 +186,7 @@ class Zone:
             found = yield from _find_service(view, name.labels)
             return (yield from _show(found, kind, view.ensemble.datacenter))
         if name.kind == "node":
-            host = yield from _find_node(view, ".".join(name.labels))
+            host = _find_node(view, ".".join(name.labels))
         else:
             host = _read_hex(name.labels)
         return (yield from _show_addresses([host], kind))
@@ -196,7 +196,7 @@ class Zone:
         if kind == RdataType.SOA:
             return [_record(kind, self._describe())]
         if kind == RdataType.NS:
-            servers = [entry.service.address for entry in view.entries(SERVERS)]
+            servers = [entry.service.address for entry in view.servers()]
             datacenter = view.ensemble.datacenter
             hosts = [each for each in servers if _name_of(each, datacenter)]
             return [_with_address(kind, "{}", each, datacenter) for each in hosts]
@@ -209,14 +209,14 @@ def _find_service(view: View, labels: Sequence[str]) -> Steps[list[Entry]]:
     try:
         if len(labels) == 2 and labels[0][0] == labels[1][0] == "_":
             name, tag = labels[0][1:], labels[1][1:]
-            _, found = yield from view.read(name)
+            found = view.instances(name)
             return (yield from _healthy(found, tag if tag != "tcp" else ""))
         *tags, name = labels
         if tags:  # names such as com.example.Orders are common in Java
-            _, whole = yield from view.read(".".join(labels))
+            whole = view.instances(".".join(labels))
             if whole:
                 return (yield from _healthy(whole, ""))
-        _, found = yield from view.read(name)
+        found = view.instances(name)
         return (yield from _healthy(found, ".".join(tags)))
     except NoSuchNameError:
         if not view.catalog.is_suffix(".".join(labels)):
@@ -237,12 +237,11 @@ def _healthy(entries: Iterable[Entry], tag: str) -> Steps[list[Entry]]:
     return found
 
 
-def _find_node(view: View, name: str) -> Steps[str]:
+def _find_node(view: View, name: str) -> str:
     """The node's address.  Without a name of its own, a machine is called by its address."""
-    machines = yield from view.catalog.machines(view.tree, view.identities)
-    for entry in (*view.entries(SERVERS), *machines):
-        if entry.node.lower() == name:
-            return entry.service.address
+    for each in (name, *view.catalog.spellings_of_node(name)):
+        if (found := view.node(each)) is not None:
+            return found.address
     if not is_address(name):
         raise NoSuchNameError
     return name
@@ -275,7 +274,7 @@ def _point_to(entry: Entry) -> Record:
     service = entry.service
     weight = service.weights["Passing" if entry.status == PASSING else "Warning"]
     pattern = f"1 {min(weight, 65_535)} {service.port} {{}}"
-    return _with_address(RdataType.SRV, pattern, service.address, entry.datacenter)
+    return _with_address(RdataType.SRV, pattern, service.address, entry.node.datacenter)
 
 
 def _show_addresses(hosts: Iterable[str], kind: RdataType) -> Steps[Iterable[Record]]:

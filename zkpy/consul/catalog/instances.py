@@ -12,8 +12,6 @@ from typing import Any, Final
 
 import attrs
 
-from zkpy.base import long_json
-from zkpy.consul.steps import Steps, add_keys, dump
 from zkpy.formats import instances
 from zkpy.formats.departures import decode_departed, encode_departed
 from zkpy.formats.instances import CLASS, DISABLED, DUBBO, ENABLED, SPRING, STATUS, metadata_of
@@ -21,7 +19,6 @@ from zkpy.formats.instances import CLASS, DISABLED, DUBBO, ENABLED, SPRING, STAT
 TAGS: Final = "tags"
 SAY_STATUS: Final = (STATUS, ENABLED, DISABLED, "returns")
 """Metadata that say whether the instance is in service."""
-_TAGS_LAYOUT: Final = json.JSONEncoder(ensure_ascii=False)
 
 
 @attrs.frozen
@@ -42,17 +39,15 @@ class Instance:
         meta.pop(TAGS, None)
         return meta
 
-    def find_tags(self) -> Steps[list[str]]:
+    @property
+    def tags(self) -> list[str]:
         others = (
             f"{key}={value}"
             for key, value in self.metadata.items()
             if key != TAGS and key not in SAY_STATUS
         )
-        found: dict[str, None] = {}
-        if TAGS in self.metadata:
-            yield from add_keys(found, split_tags(self.metadata[TAGS]))
-        yield from add_keys(found, others)
-        return [*found]
+        own = split_tags(self.metadata[TAGS]) if TAGS in self.metadata else ()
+        return [*dict.fromkeys([*own, *others])]
 
 
 def split_tags(text: str) -> Iterator[str]:
@@ -73,13 +68,6 @@ def decode(data: bytes | None, node: str) -> Instance | None:
     whatever the data say."""
     try:
         return _instance_of(instances.read(data), node)
-    except ValueError:
-        return None
-
-
-def decode_in_steps(data: bytes | None, node: str) -> Steps[Instance | None]:
-    try:
-        return _instance_of(instances.check((yield from long_json.loads(data or b""))), node)
     except (ValueError, RecursionError):
         return None
 
@@ -110,11 +98,11 @@ def encode(
     tags: list[str],
     form: str,
     time_ms: int,
-) -> Steps[bytes]:
+) -> bytes:
     """The data of an instance's znode.  `form` is the class of the other instances' payloads: Java
     readers accept one class in a service, and all but Dubbo accept none."""
     if tags:
-        metadata = {**metadata, TAGS: (yield from dump(tags, _TAGS_LAYOUT))}
+        metadata = {**metadata, TAGS: json.dumps(tags, ensure_ascii=False)}
     wanted = form if form == DUBBO else SPRING if metadata else None
     payload = wanted and {CLASS: wanted, "id": id, "name": name, "metadata": dict(metadata)}
     # Readers put the address in as it is.
@@ -128,7 +116,7 @@ def encode(
         payload=payload,
         registrationTimeUTC=time_ms,
     )
-    return (yield from dump(plain)).encode()
+    return json.dumps(plain, ensure_ascii=False, separators=(",", ":")).encode()
 
 
 def add_departure(data: bytes | None, czxid: int) -> bytes:

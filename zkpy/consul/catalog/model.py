@@ -1,445 +1,438 @@
-"""The catalog: services as the znodes describe them at this moment.
+"""The catalog: all instances and nodes that the znodes describe, by service, node and health.
 
-    catalog.read(tree, name, who)      the instances of a service that a client may see, and the
-                                       index of that answer
-    catalog.latest                     the index of an answer about all services
-    catalog.note(tree, path)           a znode has changed
+    catalog.note(tree, path)        a znode has changed
+    catalog.instances(name)         the instances of a service
+    catalog.index_of(tree, name)    the index of an answer about that service
+    catalog.index                   the index of any other answer
+
+`note` updates the one instance that a znode belongs to, so an answer costs as much as it shows.
+Setting an ACL causes no event, so rights are not kept here: `View` looks them up for each answer.
 
 The index of an answer is the largest zxid of the znodes that it is made of: mzxid of instances and
 records, and pzxid of their parents, which a deletion raises.  If a parent is missing, the nearest
 znode above it counts, whose pzxid its deletion has raised.  So the index follows from the tree
-alone: it is the same on every member and after a restart, it never goes back, and a change of
-another service leaves it alone.
+alone: it is the same on every member and after a restart, and a change of another service leaves it
+alone.
+
+An answer must not have the index of a change that it does not show, or a client that waits for the
+next index would never see that change.  Events reach `note` a moment after the tree has changed, so
+no index exceeds `noted_zxid`.
 
 `Orders` and `orders` are one service, as in Consul.  Each spelling has znodes of its own, and an
 answer has the instances of all.  When the empty znode of a spelling goes, the index may fall: the
-answer stays the same, and its next change has a larger one.
-
-There may be thousands of instances, so they are read in steps (`zkpy.consul.steps`), and the tree
-may change in between.  An answer must not have the index of a change that it does not show: a
-client that waits for the next index would never see that change.  So the index is found first.
+answer stays the same, and its next change has a larger index.
 """
 
-from bisect import insort
-from collections.abc import Callable, Iterator, Sequence
-from operator import itemgetter
-from typing import Any, Final
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from typing import Final, TypeVar
 from urllib.parse import unquote
 
 import attrs
 
 from zkpy.base.hosts import is_loopback
-from zkpy.consul.catalog import definitions, instances, registration_paths
-from zkpy.consul.catalog.definitions import CRITICAL, PASSING, TTL, Check, Service
-from zkpy.consul.catalog.instances import Instance
-from zkpy.consul.steps import Steps, collect, finish, sort
+from zkpy.base.steps import Steps
+from zkpy.consul.catalog import definitions, instances
+from zkpy.consul.catalog.definitions import CRITICAL, PASSING, Service
+from zkpy.consul.catalog.entries import ALIVE, Entry, Health, Node, health_of, service_of, worst
+from zkpy.consul.ensemble import DATACENTER
 from zkpy.formats.instances import DUBBO
-from zkpy.state import paths
+from zkpy.state import paths, registration_paths
 from zkpy.state import znode as zn
-from zkpy.state.acl import Identity, allowed
-from zkpy.state.listing import Listing
+from zkpy.state.registration_paths import RECORDS, record_path
 from zkpy.state.tree import DataTree
-from zkpy.wire.codes import Perm
 
-MAINTENANCE: Final = "_service_maintenance:"
-MAINTENANCE_NAME: Final = "Service Maintenance Mode"
-NO_REASON: Final = "Maintenance mode is enabled for this service, but no reason was provided."
-EXPIRED: Final = "TTL expired"
-SESSION: Final = "serfHealth"
-"""Consul's check of a node by gossip; here: the session that registered the instance is alive."""
-DATACENTER: Final = "dc1"
-"""The name of a data centre that has none."""
+_K = TypeVar("_K")
+_V = TypeVar("_V")
 _SERVICE, _CHECK = "service", "check"
 _Scope = tuple[str, str]
 """What has an id, _SERVICE or _CHECK, and where the id is unique."""
+_OWNERLESS: Final = ""
+"""The scope of what a release without owners has stored."""
 
 
-@attrs.frozen
-class Health:
-    """A check as a client sees it."""
+@attrs.define(eq=False)
+class _Group:
+    """A service in all spellings of its name."""
 
-    id: str
-    name: str
-    status: str
-    output: str = ""
-    notes: str = ""
-    kind: str = ""
-    definition: Check | None = None
-    is_nodes: bool = False
-    """It belongs to the node, not to the service."""
-
-
-@attrs.frozen
-class Entry:
-    """An instance as a client sees it."""
-
-    service: Service
-    checks: tuple[Health, ...]
-    is_ours: bool
-    """Registered over HTTP, and not by a client of ZooKeeper's protocol."""
-    created: int
-    modified: int
-    server: str = ""
-    """The name of the node, if the instance is a server of this ensemble."""
-    machine: Service | None = None
-    """The node, if `catalog/register` has described it."""
-    datacenter: str = DATACENTER
-
-    @property
-    def node(self) -> str:
-        """The name of its node.  Without agents, a machine's address is its name."""
-        named = "" if self.service.has_agent else self.service.node
-        return self.server or named or self.service.address
-
-    @property
-    def status(self) -> str:
-        found = {check.status for check in self.checks}
-        return next((each for each in (CRITICAL, "warning") if each in found), PASSING)
-
-    @property
-    def shown_status(self) -> str:
-        """The status as Consul sums it up: maintenance is one of its own there."""
-        is_maintained = any(check.id.startswith(MAINTENANCE) for check in self.checks)
-        return "maintenance" if is_maintained else self.status
+    spellings: dict[str, None] = attrs.field(factory=dict)
+    entries: dict[str, Entry] = attrs.field(factory=dict)
+    """The instances, by the path of their znodes."""
+    ordered: list[Entry] | None = None
+    changed: int = 1
+    """The largest mzxid of its znodes and of its instances' nodes."""
+    dubbos: dict[str, None] = attrs.field(factory=dict)
+    """The paths of instances in Dubbo's form."""
 
 
 class Catalog:
-    """Reads services from the tree."""
-
     def __init__(self, base: str, datacenter: str = DATACENTER) -> None:
         self.base = base
         self.datacenter = datacenter
+        self.noted_zxid = 2**63
+        """All changes up to this zxid were noted.  The source of the events keeps it current."""
         self.latest = 1
-        """The largest index so far, from `note` and `load`.  It may be a little behind the tree."""
-        self._read: dict[str, tuple[int, Any]] = {}
-        """Path -> mzxid, and what the data say: parsing takes longer than all the rest."""
-        self._shown: dict[str, tuple[object, list[tuple[str, str, Entry]]]] = {}
-        """Service -> its entries, and what they were made from."""
-        self._entries: dict[str, Entry] = {}
-        """Path -> the last entry that was made from it.  While that is right, it is used again: to
-        free all entries of a service at each change takes long."""
-        self._forms: dict[str, str] = {}
-        """Service -> what `form_of` has found: each heartbeat asks for it."""
-        self._machines_at = 0
-        """Grows with each change of a machine, whose description is a part of entries."""
-        self._places: dict[_Scope, dict[str, tuple[str, str]]] = {}
-        """Id of a service or check that was registered over HTTP -> the service's name and key."""
-        self._spellings: dict[str, dict[str, None]] = {}
-        """Name of a service in lower case -> the names that its znodes have."""
+        """The largest zxid of a noted znode."""
+        self.notes = 0
+        """How often `note` was called."""
+        self.statuses = Counter[str]()
+        """The number of checks in each status."""
+        self.machines: dict[str, Node] = {}
+        """The nodes that have a record of their own, by name."""
+        self.at_node: dict[str, dict[str, Entry]] = {}
+        """The instances of each node, by the path of their znodes."""
+        self.failing: dict[str, Entry] = {}
+        """The instances with a check of their own that does not pass."""
+        self.failing_machines: dict[str, Node] = {}
+        self._groups: dict[str, _Group] = {}
+        """The services, by their names in lower case."""
+        self._node_spellings: dict[str, dict[str, None]] = {}
+        self._suffixes = Counter[str]()
+        """The last labels of the names that have dots."""
+        self._records: dict[str, tuple[int, Service | None]] = {}
+        """The mzxid and the content of each record.  Parsing takes longer than all the rest."""
+        self._noted: dict[str, Service] = {}
+        """The records as `note` has last seen them."""
+        self._record_of: dict[str, str] = {}
+        """The path of an instance -> the path of its record."""
+        self._places: dict[_Scope, dict[str, str]] = {}
+        """The id of a service or check -> the path of its record."""
+        self._holders: dict[tuple[str, str], dict[str, None]] = {}
+        """The kind and the id of an agent's service or check -> its records on all machines."""
 
     # --- changes
 
-    def note(self, tree: DataTree, path: str) -> str:
-        """A znode below `base` or RECORDS was created, changed or deleted.  Returns the service
-        whose answers that may change."""
-        known = self._read.pop(path, None)
-        self._entries.pop(path, None)
-        self._advance(tree, path)
-        self._spell(tree, path)
-        if not path.startswith(registration_paths.RECORDS + "/"):
-            name = path.removeprefix(self.base + "/").rpartition("/")[0]
-            self._shown.pop(name, None)
-            if self._forms.get(name) or _names_dubbo(tree, path):
-                self._forms.pop(name, None)
-            return name
-        name = registration_paths.service_of(path)
-        self._shown.pop(name, None)
-        self._machines_at += not name
-        if not registration_paths.is_record(path):
-            return name
-        if known is not None and known[1] is not None:
-            self._forget(known[1])
-        service = self.record(tree, path)
-        if service is not None:
-            for scope, id in _keys_of(service):
-                self._places.setdefault(scope, {})[id] = service.name, service.key
-        return name
-
-    def _advance(self, tree: DataTree, path: str) -> None:
-        """Have `latest` include a znode's last change, or its deletion."""
-        znode = tree.nodes.get(path)
-        changed = 0 if znode is None else zn.mzxid(znode)
-        self.latest = max(self.latest, changed, find_pzxid(tree, path))
-
-    def _spell(self, tree: DataTree, path: str) -> None:
-        """Note the name of a service whose znode has appeared, or is gone.  It has no data, unlike
-        those of instances."""
-        is_record = path.startswith(registration_paths.RECORDS + "/")
-        if is_record and path.count("/") != registration_paths.RECORDS.count("/") + 1:
-            return
-        name = (
-            registration_paths.service_of(path) if is_record else path.removeprefix(self.base + "/")
-        )
-        known = self._spellings.get(name.lower(), {})
-        if any(self._holds_instances(tree, each) for each in self._parents_of(name)):
-            self._spellings[name.lower()] = known | {name: None}
-        elif name in known:
-            del known[name]
-            if not known:
-                del self._spellings[name.lower()]
-
-    def _parents_of(self, name: str) -> tuple[str, str]:
-        """The znodes above the instances of a service, and above its registrations."""
-        return f"{self.base}/{name}", registration_paths.records_path(name)
-
-    def _holds_instances(self, tree: DataTree, path: str) -> bool:
-        return path in tree.nodes and (path in tree.children or not tree.data_of(path))
-
     def load(self, tree: DataTree) -> Steps[None]:
         """Note all that there is, and what has gone without a `note`."""
-        for path in [*self._read]:
+        known = [*self._records]
+        for name, group in self._groups.items():
+            known += [*group.entries, *group.dubbos]
+            known += [path for each in group.spellings or [name] for path in self._parents_of(each)]
+        for path in known:
             if path not in tree.nodes:
                 self.note(tree, path)
-            yield
-        for top in (self.base, registration_paths.RECORDS):
+                yield
+        for top in (RECORDS, self.base):
             self._advance(tree, top)
-        for path in tree.walk(self.base):
-            self._advance(tree, path)
-            self._spell(tree, path)
-            yield
-        for path in tree.walk(registration_paths.RECORDS):
-            self.note(tree, path)
-            yield
+            for path in tree.walk(top):
+                self.note(tree, path)
+                yield
 
-    def _forget(self, service: Service) -> None:
-        place = service.name, service.key
-        for scope, id in _keys_of(service):
-            places = self._places.get(scope, {})
-            if places.get(id) == place:
-                del places[id]
-                if not places:
-                    del self._places[scope]
+    def note(self, tree: DataTree, path: str) -> list[str]:
+        """A znode at or below `base` or RECORDS was created, changed or deleted.  Returns the names
+        of the services whose answers may have changed, in lower case."""
+        self.notes += 1
+        zxid = self._advance(tree, path)
+        if path.startswith(RECORDS + "/"):
+            name = registration_paths.service_of(path)
+            if registration_paths.is_of_service(path):
+                record = registration_paths.record_of(path)
+                if not name:
+                    return self._note_machine(tree, record, zxid)
+                self._note_record(tree, record)
+                self._place(tree, name, self._instance_of(name, record))
+        elif path.startswith(self.base + "/"):
+            below = path.removeprefix(self.base + "/")
+            self._spell(tree, below)
+            name = below.rpartition("/")[0]
+            if name:
+                self._place(tree, name, path)
+                self._note_form(tree, name, path)
+        else:
+            return []
+        group = self._spell(tree, name) if name else None
+        if group is not None and not path.endswith(registration_paths.records_path(name)):
+            group.changed = max(group.changed, _mzxid(tree, path))
+        return [name.lower()]
 
-    # --- registrations over HTTP
+    def _advance(self, tree: DataTree, path: str) -> int:
+        """Have `latest` include a znode's last change or its deletion, and return that zxid."""
+        zxid = _mzxid(tree, path) or find_pzxid(tree, path)
+        self.latest = max(self.latest, zxid, find_pzxid(tree, path))
+        return zxid
 
-    def find_at(self, tree: DataTree, node: str) -> list[Service]:
-        """A machine that `catalog/register` has described, and all services there."""
-        places_there = {
-            place: None
-            for where in (f"node {node}", f"address {node}")
-            for place in self._places.get((_SERVICE, where), {}).values()
-        }
-        found = [self.record(tree, registration_paths.record_path(*each)) for each in places_there]
-        return [each for each in found if each is not None]
+    def _group(self, name: str) -> _Group:
+        group = self._groups.get(name.lower())
+        if group is None:
+            group = self._groups[name.lower()] = _Group()
+            self._suffixes.update(_suffixes_of(name))
+        return group
 
-    def find_service(self, tree: DataTree, machines: Sequence[str], id: str) -> Service | None:
-        """The service that a program means by the id; `machines` are the names of its machine."""
-        return self._find(tree, _SERVICE, machines, id)
+    def _spell(self, tree: DataTree, name: str) -> _Group | None:
+        """Note whether a service has znodes in this spelling, and forget a service without any."""
+        if any(_holds_instances(tree, each) for each in self._parents_of(name)):
+            self._group(name).spellings[name] = None
+        elif (group := self._groups.get(name.lower())) is not None:
+            group.spellings.pop(name, None)
+            if not group.spellings and not group.entries:
+                del self._groups[name.lower()]
+                for suffix in _suffixes_of(name):
+                    _count_down(self._suffixes, suffix)
+        return self._groups.get(name.lower())
 
-    def find_check(self, tree: DataTree, machines: Sequence[str], id: str) -> Service | None:
-        """The service that has the check which a program means."""
-        return self._find(tree, _CHECK, machines, id)
+    def _parents_of(self, name: str) -> tuple[str, str]:
+        """The znodes above the instances of a service, and above its records."""
+        return f"{self.base}/{name}", registration_paths.records_path(name)
 
-    def _find(self, tree: DataTree, kind: str, machines: Sequence[str], id: str) -> Service | None:
-        """A machine may have several addresses: it registers from one, and names another as that of
-        the service.  What a release without owners has stored belongs to all."""
-        owners = [f"owner {each}" for each in machines]
-        addresses = [f"address {each}" for each in machines if not is_loopback(each)]  # all have it
-        for where in (*owners, *addresses, _ANYWHERE):
-            place = self._places.get((kind, where), {}).get(id)
-            if place is not None:
-                return self.record(tree, registration_paths.record_path(*place))
-        return None
+    def _instance_of(self, name: str, record: str) -> str:
+        return registration_paths.instance_path(self.base, name, unquote(paths.name(record)))
+
+    def _note_form(self, tree: DataTree, name: str, path: str) -> None:
+        data = tree.data_of(path) if path in tree.nodes else None
+        found = instances.decode(data, "") if data and DUBBO.encode() in data else None
+        if found is not None and found.form == DUBBO:
+            self._group(name).dubbos[path] = None
+        else:
+            self._group(name).dubbos.pop(path, None)
+
+    def _note_record(self, tree: DataTree, path: str) -> None:
+        before, after = self._noted.pop(path, None), self.record(tree, path)
+        if after is not None:
+            self._noted[path] = after
+        if before is after:
+            return
+        if before is not None:
+            self._record_of.pop(self._instance_of(before.name, path), None)
+            for scope, id in _keys_of(before):
+                if self._places.get(scope, {}).get(id) == path:
+                    _discard(self._places, scope, id)
+                _discard(self._holders, (scope[0], id), path)
+        if after is not None:
+            self._record_of[self._instance_of(after.name, path)] = path
+            for scope, id in _keys_of(after):
+                self._places.setdefault(scope, {})[id] = path
+                if after.has_agent and after.name:
+                    self._holders.setdefault((scope[0], id), {})[path] = None
+
+    def _note_machine(self, tree: DataTree, path: str, zxid: int) -> list[str]:
+        """The entries of a node show its description and its checks, so they change with it."""
+        self._note_record(tree, path)
+        name = unquote(paths.name(path)).removesuffix("/")
+        before, after = self.machines.pop(name, None), self.machine(tree, name)
+        self.failing_machines.pop(name, None)
+        _discard(self._node_spellings, name.lower(), name)
+        if before is not None:
+            self.statuses.subtract(each.status for each in before.checks if each is not ALIVE)
+        if after is not None:
+            self.machines[name] = after
+            self._node_spellings.setdefault(name.lower(), {})[name] = None
+            self.statuses.update(each.status for each in after.checks if each is not ALIVE)
+            if worst(after.checks) != PASSING:
+                self.failing_machines[name] = after
+        if before == after:
+            return []
+        changed = {}
+        for instance, entry in [*self.at_node.get(name, {}).items()]:
+            self._place(tree, entry.service.name, instance)
+            group = changed[entry.service.name.lower()] = self._group(entry.service.name)
+            group.changed = max(group.changed, zxid)
+        return [*changed]
+
+    def _place(self, tree: DataTree, name: str, path: str) -> None:
+        """Bring the entry of the instance at this path in line with the tree."""
+        group = self._group(name)
+        before = group.entries.get(path)
+        after = self._read_registered(tree, path) or self._read_foreign(tree, name, path, before)
+        if before == after:
+            return
+        group.ordered = None
+        if before is not None:
+            del group.entries[path]
+            _discard(self.at_node, before.node.name, path)
+            self.failing.pop(path, None)
+            self.statuses.subtract(check.status for check in before.checks)
+        if after is not None:
+            group.entries[path] = self.at_node.setdefault(after.node.name, {})[path] = after
+            self.statuses.update(check.status for check in after.checks)
+            if worst(after.checks) != PASSING:
+                self.failing[path] = after
+            if after.node.record is not None:
+                group.changed = max(group.changed, after.node.modified)
+
+    def _read_registered(self, tree: DataTree, instance: str) -> Entry | None:
+        path = self._record_of.get(instance, "")
+        service = self.record(tree, path) if path else None
+        if service is None:
+            return None
+        entry = self._make_entry(tree, service, health_of(tree, service), path)
+        machine = entry.node.record
+        # A critical check hides the znode, and so may the node.  Otherwise a client of ZooKeeper's
+        # protocol has deleted it, which deregisters the instance.
+        is_hidden = entry.status == CRITICAL or (machine and (machine.has_agent or machine.checks))
+        return entry if instance in tree.nodes or is_hidden else None
+
+    def _read_foreign(
+        self, tree: DataTree, name: str, path: str, before: Entry | None
+    ) -> Entry | None:
+        """The instance that a client of ZooKeeper's protocol has registered."""
+        if path not in tree.nodes:
+            return None
+        if before is not None and before.path == path and before.modified == _mzxid(tree, path):
+            return self._make_entry(tree, before.service, before.checks, path)
+        found = instances.decode(tree.data_of(path), paths.name(path))
+        return None if found is None else self._make_entry(tree, *service_of(name, found), path)
+
+    def _make_entry(
+        self, tree: DataTree, service: Service, checks: tuple[Health, ...], path: str
+    ) -> Entry:
+        znode, name = tree.nodes[path], service.node_name
+        created = zn.czxid(znode)
+        node = self.machines.get(name)
+        if node is None:
+            address = name if service.has_agent else service.address
+            node = Node(name, address, self.datacenter, created, created)
+        elif not _is_subject(tree, path, name):
+            node = attrs.evolve(node, checks=(ALIVE,))
+        return Entry(service, node, checks, created, zn.mzxid(znode), path)
+
+    # --- records, as the tree has them now
 
     def record(self, tree: DataTree, path: str) -> Service | None:
         """The registration at this path."""
-        found: Service | None = self._parse(
-            tree, path, lambda data, _: definitions.decode(data, path)
-        )
-        return found
-
-    def _parse(self, tree: DataTree, path: str, parse: Callable[[bytes | None, str], Any]) -> Any:
-        znode = tree.nodes.get(path)
-        if znode is None:
+        zxid = _mzxid(tree, path)
+        if not zxid:
+            self._records.pop(path, None)
             return None
-        known = self._read.get(path)
-        if known is None or known[0] != zn.mzxid(znode):
-            parsed = parse(tree.data_of(path), paths.name(path))
-            known = self._read[path] = zn.mzxid(znode), parsed
+        known = self._records.get(path)
+        if known is None or known[0] != zxid:
+            known = self._records[path] = zxid, definitions.decode(tree.data_of(path), path)
         return known[1]
+
+    def machine(self, tree: DataTree, name: str) -> Node | None:
+        """The node with this name, if it has a record of its own."""
+        path = registration_paths.machine_path(name)
+        found = self.record(tree, path)
+        if found is None:
+            return None
+        znode, checks = tree.nodes[path], health_of(tree, found)
+        created, modified = zn.czxid(znode), zn.mzxid(znode)
+        return Node(name, found.address, self.datacenter, created, modified, checks, found)
+
+    def is_node_critical(self, tree: DataTree, service: Service) -> bool:
+        """Whether a check of the service's node takes the service away."""
+        node = self.machine(tree, service.node_name)
+        if node is None or worst(node.checks) != CRITICAL:
+            return False
+        return _is_subject(tree, record_path(service.name, service.key), node.name)
+
+    def find_at(self, tree: DataTree, node: str) -> list[Service]:
+        """The record of a machine, and all services that it has registered or whose address it
+        has."""
+        scopes = [(_SERVICE, f"{where} {node}") for where in ("node", "owner", "address")]
+        records = {path: None for each in scopes for path in self._places.get(each, {}).values()}
+        return [found for path in records if (found := self.record(tree, path))]
+
+    def find_service(self, tree: DataTree, machines: Sequence[str], id: str) -> Service | None:
+        """The service of a machine with these names that has the id."""
+        return self._find(tree, _SERVICE, machines, id)
+
+    def find_check(self, tree: DataTree, machines: Sequence[str], id: str) -> Service | None:
+        """The service or the machine's own record that has the check."""
+        return self._find(tree, _CHECK, machines, id)
+
+    def find_on_node(self, tree: DataTree, node: str, id: str, *, is_check: bool) -> Service | None:
+        """The same for what `catalog/register` has put on a node."""
+        path = self._places.get((_CHECK if is_check else _SERVICE, f"node {node}"), {}).get(id)
+        return None if path is None else self.record(tree, path)
+
+    def _find(self, tree: DataTree, kind: str, machines: Sequence[str], id: str) -> Service | None:
+        """A machine may have several addresses: it registers from one, and names another as that of
+        the service.  What a release without owners has stored belongs to all machines."""
+        owners = [f"owner {each}" for each in machines]
+        for where in (*owners, *_addresses_of(machines), _OWNERLESS):
+            path = self._places.get((kind, where), {}).get(id)
+            if path is not None:
+                return self.record(tree, path)
+        return None
+
+    def find_holders(self, tree: DataTree, id: str, *, is_check: bool) -> Iterator[Service]:
+        """The services of all agents that have this id, or a check with it."""
+        for path in self._holders.get((_CHECK if is_check else _SERVICE, id), ()):
+            if (found := self.record(tree, path)) is not None:
+                yield found
+
+    def find_unique(self, tree: DataTree, id: str, *, is_check: bool) -> Service | None:
+        """The service that a client means on whichever machine it runs.
+
+        Programs that share a central agent choose unique ids, and come from changing addresses.
+        Programs with an agent each use the same id everywhere, and must not reach each other's
+        service.  So an id counts as unique unless it is the default or two machines have had it."""
+        holders = self.find_holders(tree, id, is_check=is_check)
+        found = next(holders, None)
+        if found is None or found.is_id_shared or found.id == found.name:
+            return None
+        return found if next(holders, None) is None else None
+
+    def form_of(self, name: str) -> str:
+        """The class of the payloads in a service: Dubbo's, if an instance has it."""
+        group = self._groups.get(name.lower())
+        return DUBBO if group is not None and group.dubbos else ""
 
     # --- answers
 
-    def names(self, tree: DataTree) -> Steps[list[str]]:
-        """All znodes that may be services, each in one spelling.  A service may lie below another
-        one: `shop/orders`."""
-        found: dict[str, None] = {}
-        for each in [*tree.children_of(registration_paths.RECORDS)]:
-            if (
-                f"{registration_paths.RECORDS}/{each}" in tree.children
-                and each != registration_paths.NODES
-            ):
-                found[unquote(each)] = None
-            yield
-        prefix = self.base + "/"
-        below = tree.children_of(self.base)  # a Listing may change during an iteration
-        top = below if isinstance(below, Listing) else [*below]
-        pending = yield from collect(prefix + each for each in top)
-        while pending:
-            path = pending.pop()
-            if path in tree.children:
-                found[path.removeprefix(prefix)] = None
-                pending += yield from collect(f"{path}/{each}" for each in [*tree.children[path]])
-            yield
-        spellings = {}
-        for each in (yield from sort([*found])):
-            spellings[each.lower()] = each
-            yield
-        found.clear()  # to free all of it at the end takes long
-        yield
-        names = [*spellings.values()]
-        yield
-        spellings.clear()
-        return (yield from sort(names))
+    @property
+    def index(self) -> int:
+        return min(self.latest, self.noted_zxid)
+
+    def index_of(self, tree: DataTree, name: str) -> int:
+        group = self._groups.get(name.lower())
+        found = 1 if group is None else group.changed
+        for spelling in (group and group.spellings) or (name,):
+            for parent in self._parents_of(spelling):
+                found = max(found, find_pzxid(tree, parent))
+        return min(found, self.noted_zxid)
+
+    def names(self) -> list[str]:
+        """The names of all services, in lower case and in order."""
+        return sorted(self._groups)
+
+    def instances(self, name: str) -> Sequence[Entry]:
+        """The instances of a service, ordered by node and id.  Later changes leave the list
+        alone."""
+        group = self._groups.get(name.lower())
+        if group is None:
+            return ()
+        if group.ordered is None:
+            group.ordered = sorted(group.entries.values(), key=_place_in_order)
+        return group.ordered
+
+    def spellings_of_node(self, name: str) -> Sequence[str]:
+        """The names of the machines that are called so in lower case, as DNS asks for them."""
+        return [*self._node_spellings.get(name, ())]
 
     def is_suffix(self, name: str) -> bool:
-        """Whether the name of a service ends with a dot and this."""
-        return any(each.endswith(f".{name}") for each in self._spellings)
-
-    def read(
-        self, tree: DataTree, name: str, who: tuple[Identity, ...] = ()
-    ) -> Steps[tuple[int, list[Entry]]]:
-        """The index of an answer about a service, and the instances that a client with these
-        identities may read, ordered by id."""
-        names = [*self._spellings.get(name.lower(), ())] or [name]
-        if len(names) == 1:
-            return (yield from self._read_one(tree, names[0], who))
-        index, found = 0, []
-        for each in sorted(names):
-            latest, entries = yield from self._read_one(tree, each, who)
-            index = max(index, latest)
-            found += entries
-        return index, found
-
-    def _read_one(
-        self, tree: DataTree, name: str, who: tuple[Identity, ...]
-    ) -> Steps[tuple[int, list[Entry]]]:
-        """The same for one spelling of the name."""
-        index = yield from self._find_index(tree, name)
-        state = index, self._machines_at
-        known = self._shown.get(name)
-        if known is None or known[0] != state:
-            found: list[tuple[str, str, Entry]] = []
-            for each in self._find_entries(tree, name):
-                if each is not None:
-                    insort(found, each, key=itemgetter(0))
-                yield
-            known = state, found
-            if found:
-                self._shown[name] = known
-        shown = {}
-        for node, path, entry in known[1]:
-            if path in tree.nodes and may_read(tree, path, who):  # a deleted znode has no ACL
-                shown[node] = entry
-            yield
-        return index, [*shown.values()]
-
-    def _reuse(self, path: str, entry: Entry) -> Entry:
-        """Equal machines may have their metadata in another order."""
-        last = self._entries.get(path)
-        if last is None or last != entry or last.machine is not entry.machine:
-            self._entries[path] = last = entry
-        return last
-
-    def entries(self, tree: DataTree, name: str, who: tuple[Identity, ...] = ()) -> list[Entry]:
-        """The instances alone, at once."""
-        return finish(self.read(tree, name, who))[1]
-
-    def _find_entries(self, tree: DataTree, name: str) -> Iterator[tuple[str, str, Entry] | None]:
-        """The name of each instance's znode, where it is described, and the instance; None only
-        ends a step.  What was registered over HTTP comes last, and counts."""
-        for node in [*tree.children_of(f"{self.base}/{name}")]:
-            path = f"{self.base}/{name}/{node}"
-            entry = yield from self._read_instance(tree, name, path)
-            yield None if entry is None else (node, path, entry)
-        above = registration_paths.records_path(name)
-        for each in [*tree.children_of(above)]:
-            path = f"{above}/{each}"
-            service = self.record(tree, path) if registration_paths.is_record(path) else None
-            if service is None:
-                continue
-            node = registration_paths.node_of(service.key)
-            entry = self._entry(tree, service, path)
-            # A client of ZooKeeper's protocol may have deleted the instance: it is deregistered.
-            if f"{self.base}/{name}/{node}" in tree.nodes or entry.status == CRITICAL:
-                yield node, path, self._reuse(path, entry)
-
-    def _read_instance(self, tree: DataTree, name: str, path: str) -> Steps[Entry | None]:
-        """The instance in a znode below `base`.  It is read once after each change."""
-        znode = tree.nodes.get(path)
-        if znode is None:
-            return None
-        zxid, last = zn.mzxid(znode), self._entries.get(path)
-        if last is not None and last.modified == zxid:
-            return last
-        read_at, found = self._read.get(path, (None, None))
-        if read_at != zxid:
-            found = yield from instances.decode_in_steps(tree.data_of(path), paths.name(path))
-        entry = None
-        if found is not None:
-            entry = yield from _of_zookeeper(name, found, znode, self.datacenter)
-        if path in tree.nodes:  # otherwise no `note` would remove them
-            self._read[path] = zxid, found
-            if entry is not None:
-                self._entries[path] = entry
-        return entry
-
-    def machines(self, tree: DataTree, who: tuple[Identity, ...] = ()) -> Steps[list[Entry]]:
-        """The machines that `catalog/register` has described."""
-        above = registration_paths.records_path("")
-        found = []
-        for path in [f"{above}/{each}" for each in tree.children_of(above)]:
-            service = self.record(tree, path)
-            if service is not None and may_read(tree, path, who):
-                found.append(self._entry(tree, service, path))
-            yield
-        return found
-
-    def _entry(self, tree: DataTree, service: Service, path: str) -> Entry:
-        znode = tree.nodes[path]
-        machine = None
-        if not service.has_agent:
-            machine = self.record(tree, registration_paths.record_path("", f"{service.node}/"))
-        return Entry(
-            service,
-            health_of(tree, service),
-            True,
-            zn.czxid(znode),
-            zn.mzxid(znode),
-            machine=machine,
-            datacenter=self.datacenter,
-        )
-
-    def form_of(self, tree: DataTree, name: str) -> str:
-        """The class of the payloads in a service: Dubbo's, if an instance has it."""
-        if name not in self._forms:
-            above = f"{self.base}/{name}"
-            nodes = tree.children_of(above)
-            is_dubbos = any(self._is_dubbos(tree, f"{above}/{node}") for node in nodes)
-            self._forms[name] = DUBBO if is_dubbos else ""
-        return self._forms[name]
-
-    def _is_dubbos(self, tree: DataTree, path: str) -> bool:
-        """Others are not parsed before a client asks for them, which is answered in steps."""
-        found = self._parse(tree, path, instances.decode) if _names_dubbo(tree, path) else None
-        return found is not None and found.form == DUBBO
-
-    def _find_index(self, tree: DataTree, name: str) -> Steps[int]:
-        """The index of an answer about one service.
-
-        Parents come last.  If a child is deleted before its turn, its parent says so: else the
-        index could go back."""
-        found = 1
-        for above in self._parents_of(name):
-            for each in [*tree.children_of(above)]:
-                znode = tree.nodes.get(f"{above}/{each}")
-                found = found if znode is None else max(found, zn.mzxid(znode))
-                yield
-            found = max(found, find_pzxid(tree, above))
-        return found
+        """Whether the name of a service ends with a dot and this name."""
+        return name in self._suffixes
 
 
-_ANYWHERE: Final = ""
+def _place_in_order(entry: Entry) -> tuple[str, str, str]:
+    return entry.node.name, entry.service.id, entry.path
+
+
+def _suffixes_of(name: str) -> list[str]:
+    """No name in DNS has more than 255 characters."""
+    name = name.lower()[-256:]
+    return [name[at + 1 :] for at, character in enumerate(name) if character == "."]
+
+
+def _count_down(counts: Counter[str], key: str) -> None:
+    counts[key] -= 1
+    if not counts[key]:
+        del counts[key]
+
+
+def _discard(groups: dict[_K, dict[str, _V]], group: _K, key: str) -> None:
+    """Remove a key from a group, and the group with its last key."""
+    found = groups.get(group)
+    if found is not None:
+        found.pop(key, None)
+        if not found:
+            del groups[group]
+
+
+def _addresses_of(machines: Sequence[str]) -> Iterator[str]:
+    """A loopback address names no machine: all have it."""
+    return (f"address {each}" for each in machines if not is_loopback(each))
 
 
 def _keys_of(service: Service) -> list[tuple[_Scope, str]]:
@@ -447,15 +440,28 @@ def _keys_of(service: Service) -> list[tuple[_Scope, str]]:
     if not service.has_agent:
         wheres = [f"node {service.node}"]
     else:
-        owner = f"owner {service.owner}" if service.owner else _ANYWHERE
+        owner = f"owner {service.owner}" if service.owner else _OWNERLESS
         wheres = [owner, f"address {service.address}"]
     ids = [(_SERVICE, service.id), *((_CHECK, check.id) for check in service.checks)]
     return [((kind, where), id) for kind, id in ids for where in wheres]
 
 
-def _names_dubbo(tree: DataTree, path: str) -> bool:
-    """Whether a znode may be an instance of Dubbo's; much quicker than to parse it."""
-    return path in tree.nodes and DUBBO.encode() in (tree.data_of(path) or b"")
+def _is_subject(tree: DataTree, path: str, node: str) -> bool:
+    """Whether the checks of a node count for the instance at this path.  Any client may describe a
+    node, and must not take away another user's service by a critical check."""
+    acl = tree.acls.get(path)
+    return acl is None or acl == tree.acls.get(registration_paths.machine_path(node))
+
+
+def _holds_instances(tree: DataTree, path: str) -> bool:
+    """The znode of a service has no data, unlike that of an instance."""
+    return path in tree.nodes and (path in tree.children or not tree.data_of(path))
+
+
+def _mzxid(tree: DataTree, path: str) -> int:
+    """0 if there is no such znode."""
+    znode = tree.nodes.get(path)
+    return 0 if znode is None else zn.mzxid(znode)
 
 
 def find_pzxid(tree: DataTree, path: str) -> int:
@@ -463,62 +469,3 @@ def find_pzxid(tree: DataTree, path: str) -> int:
     while (znode := tree.nodes.get(path)) is None:
         path = paths.parent(path)
     return zn.pzxid(znode)
-
-
-def may_read(tree: DataTree, path: str, identities: tuple[Identity, ...]) -> bool:
-    """Whether a client could list the znode and read it."""
-    acls = tree.acls.get(paths.parent(path)), tree.acls.get(path)
-    return all(acl is None or allowed(acl, Perm.READ, identities) for acl in acls)
-
-
-# --- health
-
-
-def health_of(tree: DataTree, service: Service) -> tuple[Health, ...]:
-    """The checks of a service that was registered over HTTP."""
-    shown = [_session_check("it was registered over HTTP: its own checks tell more")]
-    for check in service.checks:
-        status, output = check.status, check.output
-        if is_expired(tree, service, check):
-            before = f" (last output before timeout follows): {output}" if output else ""
-            status, output = CRITICAL, EXPIRED + before
-        shown.append(Health(check.id, check.name, status, output, check.notes, check.kind, check))
-    if service.maintenance is not None:
-        shown.append(_maintenance(service.id, service.maintenance or NO_REASON))
-    return tuple(shown)
-
-
-def is_expired(tree: DataTree, service: Service, check: Check) -> bool:
-    """Whether a check was not heard from in time since it last was not critical."""
-    if check.kind != TTL or check.status == CRITICAL:
-        return False
-    return registration_paths.lease_path(service.name, service.key, check.id) not in tree.nodes
-
-
-def _session_check(output: str) -> Health:
-    return Health(SESSION, "Serf Health Status", PASSING, output, is_nodes=True)
-
-
-def _maintenance(id: str, reason: str) -> Health:
-    return Health(MAINTENANCE + id, MAINTENANCE_NAME, CRITICAL, "", reason, "maintenance")
-
-
-def _of_zookeeper(name: str, found: Instance, znode: bytes, datacenter: str) -> Steps[Entry]:
-    """An instance that a client of ZooKeeper's protocol registered."""
-    weight = found.metadata.get("weight", "")
-    passing = int(weight) if weight.isascii() and weight.isdigit() and len(weight) < 10 else 1
-    service = Service(
-        name,
-        found.id,
-        found.address,
-        found.port,
-        (yield from found.find_tags()),
-        found.meta,
-        weights={"Passing": passing, "Warning": 1},
-    )
-    checks = [_session_check("the session that registered it is alive")]
-    if not found.is_in_service:
-        checks.append(_maintenance(found.id, "its znode says that it is out of service"))
-    return Entry(
-        service, tuple(checks), False, zn.czxid(znode), zn.mzxid(znode), datacenter=datacenter
-    )

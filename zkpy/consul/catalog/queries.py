@@ -1,263 +1,238 @@
-"""Answers Consul's read requests from the catalog.
+"""Answers to the requests that read the catalog.
 
-In: a query and a view.  Out: what to send as JSON, with its index.  `Route.topic` says which
-changes can give a query a new answer, so that a long poll sleeps through all others.  Answers about
-services may be long, and are made in steps.
+Each public function is the handler of a route `catalog.NAME` in `zkpy.consul.routes`.  It gets the
+query, what the client may see, and the name behind the route's path.  It reads its index before the
+instances, because the catalog may change between two steps.
 """
 
+import hashlib
 import re
-from bisect import insort
-from collections.abc import Callable, Iterable, Mapping
-from typing import Any, Final, TypeVar
-from urllib.parse import parse_qsl, unquote
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator
+from http import HTTPStatus
+from typing import Any, Final
 
 import attrs
 
 from zkpy.base.hosts import join_address
-from zkpy.consul import consul_json
-from zkpy.consul.catalog.definitions import CRITICAL, PASSING, STATUSES, WARNING, Service
-from zkpy.consul.catalog.model import DATACENTER, SESSION, Catalog, Entry, Health
-from zkpy.consul.durations import parse_ms
-from zkpy.consul.errors import Refusal, bad_request
-from zkpy.consul.filters import compile_filter
-from zkpy.consul.steps import Steps, add_keys, collect, encode, finish, in_parts, sort, use_up
-from zkpy.state.acl import Identity
-from zkpy.state.tree import DataTree
+from zkpy.base.steps import Steps
+from zkpy.base.web import Response
+from zkpy.consul import answers
+from zkpy.consul.answers import Answer, encode, join, member
+from zkpy.consul.catalog import consul_json
+from zkpy.consul.catalog.definitions import CRITICAL, PASSING, WARNING
+from zkpy.consul.catalog.entries import ALIVE, MAINTENANCE, Entry, Health, Node
+from zkpy.consul.catalog.view import View
+from zkpy.consul.errors import Refusal
+from zkpy.consul.filters import Test, filter_of
+from zkpy.consul.query import Query
 
-_T = TypeVar("_T")
-WAIT_MS: Final = 300_000
-WAIT_MAX_MS: Final = 600_000
-"""How long a blocking query waits, and how long it may ask for, as in Consul."""
-SERVERS: Final = "consul"
-"""The service under which Consul lists its own servers."""
-EVERYTHING: Final = ""
-"""The topic of answers about all services."""
-PARAMETERS_MAX: Final = 200
-NOT_PASSING: Final = {PASSING: 200, WARNING: 429, CRITICAL: 503}
-
-
-@attrs.frozen
-class Server:
-    """A member of the ensemble."""
-
-    name: str
-    host: str
-    port: int
-
-    @property
-    def address(self) -> str:
-        return join_address(self.host, self.port)
+Handler = Callable[[Query, View, str], Steps[Answer]]
+_Show = Callable[[Entry], dict[str, Any]]
+_Check = tuple[Node, Entry | None, Health]
+"""A check of a node, or of an instance on that node."""
+_HTTP_STATUS: Final = {PASSING: 200, WARNING: 429, CRITICAL: 503, MAINTENANCE: 503}
+"""What load balancers get for a status, from the best to the worst."""
+_LABEL: Final = "__meta_consul_"
+_NOT_IN_LABELS: Final = re.compile("[^a-zA-Z0-9]")
 
 
-@attrs.frozen
-class Servers:
-    version: str
-    me: Server
-    servers: tuple[Server, ...]
-    leader: str = ""
-    """Its address; "" without a leader."""
-    datacenter: str = DATACENTER
-    others: tuple[str, ...] = ()
-    """The names of other data centres."""
+# --- one service
 
 
-@attrs.frozen
-class View:
-    """What a request may see."""
-
-    catalog: Catalog
-    tree: DataTree
-    identities: tuple[Identity, ...]
-    ensemble: Servers
-    machines: tuple[str, ...] = ()
-    """The names of the client's machine, for requests to the agent there."""
-
-    def read(self, name: str) -> Steps[tuple[int, list[Entry]]]:
-        """The index of an answer about a service, and its instances."""
-        index, found = yield from self.catalog.read(self.tree, name, self.identities)
-        if name.lower() == SERVERS:
-            found = [*self.servers(), *found]
-        return index, found
-
-    def servers(self) -> list[Entry]:
-        """The members of this ensemble."""
-        return [_server_entry(each, self.ensemble.datacenter) for each in self.ensemble.servers]
-
-    def entries(self, name: str) -> list[Entry]:
-        """The instances alone, at once."""
-        return finish(self.read(name))[1]
-
-    def everything(self) -> Steps[list[Entry]]:
-        names = yield from self.catalog.names(self.tree)
-        if SERVERS not in names:
-            insort(names, SERVERS)
-        found = []
-        for name in names:
-            _, entries = yield from self.read(name)
-            found += entries
-        return found
+def instances(query: Query, view: View, name: str) -> Steps[Answer]:
+    index = view.catalog.index_of(view.tree, name)
+    found = _select(query, view, name)
+    return (yield from _list(query, view, _encode(query, found, consul_json.show_instance), index))
 
 
-def _server_entry(server: Server, datacenter: str) -> Entry:
-    service = Service(SERVERS, SERVERS, server.host, server.port)
-    check = Health(
-        SESSION, "Serf Health Status", PASSING, "a member of this ensemble", is_nodes=True
+def health(query: Query, view: View, name: str) -> Steps[Answer]:
+    index = view.catalog.index_of(view.tree, name)
+    found = _select(query, view, name)
+    if query.flag("passing"):
+        found = [each for each in found if each.status == PASSING]
+    return (yield from _list(query, view, _encode(query, found, consul_json.show_health), index))
+
+
+def checks_of_service(query: Query, view: View, name: str) -> Steps[Answer]:
+    index = view.catalog.index_of(view.tree, name)
+    checks = _own_checks(_select(query, view, name))
+    return (yield from _list(query, view, _encode_checks(query, checks), index))
+
+
+def mesh_instances(query: Query, view: View, name: str) -> Steps[Answer]:
+    """There is no service mesh, so no instance is a part of it."""
+    filter_of(query)
+    return (yield from _list(query, view, (), view.catalog.index_of(view.tree, name)))
+
+
+ABOUT_ONE_SERVICE: Final = (instances, health, checks_of_service, mesh_instances)
+"""Handlers whose blocking queries sleep through the changes of other services."""
+
+
+def _select(query: Query, view: View, name: str) -> list[Entry]:
+    """The instances of a service with the wanted tags, on the wanted nodes."""
+    found = view.instances(name)
+    if tags := {tag.lower() for tag in query.parameters.get("tag", ()) if tag}:
+        found = [each for each in found if tags <= {tag.lower() for tag in each.service.tags}]
+    if (is_wanted := _node_test(query)) is not None:
+        found = [each for each in found if is_wanted(each.node)]
+    if nearest := _nearest(query, view):
+        found.sort(key=lambda each: each.node.name != nearest)
+    return found
+
+
+def _node_test(query: Query) -> Callable[[Node], bool] | None:
+    """What `node-meta` and `peer` ask of a node.  No node belongs to a peer of this cluster."""
+    if query.first("peer"):
+        return lambda node: False
+    pairs = [each.partition(":") for each in query.parameters.get("node-meta", ())]
+    if not pairs:
+        return None
+    return lambda node: all(node.meta.get(key) == value for key, _, value in pairs)
+
+
+def _nearest(query: Query, view: View) -> str:
+    """The node that `near` puts first.  Without gossip, no other distances are known."""
+    name = query.first("near")
+    return view.machines[0] if name in ("_agent", "_ip") else name
+
+
+# --- all services
+
+
+def services(query: Query, view: View, rest: str) -> Steps[Answer]:
+    index, test, is_wanted = view.catalog.index, filter_of(query), _node_test(query)
+
+    def show(entries: list[Entry]) -> bytes | None:
+        if is_wanted is not None:
+            entries = [each for each in entries if is_wanted(each.node)]
+        if test is not None:
+            entries = [each for each in entries if test(consul_json.show_instance(each))]
+        if not entries:
+            return None
+        if len(entries) > 1:
+            return _encode_tags(entries)
+        if _encode_tags not in entries[0].encoded:  # most services of a large catalog
+            entries[0].encoded[_encode_tags] = _encode_tags(entries)
+        return entries[0].encoded[_encode_tags]
+
+    return (yield from _list(query, view, map(show, view.services()), index, b"{", b"}"))
+
+
+def _encode_tags(entries: list[Entry]) -> bytes:
+    return member(entries[0].service.name, encode(_tags_of(entries)))
+
+
+def _tags_of(entries: list[Entry]) -> list[str]:
+    return sorted({tag for each in entries for tag in each.service.tags})
+
+
+def summaries(query: Query, view: View, rest: str) -> Steps[Answer]:
+    """The list of services in Consul's web page."""
+    index, test = view.catalog.index, filter_of(query)
+
+    def show(entries: list[Entry]) -> bytes | None:
+        if test is not None:
+            entries = [each for each in entries if test(consul_json.show_health(each))]
+        if not entries:
+            return None
+        nodes = {each.node.name: each.node for each in entries}
+        owners: list[Node | Entry] = [*nodes.values(), *entries]
+        counts = Counter(check.status for each in owners for check in each.checks)
+        shown = {
+            "Name": entries[0].service.name,
+            "Datacenter": view.ensemble.datacenter,
+            "Tags": _tags_of(entries),
+            "Nodes": [*nodes],
+            "InstanceCount": len(entries),
+            **{f"Checks{each.title()}": counts[each] for each in (PASSING, WARNING, CRITICAL)},
+        }
+        return encode(shown)
+
+    return (yield from _list(query, view, map(show, view.services()), index))
+
+
+def targets(query: Query, view: View, rest: str) -> Steps[Answer]:
+    """The answer for `http_sd_configs` of Prometheus: each instance that has a port, with the
+    labels of `consul_sd_configs`.  `service` and `tag` narrow the list.
+
+    Critical instances are there, too.  Otherwise Prometheus would forget a target at the moment
+    when it fails, and never report `up == 0`."""
+    wanted = {each.lower() for each in query.parameters.get("service", ())}
+    found = (
+        entry
+        for name in (sorted(wanted) or view.catalog.names())
+        for entry in _select(query, view, name)
+        if entry.service.port and entry.path
     )
-    return Entry(service, (check,), False, 1, 1, server.name, datacenter=datacenter)
+    return (yield from _list(query, view, _encode(query, found, _show_target), 0))
 
 
-@attrs.frozen
-class Query:
-    path: str
-    """Below /v1/, decoded."""
-    parameters: Mapping[str, tuple[str, ...]]
-    index: int = 0
-    """The client has seen the answer with this index; 0: answer at once."""
-    wait_ms: int = WAIT_MS
-    is_stale: bool = False
-    is_consistent: bool = False
-
-    def first(self, name: str) -> str:
-        return self.parameters.get(name, ("",))[0]
-
-    def flag(self, name: str) -> bool:
-        """A parameter without a value is on."""
-        if name not in self.parameters:
-            return False
-        value = self.first(name)
-        if value in ("", "1", "t", "T", "true", "True", "TRUE"):
-            return True
-        if value in ("0", "f", "F", "false", "False", "FALSE"):
-            return False
-        raise bad_request(f"Invalid value for ?{name}")
-
-
-@attrs.frozen
-class Answer:
-    content: Any
-    """For JSON; a list of bytes when that is written."""
-    index: int = 0
-    """0 if the answer cannot be waited for."""
-    status: int = 200
+def _show_target(entry: Entry) -> dict[str, Any]:
+    service, node = entry.service, consul_json.show_node(entry.node)
+    labels = {
+        "address": node["Address"],
+        "dc": node["Datacenter"],
+        "health": entry.shown_status,
+        "node": node["Node"],
+        "service": service.name,
+        "service_address": service.address,
+        "service_id": service.id,
+        "service_port": str(service.port),
+        "tags": f",{','.join(service.tags)},",
+    }
+    for prefix, values in (
+        ("metadata_", node["Meta"]),
+        ("service_metadata_", service.meta),
+        ("tagged_address_", node["TaggedAddresses"]),
+    ):
+        labels |= {prefix + _NOT_IN_LABELS.sub("_", key): each for key, each in values.items()}
+    return {
+        "targets": [join_address(service.address, service.port)],
+        "labels": {_LABEL + name: value for name, value in labels.items()},
+    }
 
 
-def parse_query(target: str) -> Query:
-    """A request's target, `/v1/...?...`.  Raises Refusal."""
-    path, _, text = target.partition("?")
-    try:
-        pairs = parse_qsl(text, keep_blank_values=True, max_num_fields=PARAMETERS_MAX)
-    except ValueError:
-        raise bad_request(f"a request may have {PARAMETERS_MAX} parameters") from None
-    found: dict[str, tuple[str, ...]] = {}
-    for name, value in pairs:
-        found[name] = (*found.get(name, ()), value)
-    query = Query(unquote(path).removeprefix("/v1/"), found)
-    return attrs.evolve(
-        query,
-        index=parse_whole(query.first("index"), "Invalid index"),
-        wait_ms=_parse_wait(query.first("wait")),
-        is_stale="stale" in found,
-        is_consistent="consistent" in found,
-    )
+# --- nodes
 
 
-def parse_whole(text: str, refusal: str) -> int:
-    """A number of 64 bits; 0 for an empty text.  Raises Refusal."""
-    if text and not (text.isascii() and text.isdigit() and len(text) <= 20 and int(text) < 2**64):
-        raise bad_request(refusal)
-    return int(text or 0)
+def nodes(query: Query, view: View, rest: str) -> Steps[Answer]:
+    index, test = view.catalog.index, filter_of(query)
+    found = _select_nodes(query, view, view.node_names())
+    shown = (_if_wanted(consul_json.show_node(each), test) if each else None for each in found)
+    return (yield from _list(query, view, shown, index))
 
 
-def _parse_wait(text: str) -> int:
-    try:
-        return min(parse_ms(text), WAIT_MAX_MS) or WAIT_MS
-    except ValueError:
-        raise bad_request("Invalid wait time") from None
+def _select_nodes(query: Query, view: View, names: list[str]) -> Iterator[Node | None]:
+    is_wanted, nearest = _node_test(query), _nearest(query, view)
+    for name in sorted(names, key=lambda each: (each != nearest, each)):
+        found = view.node(name)
+        yield found if found is None or is_wanted is None or is_wanted(found) else None
 
 
-def check_query(query: Query) -> None:
-    """Refuse what would have to be ignored.  Raises Refusal."""
-    if query.is_stale and query.is_consistent:
-        raise bad_request("Cannot specify ?stale with ?consistent, conflicting semantics.")
-    for name in ("ns", "partition", "sg"):
-        if query.first(name) not in ("", "default"):
-            raise bad_request(f'Invalid query parameter: "{name}": there is one namespace here')
+def node(query: Query, view: View, name: str) -> Steps[Answer]:
+    index, found = view.catalog.index, view.node(name)
+    if found is None:
+        return (yield from _show(query, view, [b"null"], index))
+    keyed = _by_id(view.at_node(name))
+    shown = zip(keyed, _encode(query, keyed.values(), consul_json.show_service), strict=True)
+    members = (each and member(id, each) for id, each in shown)
+    start = b'{"Node":%b,"Services":{' % encode(consul_json.show_node(found))
+    return (yield from _list(query, view, members, index, start, b"}}"))
 
 
-# --- catalog
+def node_services(query: Query, view: View, name: str) -> Steps[Answer]:
+    index, found = view.catalog.index, view.node(name)
+    if found is None:
+        return (yield from _show(query, view, [b'{"Node":null,"Services":null}'], index))
+    shown = _encode(query, view.at_node(name), consul_json.show_service)
+    start = b'{"Node":%b,"Services":[' % encode(consul_json.show_node(found))
+    return (yield from _list(query, view, shown, index, start, b"]}"))
 
 
-def _datacenters(query: Query, view: View, rest: str) -> Answer:
-    return Answer([view.ensemble.datacenter, *view.ensemble.others])
-
-
-def _services(query: Query, view: View, rest: str) -> Steps[Answer]:
-    index, test = view.catalog.latest, _filter(query)
-    tags: dict[str, Any] = {}
-    for entry in use_up((yield from view.everything())):
-        if test is None or test(consul_json.show_instance(entry)):
-            yield from add_keys(tags.setdefault(entry.service.name, {}), entry.service.tags)
-        yield
-    for name, found in tags.items():
-        tags[name] = yield from sort([*found])
-        yield
-    return Answer(tags, index)
-
-
-def _instances(query: Query, view: View, name: str) -> Steps[Answer]:
-    index, entries = yield from view.read(name)
-    shown = yield from _show(query, entries, consul_json.show_instance, _has_tags(query))
-    return Answer(shown, index)
-
-
-def _nodes(query: Query, view: View, rest: str) -> Steps[Answer]:
-    index, nodes = view.catalog.latest, (yield from _by_node(view))
-    firsts = (entries[0] for entries in nodes.values())
-    return Answer((yield from _show(query, firsts, consul_json.show_node)), index)
-
-
-def _node(query: Query, view: View, name: str) -> Steps[Answer]:
-    index, nodes = view.catalog.latest, (yield from _by_node(view))
-    entries = nodes.get(name)
-    if entries is None:
-        return Answer(None, index)
-    test = _filter(query)
-    services = _keyed(each for each in entries if each.service.name and not each.server)
-    kept = {}
-    for id, entry in services.items():
-        shown = consul_json.show_service(entry)
-        if test is None or test(shown):
-            kept[id] = shown
-        yield
-    return Answer({"Node": consul_json.show_node(entries[0]), "Services": kept}, index)
-
-
-def _nothing(query: Query, view: View, name: str) -> Steps[Answer]:
-    """There is no mesh, so no instance is a part of it."""
-    _filter(query)
-    index, _ = yield from view.read(name)
-    return Answer([], index)
-
-
-def _by_node(view: View) -> Steps[dict[str, list[Entry]]]:
-    """Node -> its instances; the servers first."""
-    machines = yield from view.catalog.machines(view.tree, view.identities)
-    nodes = {each.node: [each] for each in view.servers()}
-    others: list[str] = []
-    for entry in (*machines, *(yield from view.everything())):
-        if not entry.server:
-            if entry.node not in nodes:
-                insort(others, entry.node)
-            nodes.setdefault(entry.node, []).append(entry)
-        yield
-    for node in others:
-        nodes[node] = nodes.pop(node)  # to the end
-        yield
-    return nodes
-
-
-def _keyed(entries: Iterable[Entry]) -> dict[str, Entry]:
-    """Id -> instance.  Ids of ZooKeeper's clients are unique in their service alone."""
+def _by_id(entries: Iterable[Entry]) -> dict[str, Entry]:
+    """The ids of ZooKeeper's clients are unique only within their service."""
     found: dict[str, Entry] = {}
     for entry in entries:
         service = entry.service
@@ -265,370 +240,158 @@ def _keyed(entries: Iterable[Entry]) -> dict[str, Entry]:
     return found
 
 
-# --- health
+# --- checks
 
 
-def _health(query: Query, view: View, name: str) -> Steps[Answer]:
-    index, entries = yield from view.read(name)
-    has_tags, wants_passing = _has_tags(query), query.flag("passing")
-
-    def is_wanted(entry: Entry) -> bool:
-        return has_tags(entry) and (entry.status == PASSING or not wants_passing)
-
-    return Answer((yield from _show(query, entries, consul_json.show_health, is_wanted)), index)
+def checks_of_node(query: Query, view: View, name: str) -> Steps[Answer]:
+    index, found = view.catalog.index, view.node(name)
+    checks = [] if found is None else _checks_at(found, view.at_node(name))
+    return (yield from _list(query, view, _encode_checks(query, checks), index))
 
 
-def _checks(query: Query, view: View, name: str) -> Steps[Answer]:
-    index, entries = yield from view.read(name)
-    return Answer((yield from _show_checks(query, _own_checks(entries))), index)
+def checks_in_state(query: Query, view: View, state: str) -> Steps[Answer]:
+    index, catalog = view.catalog.index, view.catalog
+    names: list[str] = []
+    at_node: Callable[[str], list[Entry]] = view.at_node
+    if state in ("any", PASSING):
+        names = view.node_names()
+    elif state in (WARNING, CRITICAL):
+        failing: dict[str, list[Entry]] = {name: [] for name in catalog.failing_machines}
+        for entry in catalog.failing.values():
+            if view.may_read(entry.path):
+                failing.setdefault(entry.node.name, []).append(entry)
+        names, at_node = [*failing], failing.__getitem__
+    checks = (
+        check if state in ("any", check[2].status) else None
+        for found in _select_nodes(query, view, names)
+        if found is not None
+        for check in _checks_at(found, at_node(found.name))
+    )
+    return (yield from _list(query, view, _encode_checks(query, checks), index))
 
 
-def _own_checks(entries: Iterable[Entry]) -> Iterable[tuple[Entry, Health]]:
-    return ((entry, check) for entry in entries for check in entry.checks if not check.is_nodes)
+def _checks_at(node: Node, entries: Iterable[Entry]) -> list[_Check]:
+    """The checks of a node and of its instances, ordered by id."""
+    checks = [*((node, None, each) for each in node.checks), *_own_checks(entries)]
+    return sorted(checks, key=lambda each: each[2].id)
 
 
-def _state(query: Query, view: View, state: str) -> Steps[Answer]:
-    index, nodes = view.catalog.latest, (yield from _by_node(view))
-    wanted = STATUSES if state == "any" else (state,)
-    checks = use_up((yield from _checks_of(nodes, lambda check: check.status in wanted)))
-    return Answer((yield from _show_checks(query, checks)), index)
+def _own_checks(entries: Iterable[Entry]) -> Iterator[_Check]:
+    return ((entry.node, entry, check) for entry in entries for check in entry.checks)
 
 
-def _health_of_node(query: Query, view: View, name: str) -> Steps[Answer]:
-    index, nodes = view.catalog.latest, (yield from _by_node(view))
-    found = {name: nodes[name]} if name in nodes else {}
-    checks = use_up((yield from _checks_of(found)))
-    return Answer((yield from _show_checks(query, checks)), index)
+# --- the agent of the client's machine
 
 
-def _checks_of(
-    nodes: Mapping[str, list[Entry]], is_wanted: Callable[[Health], bool] = lambda _: True
-) -> Steps[list[tuple[Entry, Health]]]:
-    """Each wanted check of a node once.  This uses up the lists."""
-    found = []
-    for entries in nodes.values():
-        for number, entry in enumerate(use_up(entries)):
-            own = [check for check in entry.checks if not check.is_nodes or number == 0]
-            found += [(entry, check) for check in own if is_wanted(check)]
-            yield
-    return found
+def agents_services(query: Query, view: View, rest: str) -> Steps[Answer]:
+    found = view.registered()
+    shown = zip(found, _encode(query, found, consul_json.show_agents_service), strict=True)
+    members = (each and member(entry.service.id, each) for entry, each in shown)
+    return (yield from _list(query, view, members, 0, b"{", b"}"))
 
 
-def _summaries(query: Query, view: View, rest: str) -> Steps[Answer]:
-    """Each service with the number of its instances and checks, as Consul's own UI reads them."""
-    index, test = view.catalog.latest, _filter(query)
-    found: dict[str, dict[str, Any]] = {}
-    for entry in use_up((yield from view.everything())):
-        if test is None or test(consul_json.show_health(entry)):
-            name = entry.service.name
-            if name not in found:
-                checks = {f"Checks{status.title()}": 0 for status in STATUSES}
-                found[name] = {"Name": name, "Tags": {}, "InstanceCount": 0, **checks}
-            summary = found[name]
-            summary["InstanceCount"] += 1
-            summary["Tags"] |= dict.fromkeys(entry.service.tags)
-            for check in entry.checks:
-                summary[f"Checks{check.status.title()}"] += 1
-        yield
-    return Answer([{**each, "Tags": [*each["Tags"]]} for each in found.values()], index)
+def agents_checks(query: Query, view: View, rest: str) -> Steps[Answer]:
+    own = view.node(view.machines[0])
+    assert own is not None
+    checks = [each for each in _checks_at(own, view.registered()) if each[2] is not ALIVE]
+    shown = zip(checks, _encode_checks(query, checks), strict=True)
+    members = (each and member(check[2].id, each) for check, each in shown)
+    return (yield from _list(query, view, members, 0, b"{", b"}"))
 
 
-# --- agent
-
-
-def _registered(view: View, service: str = "") -> Steps[list[Entry]]:
-    """The instances that the client's machine has registered, of one service or of all: what the
-    agent there would list."""
-    if service:
-        _, found = yield from view.read(service)
-    else:
-        found = yield from view.everything()
-    own = (each if each.is_ours and each.service.is_on(view.machines) else None for each in found)
-    return (yield from collect(own))
-
-
-def _with_id(view: View, id: str) -> Steps[list[Entry]]:
-    known = view.catalog.find_service(view.tree, view.machines, id)
-    found = yield from _registered(view, known.name if known is not None else "")
-    return [each for each in found if each.service.id == id]
-
-
-def _agents_services(query: Query, view: View, rest: str) -> Steps[Answer]:
-    found = yield from _registered(view)
-    shown = yield from _show(query, found, consul_json.show_agents_service)
-    return Answer({each["ID"]: each for each in shown})
-
-
-def _agents_service(query: Query, view: View, id: str) -> Steps[Answer]:
-    found = yield from _with_id(view, id)
-    if not found:
+def agents_service(query: Query, view: View, id: str) -> Steps[Answer]:
+    """A blocking query names the hash of the answer that it has seen, and no index."""
+    entry = _find_registered(view, id)
+    if entry is None:
         raise Refusal(404, f"unknown service ID: {id}")
-    return Answer(consul_json.show_agents_service(found[0]))
+    shown = consul_json.show_agents_service(entry)
+    digest = hashlib.blake2b(encode(shown), digest_size=8).hexdigest()
+    answer = yield from _show(query, view, [encode(shown | {"ContentHash": digest})], 0)
+    headers = (("X-Consul-ContentHash", digest),)
+    return Answer(attrs.evolve(answer.response, headers=headers), content_hash=digest)
 
 
-def _agents_checks(query: Query, view: View, rest: str) -> Steps[Answer]:
-    registered = yield from _registered(view)
-    shown = yield from _show_checks(query, _own_checks(registered))
-    return Answer({each["CheckID"]: each for each in shown})
+def _find_registered(view: View, id: str) -> Entry | None:
+    catalog, tree = view.catalog, view.tree
+    known = catalog.find_service(tree, view.machines, id)
+    known = known or catalog.find_unique(tree, id, is_check=False)
+    if known is None:
+        return None
+    found = view.at_node(known.node_name)
+    return next((each for each in found if each.is_ours and each.service.key == known.key), None)
 
 
-def _agents_health(query: Query, view: View, rest: str) -> Steps[Answer]:
-    """The status as an HTTP status, for load balancers."""
-    by, _, wanted = rest.partition("/")
-    if by not in ("id", "name") or not wanted:
-        raise Refusal(404, "ask for /v1/agent/health/service/id/ID or .../name/NAME")
-    found = yield from (_with_id if by == "id" else _registered)(view, wanted)
+def agents_health_by_id(query: Query, view: View, id: str) -> Steps[Answer]:
+    entry = _find_registered(view, id)
+    if entry is None:
+        nothing = {"AggregatedStatus": CRITICAL, "Service": None, "Checks": None}
+        return (yield from _show_status(query, nothing, "", f"ServiceId {id} not found"))
+    return (yield from _show_status(query, _show_agents_health(entry), entry.shown_status))
+
+
+def agents_health_by_name(query: Query, view: View, name: str) -> Steps[Answer]:
+    found = [each for each in view.registered() if each.service.name.lower() == name.lower()]
     if not found:
-        return Answer({"AggregatedStatus": CRITICAL} if by == "id" else [], status=404)
-    statuses = yield from collect(each.status for each in found)
-    worst = max(set(statuses), key=(PASSING, WARNING, CRITICAL).index)
-    shown = yield from collect(
-        {
-            "AggregatedStatus": each.shown_status,
-            "Service": consul_json.show_agents_service(each),
-            "Checks": [consul_json.show_check(each, check) for check in each.checks],
-        }
-        for each in found
-    )
-    return Answer(shown[0] if by == "id" else shown, status=NOT_PASSING[worst])
+        return (yield from _show_status(query, [], "", f"ServiceName {name} Not Found"))
+    status = max((each.shown_status for each in found), key=[*_HTTP_STATUS].index)
+    return (yield from _show_status(query, [*map(_show_agents_health, found)], status))
 
 
-def _self(query: Query, view: View, rest: str) -> Answer:
-    ensemble = view.ensemble
-    is_leader = ensemble.leader == ensemble.me.address
-    return Answer(
-        {
-            "Config": {
-                "Datacenter": ensemble.datacenter,
-                "PrimaryDatacenter": ensemble.datacenter,
-                "NodeName": ensemble.me.name,
-                "NodeID": "",
-                "Revision": "",
-                "Server": True,
-                "Version": VERSION,
-                "BuildDate": "1970-01-01T00:00:00Z",
-            },
-            "DebugConfig": {},
-            "Coord": None,
-            "Member": _member(ensemble.me, ensemble),
-            "Meta": {"zkpy": ensemble.version},
-            "Stats": {
-                "consul": {
-                    "leader": str(is_leader).lower(),
-                    "leader_addr": ensemble.leader,
-                    "server": "true",
-                }
-            },
-            "xDS": {"Ports": {"Plaintext": -1, "TLS": -1}},
-        }
-    )
-
-
-VERSION: Final = "1.20.0"
-"""The version of Consul whose API this is: clients compare it before they use a feature."""
-
-
-def _member(server: Server, ensemble: Servers) -> dict[str, Any]:
-    about = {"dc": ensemble.datacenter, "role": "consul", "build": VERSION}
+def _show_agents_health(entry: Entry) -> dict[str, Any]:
+    checks = [each for each in _checks_at(entry.node, [entry]) if each[2] is not ALIVE]
     return {
-        "Name": server.name,
-        "Addr": server.host,
-        "Port": server.port,
-        "Tags": about | {"zkpy": ensemble.version},
-        "Status": 1,
+        "AggregatedStatus": entry.shown_status,
+        "Service": consul_json.show_agents_service(entry),
+        "Checks": [consul_json.show_check(*each) for each in checks],
     }
 
 
-def _members(query: Query, view: View, rest: str) -> Answer:
-    ensemble = view.ensemble
-    shown = [_member(server, ensemble) for server in ensemble.servers]
-    if query.flag("wan"):
-        shown = [{**each, "Name": f"{each['Name']}.{ensemble.datacenter}"} for each in shown]
-    return Answer(shown)
+def _show_status(query: Query, content: object, status: str, missing: str = "") -> Steps[Answer]:
+    """The health of a service as an HTTP status.  `missing` says what was not found."""
+    code = _HTTP_STATUS.get(status, HTTPStatus.NOT_FOUND)
+    reason = (missing or status).encode("unicode_escape")
+    headers = (("X-Consul-Reason", reason.decode()),)
+    if query.first("format") == "text":
+        return Answer(Response(code, "text/plain", reason, headers=headers))
+    answer = yield from answers.show(query, [encode(content)], 0, code)
+    return Answer(attrs.evolve(answer.response, headers=headers))
 
 
-def _leader(query: Query, view: View, rest: str) -> Answer:
-    return Answer(view.ensemble.leader)
+# --- JSON
 
 
-def _peers(query: Query, view: View, rest: str) -> Answer:
-    return Answer([server.address for server in view.ensemble.servers])
-
-
-# --- what queries have in common
-
-
-def _wants_meta(query: Query) -> bool:
-    """Whether only nodes with certain metadata are wanted: nodes have none here.  The same goes for
-    services of other clusters."""
-    return "node-meta" in query.parameters or bool(query.first("peer"))
-
-
-def _has_tags(query: Query) -> Callable[[Entry], bool]:
-    """Whether an instance has all tags that the query names, in any case, as in Consul."""
-    wanted = {tag.lower() for tag in query.parameters.get("tag", ()) if tag}
-    return lambda entry: not wanted or not wanted.difference(map(str.lower, entry.service.tags))
-
-
-def _filter(query: Query) -> Callable[[Mapping[str, Any]], bool] | None:
-    expression = query.first("filter")
-    return compile_filter(expression) if expression.strip() else None
-
-
-def _show(
-    query: Query,
-    items: Iterable[_T],
-    show: Callable[[_T], dict[str, Any]],
-    is_wanted: Callable[[_T], bool] = lambda _: True,
-) -> Steps[list[dict[str, Any]]]:
-    """Show the wanted items that the query's filter lets through."""
-    test, found = _filter(query), []
-    for each in () if _wants_meta(query) else items:
-        if is_wanted(each):
-            shown = show(each)
-            if test is None or test(shown):
-                found.append(shown)
-        yield
-    return found
-
-
-def _show_checks(
-    query: Query, checks: Iterable[tuple[Entry, Health]]
-) -> Steps[list[dict[str, Any]]]:
-    return (yield from _show(query, checks, lambda each: consul_json.show_check(*each)))
-
-
-@attrs.frozen
-class Route:
-    answer: Callable[[Query, View, str], Answer | Steps[Answer]]
-    names_service: bool = False
-    """The rest of the path is the name of a service, and only its changes matter."""
-    needs: str = ""
-    """What the rest of the path must name; "" if there is none."""
-
-
-_SERVICE: Final = "service name"
-ROUTES: Final[dict[str, Route]] = {
-    "agent/checks": Route(_agents_checks),
-    "agent/health/service": Route(_agents_health, needs="service"),
-    "agent/members": Route(_members),
-    "agent/self": Route(_self),
-    "agent/service": Route(_agents_service, needs="service ID"),
-    "agent/services": Route(_agents_services),
-    "catalog/connect": Route(_nothing, True, _SERVICE),
-    "catalog/datacenters": Route(_datacenters),
-    "catalog/node": Route(_node, needs="node name"),
-    "catalog/nodes": Route(_nodes),
-    "catalog/service": Route(_instances, True, _SERVICE),
-    "catalog/services": Route(_services),
-    "health/checks": Route(_checks, True, _SERVICE),
-    "health/connect": Route(_nothing, True, _SERVICE),
-    "health/ingress": Route(_nothing, True, _SERVICE),
-    "health/node": Route(_health_of_node, needs="node name"),
-    "health/service": Route(_health, True, _SERVICE),
-    "health/state": Route(_state, needs="check state"),
-    "internal/ui/services": Route(_summaries),
-    "status/leader": Route(_leader),
-    "status/peers": Route(_peers),
-}
-
-
-def find_route(query: Query) -> tuple[Route, str]:
-    """The route, and the rest of the path.  Raises Refusal."""
-    parts = query.path.split("/")
-    for length in (3, 2):
-        route = ROUTES.get("/".join(parts[:length]))
-        rest = "/".join(parts[length:])
-        if route is not None and (route.needs or not rest):
-            if route.needs and not rest:
-                raise bad_request(f"Missing {route.needs}")
-            return route, rest
-    raise missing(query.path)
-
-
-_ABSENT: Final = {
-    "acl": "access is governed by ZooKeeper's ACLs and digest users",
-    "agent": "there are no agents: see the list of requests in docs/reference/consul.md",
-    "config": "there is no service mesh",
-    "connect": "there is no service mesh",
-    "coordinate": "there is no gossip, and so no coordinates",
-    "discovery-chain": "there is no service mesh",
-    "event": "there is no gossip, and so no events",
-    "operator": "use zkpy's own commands",
-    "query": "there are no prepared queries",
-    "snapshot": "back up the data directory: see docs/guides/operations/backup.md",
-}
-
-
-def missing(path: str) -> Refusal:
-    why = _ABSENT.get(path.partition("/")[0])
-    if why is None:
-        return Refusal(404, "no such page: see docs/reference/consul.md")
-    # Many clients read 404 as "there is no such entry".
-    return Refusal(501, f"zkpy does not have /v1/{path[:100]}: {why}")
-
-
-def topic_of(route: Route, rest: str) -> str:
-    """Names of services are the same in any case."""
-    return rest.lower() if route.names_service else EVERYTHING
-
-
-def respond(query: Query, view: View, route: Route, rest: str = "") -> Steps[Answer]:
-    """The answer with its content as pieces of JSON.  Raises Refusal."""
-    made = route.answer(query, view, rest)
-    answer = made if isinstance(made, Answer) else (yield from made)
-    body = yield from encode(answer.content, is_pretty="pretty" in query.parameters)
-    return attrs.evolve(answer, content=body)
-
-
-# --- Prometheus
-
-
-def _targets(query: Query, view: View, rest: str) -> Steps[Answer]:
-    """The answer for `http_sd_configs`: each instance that has a port, with the labels of
-    `consul_sd_configs`.  `service` and `tag` narrow the list.
-
-    Critical instances are there, too: else Prometheus would forget a target at the moment when it
-    gets sick, and never report `up == 0`."""
-    wanted = [each.lower() for each in query.parameters.get("service", ())]
-    has_tags = _has_tags(query)
-    shown = []
-    for name in (yield from view.catalog.names(view.tree)):
-        if wanted and name.lower() not in wanted:
+def _encode(query: Query, entries: Iterable[Entry], show: _Show) -> Iterator[bytes | None]:
+    """The JSON of each instance, or None if the query's filter leaves the instance out."""
+    test = filter_of(query)
+    for entry in entries:
+        if test is not None and not test(show(entry)):
+            yield None
             continue
-        _, entries = yield from view.read(name)
-        for entry in entries:
-            if entry.service.port and not entry.server and has_tags(entry):
-                shown.append((yield from _target(entry)))
-            yield
-    return Answer(shown)
+        known = entry.encoded.get(show)
+        if known is None:
+            known = entry.encoded[show] = encode(show(entry))
+        yield known
 
 
-TARGETS: Final = Route(_targets)
-_LABEL: Final = "__meta_consul_"
-_NOT_IN_LABELS: Final = re.compile("[^a-zA-Z0-9]")
+def _encode_checks(query: Query, checks: Iterable[_Check | None]) -> Iterator[bytes | None]:
+    test = filter_of(query)
+    return (each and _if_wanted(consul_json.show_check(*each), test) for each in checks)
 
 
-def _target(entry: Entry) -> Steps[dict[str, Any]]:
-    service, node = entry.service, consul_json.show_node(entry)
-    labels = {
-        "address": node["Address"],
-        "dc": entry.datacenter,
-        "health": entry.shown_status,
-        "node": entry.node,
-        "service": service.name,
-        "service_address": service.address,
-        "service_id": service.id,
-        "service_port": str(service.port),
-        "tags": f",{','.join(service.tags)},",
-    }
-    labels = {_LABEL + name: value for name, value in labels.items()}
-    for prefix, values in (
-        ("metadata_", node["Meta"]),
-        ("service_metadata_", service.meta),
-        ("tagged_address_", node["TaggedAddresses"]),
-    ):
-        for part in in_parts(values.items()):
-            labels |= {_LABEL + prefix + _NOT_IN_LABELS.sub("_", key): each for key, each in part}
-            yield
-    return {"targets": [join_address(service.address, service.port)], "labels": labels}
+def _if_wanted(shown: dict[str, Any], test: Test | None) -> bytes | None:
+    return encode(shown) if test is None or test(shown) else None
+
+
+def _list(
+    query: Query,
+    view: View,
+    items: Iterable[bytes | None],
+    index: int,
+    start: bytes = b"[",
+    end: bytes = b"]",
+) -> Steps[Answer]:
+    return (yield from _show(query, view, (yield from join(items, start, end)), index))
+
+
+def _show(query: Query, view: View, pieces: list[bytes], index: int) -> Steps[Answer]:
+    return answers.show(query, pieces, index, has_leader=bool(view.ensemble.leader))

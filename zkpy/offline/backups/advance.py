@@ -16,7 +16,6 @@ from typing import Final
 
 from zkpy.base import zxid as zxids
 from zkpy.base.errors import ConfigError
-from zkpy.consul.catalog.registration_paths import RECORDS
 from zkpy.etcd import users
 from zkpy.offline.backups.etcd_snapshot import keyspace_of
 from zkpy.state import paths
@@ -26,6 +25,7 @@ from zkpy.state.keys import consul_rules
 from zkpy.state.keys.keyspace import Keyspace
 from zkpy.state.keys.keyspaces import CONSUL, ETCD, ETCD_AUTH
 from zkpy.state.keys.table import ALL
+from zkpy.state.registration_paths import RECORDS
 from zkpy.wire.records import OPEN_ACL
 from zkpy.wire.txn import LEADER, NO_NUMBER, CloseSessionTxn, CreateTxn, DeleteTxn, Txn, TxnHeader
 

@@ -19,6 +19,7 @@ from typing import Any, Final, NoReturn, Protocol
 from zkpy.base import membership
 from zkpy.base.errors import ZkError
 from zkpy.base.membership import Configuration
+from zkpy.replica.leader import consul_znodes
 from zkpy.replica.leader.expiry import SessionExpiry
 from zkpy.replica.leader.pending import NodeView, Pending
 from zkpy.replica.leader.quotas import QuotaGuard
@@ -59,6 +60,7 @@ _DELETE_CONTAINER: Final = int(OpCode.DELETE_CONTAINER)
 _RECONFIG: Final = int(OpCode.RECONFIG)
 _MAY_WRITE: Final = int(Perm.WRITE)
 _MAY_CREATE: Final = int(Perm.CREATE)
+_MAY_REMOVE: Final = int(Perm.DELETE) | int(Perm.ADMIN)
 
 
 @dataclass(frozen=True, slots=True)
@@ -322,6 +324,10 @@ class Preparer:
         if mode.sequential:
             path = paths.sequential_name(path, parent.created)
         paths.validate(path)
+        if record := consul_znodes.record_of_heartbeat(path):
+            registration = self._pending.view(record)
+            if registration is not None:
+                self._check(registration.acl, _MAY_WRITE, identities)
         if self._pending.view(path) is not None:
             raise ZkError(ErrorCode.NODE_EXISTS)
         if is_session(parent.owner):
@@ -349,11 +355,24 @@ class Preparer:
         node = view(path)
         if node is None:
             raise ZkError(ErrorCode.NO_NODE)
+        is_owner = node.acl is OPEN_ACL or allowed(node.acl, _MAY_REMOVE, identities)
+        if not is_owner and self._is_consuls(path, node.acl):
+            raise ZkError(ErrorCode.NO_AUTH)
         _next(node.version, body.version)
         if node.children:
             raise ZkError(ErrorCode.NOT_EMPTY)
         self._remove(path)
         return DeleteTxn(path)
+
+    def _is_consuls(self, path: str, acl: tuple[ACL, ...]) -> bool:
+        """Whether the znode belongs to Consul's API.  An instance has the ACL of its record."""
+        if consul_znodes.is_consuls(path):
+            return True
+        for each in consul_znodes.records_for(path):
+            record = self._pending.view(each)
+            if record is not None and record.acl == acl:
+                return True
+        return False
 
     def _delete_container(
         self, header: TxnHeader, body: records.DeleteContainerRequest, identities: Identities

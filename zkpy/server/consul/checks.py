@@ -1,4 +1,4 @@
-"""Health checks that call a service: HTTP and TCP.
+"""Health checks that call a service: HTTP, TCP and gRPC.
 
 Clients choose what to call, and this server may reach machines that those clients cannot.  So it
 calls two kinds of addresses alone:
@@ -9,12 +9,11 @@ calls two kinds of addresses alone:
 - those in the networks that `catalogCheckNetworks` lists.
 
 The connection goes to the address that was checked, whatever the name means a moment later.
-Redirects are not followed.
+For the same reason, a redirect is followed only if it stays on the host.
 """
 
 import asyncio
 import ipaddress
-import secrets
 import ssl
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -22,25 +21,35 @@ from functools import cache
 from http import HTTPStatus
 from http.client import responses
 from typing import Final
-from urllib.parse import urlsplit
+from urllib.parse import urljoin, urlsplit
 
 import attrs
 import h11
 
 from zkpy.base.hosts import check_host, is_loopback, join_address
 from zkpy.consul.catalog import check_signatures
-from zkpy.consul.catalog.definitions import CRITICAL, HTTP, OUTPUT_MAX, PASSING, WARNING, Check
+from zkpy.consul.catalog.definitions import (
+    CRITICAL,
+    GRPC,
+    HTTP,
+    OUTPUT_MAX,
+    PASSING,
+    WARNING,
+    Check,
+)
 from zkpy.consul.errors import bad_request
 from zkpy.server.consul.callers import Caller, is_own, look_up
-from zkpy.server.http.client import NoAnswerError, send
+from zkpy.server.consul.grpc_health import ask_health
+from zkpy.server.http.client import NoAnswerError, Reply, send
 
 AT_ONCE: Final = 64
 """Calls under way; others wait for their turn."""
-KEY_BYTES: Final = 32
+REDIRECTS_MAX: Final = 10
 READ_BYTES: Final = 4096
 """The part of an answer that is read, and kept as output."""
 CONNECT_S: Final = 1.0
 """The least time for one of several addresses."""
+_REDIRECTS: Final = (301, 302, 303, 307, 308)
 Verdict = tuple[str, str]
 """Status and output of a check."""
 
@@ -85,7 +94,7 @@ class Calls:
         if self._networks:
             return check
         raise bad_request(
-            f"this server makes HTTP and TCP checks only of the address that registers them, "
+            f"this server calls only the address that registers a check, "
             f"{caller.host}, and not through a proxy: use a check with a TTL, or list the networks "
             f"that the server may call in catalogCheckNetworks"
         )
@@ -105,13 +114,22 @@ class Calls:
 
     async def _run(self, check: Check) -> Verdict:
         target = parse_target(check)
-        reader, writer = await _connect(await self._find_addresses(check, target), target, check)
+        addresses = await self._find_addresses(check, target)
+        if check.kind == HTTP:
+            return await _follow(check, target, addresses)
+        reader, writer = await _connect(addresses, target, check)
         try:
-            if check.kind != HTTP:
+            if check.kind != GRPC:
                 return PASSING, f"TCP connect {check.target}: Success"
-            return await _ask(check, target, reader, writer)
+            authority = join_address(target.host, target.port)
+            status = await ask_health(
+                reader, writer, authority, target.path, is_secure=target.is_secure
+            )
         finally:
             writer.close()
+        if status == "SERVING":
+            return PASSING, f"gRPC check {check.target}: success"
+        return CRITICAL, f"gRPC {check.target} serving status: {status}"
 
     async def _find_addresses(self, check: Check, target: _Target) -> list[str]:
         is_signed = check_signatures.is_signed(check, self._find_key())
@@ -138,10 +156,6 @@ class Calls:
         return any(address in network for network in self._networks)
 
 
-def make_key() -> bytes:
-    return secrets.token_bytes(KEY_BYTES)
-
-
 def _is_callers(address: str, caller: Caller) -> bool:
     """Whether the caller's machine has the address, or means itself by it."""
     return address == caller.host or is_loopback(address) or (caller.is_here and is_own(address))
@@ -152,7 +166,7 @@ async def _connect(
 ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
     """Connect to the first address that answers.  Raises OSError."""
     name = check.server_name or target.host
-    context = _context(check.skip_verify) if target.is_secure else None
+    context = _context(check.skip_verify, check.kind == GRPC) if target.is_secure else None
     share_s = max(check.timeout_ms / 1000 / len(addresses), CONNECT_S)
     for address in addresses:
         try:
@@ -177,7 +191,7 @@ def parse_target(check: Check) -> _Target:
     if check.kind != HTTP:
         if port is None:
             raise CannotCallError("write host:port")
-        return _Target(host, port)
+        return _Target(host, port, url.path[1:], check.uses_tls)
     if url.scheme not in ("http", "https"):
         raise CannotCallError("the URL must begin with http:// or https://")
     is_secure = url.scheme == "https"
@@ -186,26 +200,54 @@ def parse_target(check: Check) -> _Target:
 
 
 @cache
-def _context(skip_verify: bool) -> ssl.SSLContext:
+def _context(skip_verify: bool, is_grpc: bool) -> ssl.SSLContext:
     """Reading the machine's certificates takes some 10 ms."""
     context = ssl.create_default_context()
+    if is_grpc:
+        context.set_alpn_protocols(["h2"])
     if skip_verify:
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE
     return context
 
 
+async def _follow(check: Check, target: _Target, addresses: Sequence[str]) -> Verdict:
+    """Send the request, also to where the host redirects it."""
+    asked = check
+    for _ in range(REDIRECTS_MAX + 1):
+        reader, writer = await _connect(addresses, target, asked)
+        try:
+            reply = await _ask(asked, target, reader, writer)
+            location = reply.headers.get("location", "")
+            if reply.status not in _REDIRECTS or not location or not check.follows_redirects:
+                return await _read_verdict(check, reply)
+        finally:
+            writer.close()
+        asked = attrs.evolve(asked, target=urljoin(asked.target, location))
+        if reply.status < HTTPStatus.TEMPORARY_REDIRECT and asked.method != "HEAD":
+            asked = attrs.evolve(asked, method="GET", body="")
+        host, target = target.host, parse_target(asked)
+        if target.host != host:
+            raise CannotCallError(
+                f"{reply.status} redirects to another host, {target.host}, which is not called"
+            )
+    raise CannotCallError(f"stopped after {REDIRECTS_MAX} redirects")
+
+
 async def _ask(
     check: Check, target: _Target, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
-) -> Verdict:
-    """Send the request; the status of the answer decides, as in Consul."""
+) -> Reply:
     headers = {
         "host": join_address(target.host, target.port),
         "user-agent": "zkpy health check",
         "accept": "text/plain, text/*, */*",
         **{name.lower(): ", ".join(values) for name, values in check.header.items()},
     }
-    reply = await send(reader, writer, check.method, target.path, headers, check.body.encode())
+    return await send(reader, writer, check.method, target.path, headers, check.body.encode())
+
+
+async def _read_verdict(check: Check, reply: Reply) -> Verdict:
+    """The status of the answer decides, as in Consul."""
     text = b""
     async for piece in reply.body:
         text += piece

@@ -19,8 +19,8 @@ from typing import Any, Final, cast
 import asyncio_dgram
 from asyncio_dgram.aio import DatagramServer
 
+from zkpy.base.steps import Steps
 from zkpy.consul.catalog.dns import fail, find_datacenter
-from zkpy.consul.steps import Steps
 from zkpy.server.consul.datacenters import Datacenters
 from zkpy.server.http.connections import Hub, Room
 from zkpy.server.http.step_runner import StepRunner

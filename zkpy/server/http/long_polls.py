@@ -1,13 +1,9 @@
 """Requests that wait for a change."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import TypeVar
 
 from zkpy.server.http.step_runner import StepRunner
-
-T = TypeVar("T")
 
 
 class ChangeSignal:
@@ -34,7 +30,7 @@ class ChangeSignal:
             self._step_runner.add(partial(_settle, each, True))
 
     async def wait(self, seconds: float) -> bool:
-        """Wait until it rings; False if it has not within this time."""
+        """Wait for `notify`.  Returns False if it does not come within this time."""
         loop = asyncio.get_running_loop()
         notified: asyncio.Future[bool] = loop.create_future()
         self._waiting[notified] = None
@@ -44,21 +40,6 @@ class ChangeSignal:
         finally:
             timer.cancel()
             self._waiting.pop(notified, None)
-
-    async def poll(
-        self, look: Callable[[], Awaitable[tuple[int, T]]], seen: int, seconds: float
-    ) -> T:
-        """What `look` finds, once its index is above `seen`, or 0, or the time is over."""
-        loop = asyncio.get_running_loop()
-        deadline = loop.time() + seconds
-        while True:
-            count = self.count
-            index, found = await look()
-            left = deadline - loop.time()
-            if not index or index > seen or left <= 0:
-                return found
-            if self.count == count:  # else something has changed since `look` began
-                await self.wait(left)
 
 
 def _settle(future: asyncio.Future[bool], result: bool) -> None:

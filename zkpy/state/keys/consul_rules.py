@@ -15,7 +15,7 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from zkpy.state.keys.keyspace import Keyspace, RowIndex
-from zkpy.state.keys.row import Fields, key_of, pack
+from zkpy.state.keys.row import MODIFIED, Fields, key_of, number_of, pack
 from zkpy.state.keys.table import ALL
 from zkpy.wire.consul import ConsulError, ConsulRequest, ConsulResponse, Entry, Operation, Verb
 
@@ -87,7 +87,7 @@ def _release(keys: Keyspace, key: bytes, time_ms: int, delay_ms: int, deletes: b
     if deletes:
         keys.delete(key)
     else:
-        entry = _entry_of(row)
+        entry = entry_of(row)
         entry.session = ""
         _store(keys, key, entry)
     if delay_ms:
@@ -97,7 +97,7 @@ def _release(keys: Keyspace, key: bytes, time_ms: int, delay_ms: int, deletes: b
 # --- entries
 
 
-def _entry_of(row: bytes) -> Entry:
+def entry_of(row: bytes) -> Entry:
     fields = Fields(row)
     value = fields.value
     flags, lock_index, length = _HEAD.unpack_from(value)
@@ -116,7 +116,7 @@ def _entry_of(row: bytes) -> Entry:
 def unpacked(entry: Entry) -> Entry:
     """An entry of an answer with all of its fields.  The core leaves long rows as they are: to copy
     a thousand values may take half a second."""
-    return _entry_of(entry.row) if entry.row else entry
+    return entry_of(entry.row) if entry.row else entry
 
 
 def _store(keys: Keyspace, key: bytes, entry: Entry, lease: int = 0) -> Entry:
@@ -128,11 +128,11 @@ def _store(keys: Keyspace, key: bytes, entry: Entry, lease: int = 0) -> Entry:
     if before is not None:
         fields = Fields(before)
         if fields.value == value:
-            return _without_value(_entry_of(before))  # as in Consul, it keeps its index
+            return _without_value(entry_of(before))  # as in Consul, it keeps its index
         created, version = fields.created, fields.version + 1
     row = pack(key, created, revision, version, value, lease)
     keys.put(key, row, lease)
-    return _without_value(_entry_of(row))
+    return _without_value(entry_of(row))
 
 
 def renumbered(row: bytes, index: int) -> bytes:
@@ -179,7 +179,7 @@ class _Work:
         if act is None:
             return f"unknown KV verb {op.verb}"
         row = self.keys.table.get(stored_key(op.key))
-        return act(self, op, None if row is None else _entry_of(row))
+        return act(self, op, None if row is None else entry_of(row))
 
     def end_session(self, lease: int) -> None:
         """Remove the lock delays that are over, then the session's locks, then its entry."""
@@ -187,7 +187,7 @@ class _Work:
             held = self.keys.leases[lease].keys
             row = self.keys.table.get(held[-1])
             assert row is not None and held[-1].startswith(SESSIONS)
-            rules = _entry_of(row).flags
+            rules = entry_of(row).flags
             for key in _past_delays(self.keys, self.time_ms):
                 self.keys.delete(key)
             for key in held[:-1]:
@@ -214,8 +214,10 @@ class _Work:
 
     def lock(self, op: Operation, found: Entry | None) -> str:
         """Lock a key, or write it again under the lock."""
+        if not op.session:
+            return "missing session"
         if self.keys.table.get(session_key(op.session)) is None:
-            return f"invalid session {op.session!r}"
+            return f'invalid session "{op.session}"'
         holder = "" if found is None else found.session
         if holder and holder != op.session:
             return f"failed to lock key {_quote(op)}, lock is already held"
@@ -225,6 +227,8 @@ class _Work:
         return self._write(op, op.session, lock_index if holder else lock_index + 1)
 
     def unlock(self, op: Operation, found: Entry | None) -> str:
+        if not op.session:
+            return "missing session"
         if found is None or not found.session or found.session != op.session:
             return (
                 f"failed to unlock key {_quote(op)}, lock isn't held, or is held by another session"
@@ -257,22 +261,24 @@ class _Work:
 
     def _list(self, start: bytes) -> str:
         rows = self.keys.read(start, after_prefix(start), ALL)
-        self.entries += [_entry_of(r) if len(r) < COPIED_MAX else Entry(row=r) for r in rows]
+        self.entries += [entry_of(r) if len(r) < COPIED_MAX else Entry(row=r) for r in rows]
         return ""
 
     def check_index(self, op: Operation, found: Entry | None) -> str:
         if found is None:
-            return f"key {_quote(op)} doesn't exist"
+            return f"failed to check index, key {_quote(op)} doesn't exist"
         if found.modify_index != op.index:
-            return f"current modify index {found.modify_index} != {op.index} for key {_quote(op)}"
+            differs = f"current modify index {found.modify_index} != {op.index}"
+            return f"failed index check for key {_quote(op)}, {differs}"
         self.entries.append(_without_value(found))
         return ""
 
     def check_session(self, op: Operation, found: Entry | None) -> str:
         if found is None:
-            return f"key {_quote(op)} doesn't exist"
+            return f"failed to check session, key {_quote(op)} doesn't exist"
         if found.session != op.session:
-            return f"current session {found.session!r} != {op.session!r} for key {_quote(op)}"
+            differs = f'current session "{found.session}" != "{op.session}"'
+            return f"failed session check for key {_quote(op)}, {differs}"
         self.entries.append(_without_value(found))
         return ""
 
@@ -299,7 +305,7 @@ class _Work:
         row = self.keys.table.get(session_key(op.session))
         if row is None:
             return f"session {op.session!r} doesn't exist"
-        self.entries.append(_entry_of(row))
+        self.entries.append(entry_of(row))
         return ""
 
     def list_sessions(self, op: Operation, found: Entry | None) -> str:
@@ -378,5 +384,16 @@ def _last_change(keys: Keyspace, op: Operation) -> int:
         start = SESSIONS if op.verb == Verb.LIST_SESSIONS else stored_key(op.key)
         return keys.last_change(start, after_prefix(start))
     key = session_key(op.session) if op.verb == Verb.GET_SESSION else stored_key(op.key)
+    return look_up(keys, key, False)[0]
+
+
+def look_up(keys: Keyspace, key: bytes, is_prefix: bool) -> tuple[int, list[bytes]]:
+    """The index of the last change of a key of the table, or of all keys with that prefix, and
+    their rows."""
+    if is_prefix:
+        end = after_prefix(key)
+        return keys.last_change(key, end), keys.read(key, end, ALL)
     row = keys.table.get(key)
-    return keys.last_change(key, key + b"\0") if row is None else int(Fields(row).modified)
+    if row is None:
+        return keys.last_change(key, key + b"\0"), []
+    return number_of(row, MODIFIED), [row]

@@ -21,6 +21,11 @@ class Refusal(Exception):
         self.code = code
         self.message = message
 
+    @property
+    def reason(self) -> str:
+        """The message without the name of a server, for the clients of other protocols."""
+        return self.message.partition(": ")[2] or self.message
+
 
 NO_KEY: Final = (_INVALID_ARGUMENT, "etcdserver: key is not provided")
 KEY_NOT_FOUND: Final = (_INVALID_ARGUMENT, "etcdserver: key not found")

@@ -1,4 +1,4 @@
-"""Where registrations are in the tree.
+"""Where the registrations of Consul's clients are in the tree.
 
     BASE/<service>/<id>                       an instance, for all clients: there while it may be
                                               called, in Curator's format
@@ -7,7 +7,7 @@
     /zkpy/catalog/<service>/<id>:<check>      there while the check was heard from within its TTL:
                                               an ephemeral of a session whose timeout is the TTL
 
-    /zkpy/catalog/:nodes/<node>%2F            a machine that `catalog/register` has described
+    /zkpy/catalog/:nodes/<node>%2F            a machine with a description or checks of its own
 
 Below /zkpy/catalog, names are percent-encoded, so that each is one znode's name.  One parent for
 each service is what keeps an answer's index apart from changes of other services.
@@ -17,7 +17,10 @@ from typing import Final
 from urllib.parse import quote, unquote
 
 RECORDS: Final = "/zkpy/catalog"
+_BELOW: Final = RECORDS + "/"
 NODES: Final = ":nodes"
+NAME_MAX: Final = 512
+"""The characters of a name or an id."""
 
 
 def instance_path(base: str, service: str, id: str) -> str:
@@ -43,6 +46,10 @@ def record_path(service: str, id: str) -> str:
     return f"{records_path(service)}/{quote(id, safe='')}"
 
 
+def machine_path(node: str) -> str:
+    return record_path("", f"{node}/")
+
+
 def lease_path(service: str, id: str, check: str) -> str:
     return f"{record_path(service, id)}:{quote(check, safe='')}"
 
@@ -54,7 +61,7 @@ def is_record(path: str) -> bool:
 
 def is_of_service(path: str) -> bool:
     """Whether it is the place of a registration or of one of its leases."""
-    return path.startswith(RECORDS + "/") and path.count("/") == 4
+    return path.startswith(_BELOW) and path.count("/") == 4
 
 
 def record_of(path: str) -> str:
@@ -65,5 +72,5 @@ def record_of(path: str) -> str:
 
 def service_of(path: str) -> str:
     """The service whose registrations are at `path`, or below it."""
-    name = path.removeprefix(RECORDS + "/").partition("/")[0]
+    name = path.removeprefix(_BELOW).partition("/")[0]
     return "" if name == NODES else unquote(name)

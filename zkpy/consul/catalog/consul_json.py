@@ -6,8 +6,8 @@ that Consul gives it where the feature is not used.
 
 from typing import Any, Final
 
-from zkpy.consul.catalog.definitions import HTTP, TCP, TTL
-from zkpy.consul.catalog.model import Entry, Health
+from zkpy.consul.catalog.definitions import CALLED, HTTP, Check
+from zkpy.consul.catalog.entries import Entry, Health, Node
 from zkpy.consul.durations import show_ms
 
 PROXY: Final[dict[str, Any]] = {"Mode": "", "MeshGateway": {}, "Expose": {}}
@@ -17,22 +17,21 @@ SERVICE_FIELDS: Final = (
 """What all answers say of a service, some with other names."""
 
 
-def show_node(entry: Entry) -> dict[str, Any]:
-    machine = entry.machine or entry.service
-    address = machine.address
+def show_node(node: Node) -> dict[str, Any]:
+    record = node.record
     return {
-        "ID": "",
-        "Node": entry.node,
-        "Address": address,
-        "Datacenter": entry.datacenter,
+        "ID": "" if record is None else record.node_id,
+        "Node": node.name,
+        "Address": node.address,
+        "Datacenter": node.datacenter,
         "TaggedAddresses": {
-            "lan": address,
-            "wan": address,
-            **(machine.tagged_addresses if entry.machine is not None else {}),
+            "lan": node.address,
+            "wan": node.address,
+            **({} if record is None else record.tagged_addresses),
         },
-        "Meta": machine.meta if entry.machine is not None else {},
-        "CreateIndex": entry.created,
-        "ModifyIndex": entry.created,
+        "Meta": node.meta,
+        "CreateIndex": node.created,
+        "ModifyIndex": node.modified,
     }
 
 
@@ -59,21 +58,20 @@ def show_service(entry: Entry) -> dict[str, Any]:
 
 def show_health(entry: Entry) -> dict[str, Any]:
     return {
-        "Node": show_node(entry),
+        "Node": show_node(entry.node),
         "Service": show_service(entry),
-        "Checks": [show_check(entry, check) for check in entry.checks],
+        "Checks": [
+            *(show_check(entry.node, None, check) for check in entry.node.checks),
+            *(show_check(entry.node, entry, check) for check in entry.checks),
+        ],
     }
 
 
 def show_instance(entry: Entry) -> dict[str, Any]:
     """In catalog/service."""
-    node, service = show_node(entry), show_service(entry)
+    node, service = show_node(entry.node), show_service(entry)
     return {
-        "ID": "",
-        "Node": entry.node,
-        "Address": node["Address"],
-        "Datacenter": entry.datacenter,
-        "TaggedAddresses": node["TaggedAddresses"],
+        **{name: node[name] for name in ("ID", "Node", "Address", "Datacenter", "TaggedAddresses")},
         "NodeMeta": node["Meta"],
         "ServiceKind": "",
         "ServiceName": service["Service"],
@@ -85,33 +83,34 @@ def show_instance(entry: Entry) -> dict[str, Any]:
     }
 
 
-def show_check(entry: Entry, check: Health) -> dict[str, Any]:
-    service = entry.service
-    own = check.definition
+def show_check(node: Node, entry: Entry | None, check: Health) -> dict[str, Any]:
+    """`entry` is None for a check of the node itself."""
+    called = check.definition if check.kind in CALLED else None
     return {
-        "Node": entry.node,
+        "Node": node.name,
         "CheckID": check.id,
         "Name": check.name,
         "Status": check.status,
         "Notes": check.notes,
         "Output": check.output,
-        "ServiceID": "" if check.is_nodes else service.id,
-        "ServiceName": "" if check.is_nodes else service.name,
-        "ServiceTags": [] if check.is_nodes else service.tags,
+        "ServiceID": "" if entry is None else entry.service.id,
+        "ServiceName": "" if entry is None else entry.service.name,
+        "ServiceTags": [] if entry is None else entry.service.tags,
         "Type": check.kind,
-        "Interval": show_ms(own.interval_ms) if own is not None and own.interval_ms else "",
-        "Timeout": show_ms(own.timeout_ms) if own is not None and own.kind != TTL else "",
+        "Interval": "" if called is None else show_ms(called.interval_ms),
+        "Timeout": "" if called is None else show_ms(called.timeout_ms),
         "ExposedPort": 0,
-        "Definition": _show_definition(check),
-        "CreateIndex": entry.created,
-        "ModifyIndex": entry.modified,
+        "Definition": _show_definition(check.definition),
+        "CreateIndex": (entry or node).created,
+        "ModifyIndex": (entry or node).modified,
     }
 
 
-def _show_definition(check: Health) -> dict[str, Any]:
-    """Without header and body, which may hold secrets."""
-    own = check.definition
-    if own is None or own.kind == TTL:
+def _show_definition(own: Check | None) -> dict[str, Any]:
+    """The header and the body of a call are left out, because they may hold secrets."""
+    if own is not None and own.described:
+        return own.described
+    if own is None or own.kind not in CALLED:
         return {}
     shown: dict[str, Any] = {
         "Interval": show_ms(own.interval_ms),
@@ -122,7 +121,7 @@ def _show_definition(check: Health) -> dict[str, Any]:
     return shown | (
         {"HTTP": own.target, "Method": own.method}
         if own.kind == HTTP
-        else {TCP.upper(): own.target}
+        else {own.kind.upper(): own.target}
     )
 
 
@@ -130,4 +129,4 @@ def show_agents_service(entry: Entry) -> dict[str, Any]:
     """In agent/services."""
     service = show_service(entry)
     shown = {name: service[name] for name in ("Service", *SERVICE_FIELDS)}
-    return {**shown, "Datacenter": entry.datacenter}
+    return {**shown, "Datacenter": entry.node.datacenter}

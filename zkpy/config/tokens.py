@@ -1,0 +1,39 @@
+"""The file that ties Consul's tokens to users: `catalogTokenFile`.
+
+# token                               user:password
+7f3a1c52-9d4e-4b8a-a6f0-2c5e8d1b9a37  shop:a long password
+"""
+
+import attrs
+
+from zkpy.base.errors import ConfigError
+from zkpy.config.config import Config
+from zkpy.config.sasl import is_for_all
+from zkpy.config.text import read_text
+
+
+def with_tokens(config: Config) -> Config:
+    """The configuration with the tokens in its file.  Raises ConfigError."""
+    path = config.catalog.token_file
+    tokens = parse_tokens(read_text(path), path)
+    warnings = [f"{path}: every user of this machine may read the tokens: chmod 600 it"]
+    return attrs.evolve(
+        config,
+        catalog=attrs.evolve(config.catalog, tokens=tokens),
+        warnings=(*config.warnings, *(warnings if is_for_all(path) else ())),
+    )
+
+
+def parse_tokens(text: str, name: str) -> dict[str, str]:
+    """Token -> `user:password`.  An error names the line, and never shows it."""
+    tokens: dict[str, str] = {}
+    for number, line in enumerate(text.splitlines(), 1):
+        words = line.strip().split(maxsplit=1)
+        if not words or words[0].startswith("#"):
+            continue
+        if len(words) < 2 or words[1].find(":") < 1:
+            raise ConfigError(f"{name}:{number}: write a token, a space, and user:password")
+        if words[0] in tokens:
+            raise ConfigError(f"{name}:{number}: an earlier line has the same token")
+        tokens[words[0]] = words[1]
+    return tokens

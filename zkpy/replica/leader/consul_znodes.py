@@ -1,0 +1,44 @@
+"""Keeps ZooKeeper's clients from undoing what Consul's port protects.
+
+In ZooKeeper, the ACL of the parent decides on a create or a delete.  The znodes of Consul's API lie
+below parents that are open to all, so for these znodes a second ACL must agree:
+
+- To delete a rule for keys, a registration or its instance, a client also needs the right to delete
+  or to administrate by the znode's own ACL.
+- To create the znode that stands for a heartbeat, it needs the right to write the registration.
+"""
+
+from typing import Final
+from urllib.parse import quote
+
+from zkpy.state import registration_paths
+from zkpy.state.registration_paths import NAME_MAX, RECORDS
+
+_TOPS: Final = ("/zkpy/kv/", RECORDS + "/", "/zkpy/calls/")
+
+
+def is_consuls(path: str) -> bool:
+    """Whether the znode holds rules, a registration, or the members' key."""
+    return f"{path}/".startswith(_TOPS)
+
+
+def records_for(path: str) -> list[str]:
+    """The places of the registrations whose instance this znode could be.  The leader need not know
+    `catalogPath`, and the name of a service may have slashes, so each ancestor may be that path."""
+    above, _, node = path.rpartition("/")
+    if len(node) > 4 * NAME_MAX:
+        return []
+    keys = {quote(each, safe=""): None for each in (node, node.replace("%2F", "/"))}
+    names = quote(above[-NAME_MAX - 1 :], safe="")
+    found: list[str] = []
+    at = names.find("%2F")
+    while at >= 0:
+        found += [f"{RECORDS}/{names[at + 3 :]}/{key}" for key in keys]
+        at = names.find("%2F", at + 3)
+    return found
+
+
+def record_of_heartbeat(path: str) -> str:
+    """The registration that a znode is the heartbeat of; "" for any other znode."""
+    is_lease = registration_paths.is_of_service(path) and not registration_paths.is_record(path)
+    return registration_paths.record_of(path) if is_lease else ""
