@@ -29,6 +29,7 @@ import attrs
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
 from scripts.run_tox import count_junit
+from tests.faults import calm
 from tests.faults.figures import percentile
 from tests.wire.test_peer import CASES, HELLO
 from zkpy.cli.simulate import Limits, Total, hunt_once, replay_line, run_parts
@@ -333,6 +334,12 @@ def restart_rolling(task: Task) -> list[Row]:
     return [Row("rolling restart; writes, sessions lost", "0; 0", shown, True)]
 
 
+def keep_calm(task: Task) -> list[Row]:
+    elections, requests, lost = calm.measure(task.scratch, task.seconds, os.cpu_count() or 1)
+    name = f"{task.seconds / 60:.0f} min of full load on a busy machine; elections, disconnections"
+    return [Row(name, "0; 0", f"{requests} requests; {elections}; {lost}", not elections + lost)]
+
+
 def run_faults(task: Task, what: str, *options: object) -> dict[str, Any]:
     """Run tests/faults/run.py in a process of its own; its output is shown as it comes."""
     report = task.scratch / "figures.json"
@@ -365,7 +372,7 @@ def _beside_row(tests: Path, report: Path) -> Row:
 
 
 SECTIONS: Final[dict[str, tuple[Section, float, str]]] = {
-    "simulation": (simulate, 0.40, "seeds under faults, with elections and with an oracle"),
+    "simulation": (simulate, 0.35, "seeds under faults, with elections and with an oracle"),
     "starts": (start_in_any_order, 0.05, "empty and old servers in every order: one ensemble"),
     "mutants": (hunt_mutants, 0.15, "old bugs, planted: each must be found"),
     "determinism": (compare_runs, 0.05, "seeds run twice, under different string hashes"),
@@ -373,6 +380,7 @@ SECTIONS: Final[dict[str, tuple[Section, float, str]]] = {
     "faults": (break_processes, 0.12, "three and five real processes killed, stopped, cut off"),
     "failover": (measure_failover, 0.05, "kill -9 of leaders, first sessions; beside ZooKeeper"),
     "rolling": (restart_rolling, 0.03, "members restarted one by one, under load"),
+    "calm": (keep_calm, 0.05, "full load on a busy machine: no election"),
     "beside": (run_beside, 0.0, "Kafka, Solr and other Java programs, with recipes; needs mvn"),
 }
 """Name -> function, share of the time, description."""

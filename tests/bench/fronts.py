@@ -1,0 +1,104 @@
+"""Relays in front of the ports that members have for each other, so that one can be cut off.
+
+`zkpy.testing.relays` gives each member other addresses for its peers.  That does not work for etcd,
+whose members share one list.  So each port has one relay here, and the kernel's tables tell from
+which member a connection comes.  A cut holds streams and drops datagrams, as lost packets do.
+"""
+
+import asyncio
+import contextlib
+from pathlib import Path
+
+from zkpy.testing.realserver import HOST, free_ports
+
+
+def owns(pid, port):
+    """Whether that process has the TCP socket with this local port."""
+    tables = Path("/proc/net/tcp").read_text(), Path("/proc/net/tcp6").read_text()
+    rows = [line.split() for table in tables for line in table.splitlines()[1:]]
+    sockets = {f"socket:[{row[9]}]" for row in rows if row[1].endswith(f":{port:04X}")}
+    for descriptor in Path(f"/proc/{pid}/fd").glob("*"):
+        with contextlib.suppress(OSError):  # it was closed meanwhile
+            if str(descriptor.readlink()) in sockets:
+                return True
+    return False
+
+
+class Fronts:
+    """`pids` has the process of each member that runs."""
+
+    def __init__(self):
+        self.pids = {}
+        self._fronts = {}
+        """A member's own port -> (the member, the port of its relay)."""
+        self._cut = None
+        self._healed = asyncio.Event()
+        self._listeners = []
+
+    async def add(self, member, port):
+        """Returns the port of the relay."""
+        (front,) = free_ports(1)
+        self._fronts[port] = member, front
+
+        async def accept(reader, writer):
+            with contextlib.suppress(OSError, asyncio.CancelledError), contextlib.closing(writer):
+                await self._carry(member, port, reader, writer)
+
+        self._listeners.append(await asyncio.start_server(accept, HOST, front))
+        datagrams, _ = await asyncio.get_running_loop().create_datagram_endpoint(
+            lambda: _Datagrams(self, member, port), (HOST, front)
+        )
+        self._listeners.append(datagrams)
+        return front
+
+    def cut(self, member):
+        self._cut = member
+        self._healed.clear()
+
+    def heal(self):
+        self._cut = None
+        self._healed.set()
+
+    def close(self):
+        for each in self._listeners:
+            each.close()
+
+    def passes(self, member, sender_port):
+        """Whether a datagram gets through."""
+        return self._cut not in (member, self._fronts[sender_port][0])
+
+    async def _carry(self, member, port, reader, writer):
+        source = writer.get_extra_info("peername")[1]
+        ends = [member, *(each for each, pid in self.pids.items() if owns(pid, source))]
+        far_reader, far_writer = await asyncio.open_connection(HOST, port)
+        with contextlib.closing(far_writer):
+            await asyncio.gather(
+                self._pump(ends, reader, far_writer), self._pump(ends, far_reader, writer)
+            )
+
+    async def _pump(self, ends, reader, writer):
+        """ZooKeeper's first message names the sender's own port, which the receiver may dial."""
+        data = await reader.read(1 << 16)
+        for port, (_, front) in self._fronts.items():
+            data = data.replace(f"{HOST}:{port}".encode(), f"{HOST}:{front}".encode())
+        while True:
+            if self._cut in ends:
+                await self._healed.wait()
+            if not data:
+                writer.close()
+                return
+            writer.write(data)
+            await writer.drain()
+            data = await reader.read(1 << 16)
+
+
+class _Datagrams(asyncio.DatagramProtocol):
+    def __init__(self, fronts, member, port):
+        self._fronts, self._member, self._port = fronts, member, port
+
+    def connection_made(self, transport):
+        self._transport = transport
+
+    def datagram_received(self, data, sender):
+        if self._fronts.passes(self._member, sender[1]):
+            self._transport.sendto(data, (HOST, self._port))
