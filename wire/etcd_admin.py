@@ -155,6 +155,10 @@ class MoveLeaderRequest(Message):
     targetID: Field[int, 1, uint64] = 0
 
 
+class MoveLeaderResponse(Message):
+    """It has no fields."""
+
+
 class DowngradeAction(IntEnum):
     VALIDATE = 0
     ENABLE = 1

@@ -14,6 +14,10 @@ packed by hand, since it carries every write:
     7 Room      learner -> leader   the learner's disk is nearly full, or has room again
     11 Listed   learner -> leader   the members that its files name, once the leader has asked
 
+   This one is sent only to a leader that keeps clients (`wire.peer.Terms`):
+
+    12 Kept     learner -> leader   these sessions have stayed connected through the election
+
    These are sent only when all members read them (see `zkpy.replica.keys.roles`):
 
     8 KeysWrite   learner -> leader   a write to a keyspace
@@ -183,6 +187,13 @@ class Listed:
     text: str
 
 
+@dataclass(slots=True)
+class Kept:
+    """`sessions` are int64 ids."""
+
+    sessions: bytes
+
+
 Message: TypeAlias = (
     Forward
     | Claim
@@ -195,6 +206,7 @@ Message: TypeAlias = (
     | Leases
     | LeaseTimes
     | Listed
+    | Kept
 )
 
 
@@ -322,6 +334,7 @@ _ENCODERS: Final[dict[type, tuple[int, Callable[[Any], tuple[object, ...]]]]] = 
     Leases: (9, attrgetter("space", "renew", "leases")),
     LeaseTimes: (10, attrgetter("space", "times")),
     Listed: (11, lambda message: (message.text,)),
+    Kept: (12, lambda message: (message.sessions,)),
 }
 _INT32: Final = range(-(1 << 31), 1 << 31)
 _INT64: Final = range(-(1 << 63), 1 << 63)
@@ -338,6 +351,7 @@ _DECODERS: Final[dict[int, tuple[Callable[..., Message], tuple[type | range, ...
     9: (Leases, (_SPACE, bool, bytes)),
     10: (LeaseTimes, (_SPACE, bytes)),
     11: (Listed, (str,)),
+    12: (Kept, (bytes,)),
 }
 """Kind of message -> its class, and what its fields may hold.  They end up in replies to clients,
 where a larger number would stop the server."""

@@ -8,6 +8,7 @@ these kinds; those marked * go to every reader, in the same order:
     ENTRIES *  >Q digest of the tree after them; applied entries as in Propose (`wire.entries`)
     ROLE *     >?? all clients are served; only those that accept a read-only server
                >qqQ for those of etcd: leader or -1, epoch, id of the ensemble
+               >B what becomes of the connections (`replica.zookeeper.keeping.Passage`)
     ANSWER     Claimed, Synced, LeaseTimes or Refused (`wire.forwarding`); code 0: a local session
                is closed
     OPENED     >qq number of a createSession that needed no transaction, timeout; password
@@ -32,6 +33,7 @@ A reader sends these:
     TAKEN      >q how many connections it has taken over
     GONE       >q a closed connection, by the order in which it took them over
     REPORT     >q number of the question, then JSON
+    HAND_OVER  >q a client of etcd asks that this voter leads
     HELD       >q whether no request of a client is under way; if one is, the clients go on
 
 The template sends these:
@@ -73,6 +75,7 @@ class Kind(IntEnum):
     HOLD = 18
     HELD = 19
     MOVE = 20
+    HAND_OVER = 21
 
 
 class SnapStep(IntEnum):
@@ -90,7 +93,7 @@ Frame = tuple[int, bytes]
 _HEAD: Final = struct.Struct(">iB")
 NUMBER: Final = struct.Struct(">q")
 DIGEST: Final = struct.Struct(">Q")
-ROLE: Final = struct.Struct(">??qqQ")
+ROLE: Final = struct.Struct(">??qqQB")
 
 
 def pack(kind: int, body: bytes = b"") -> bytes:

@@ -161,7 +161,7 @@ def test_the_first_message_has_to_be_a_hello():
 def test_a_message_from_the_wrong_side_ends_the_link(side, message):
     other = Side.LEARNER if side is Side.LEADER else Side.LEADER
     connection = opened(other)
-    if isinstance(message, Ping | ReplicaMessage):
+    if isinstance(message, Ping | Terms | ReplicaMessage):
         assert connection.receive_data(encode_message(message)) == [message]
         return
     with pytest.raises(RemoteProtocolError, match=type(message).__name__):

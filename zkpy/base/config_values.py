@@ -84,6 +84,14 @@ bound: Final = at_least(0)
 """A limit; 0 or less means no limit."""
 
 
+def failover(text: str) -> int:
+    """A value in seconds would cause one election after another."""
+    value = _integer(text, "milliseconds")
+    if value and not 100 <= value <= INT_MAX:
+        raise ValueError(f"must be 0, or from 100 to {INT_MAX} milliseconds")
+    return value
+
+
 def backlog(text: str) -> int:
     """-1 means the default, as in ZooKeeper."""
     size = whole(-1)(text)

@@ -35,7 +35,8 @@ class EntryKind(IntEnum):
     """Changes nothing.  Its commit proves that its leader still leads (`zab.leader`).
 
     A member that lost its data does not know its promises.  It counts again once an entry proposed
-    after its return is committed without it; where no client writes, the leader proposes this."""
+    after its return is committed without it; where no client writes, the leader proposes this.
+    With data, it records moves of sessions (`replica.leader.moves`)."""
 
 
 @mypyc_attr(acyclic=True)  # see setup.py

@@ -36,6 +36,16 @@ class Limits:
     sync_ticks: int = key("syncLimit", config_values.whole(0, unit="ticks"), "5")
     """The time, in ticks, after which the leader and a follower give up a silent connection between
     them. An ensemble needs at least 1."""
+    failover_ms: int = key("failoverTimeout", config_values.failover, "1200")
+    """The time, in milliseconds, after which the followers replace a silent leader, if a majority
+    of the voters has not heard it. Raise it for a slow network: it should be at least ten round
+    trips, and longer than the largest write takes to arrive. The longest value among the members
+    counts. With 0 on any member, only `syncLimit` counts, as in ZooKeeper."""
+    keeps_clients: bool = key("failoverKeepsClients", config_values.flag, "true")
+    """If true, the clients of this server keep their connections and watches through a change of
+    leader, and their requests wait for the new one. If false, they are disconnected, as in
+    ZooKeeper. Set it alike on all members: clients are kept only if the old and the new leader have
+    it, too."""
     session_timeout_min_ms: int = 4000
     session_timeout_max_ms: int = 40000
     frame_bytes_max: int = key("jute.maxbuffer", buffer(1), "1048575", option=True)

@@ -86,6 +86,12 @@ IDLE: Final = {
 )
 @click.option("--readers", is_flag=True, help="Give each member two reader processes.")
 @click.option(
+    "--failover/--no-failover",
+    default=None,
+    help="Replace silent leaders early, and keep clients connected; drawn for each seed by "
+    "default.",
+)
+@click.option(
     "--keys/--no-keys",
     default=None,
     help="Simulate clients of etcd's and Consul's keys, too; drawn for each seed by default.",
@@ -130,6 +136,7 @@ def simulate(
     reconfig: bool | None,
     readers: bool,
     keys: bool | None,
+    failover: bool | None,
     jobs: int | None,
     html: str | None,
     mutant: str | None,
@@ -141,7 +148,15 @@ def simulate(
     mode = "--seed" if seed is not None else "--mutant" if mutant is not None else "many seeds"
     refuse_idle_options(context, mode)
     choice = Choice(
-        members, observers, oracle_election, not no_faults, reconfig, seconds, readers, keys
+        members,
+        observers,
+        oracle_election,
+        not no_faults,
+        reconfig,
+        seconds,
+        readers,
+        keys,
+        failover,
     )
     if seed is not None:
         sys.exit(show_seed(seed, choice, mutant, html))
@@ -353,6 +368,8 @@ def replay_line(seed: int, choice: Choice) -> str:
         options.append("--readers")
     if choice.keys is not None:
         options.append("--keys" if choice.keys else "--no-keys")
+    if choice.failover is not None:
+        options.append("--failover" if choice.failover else "--no-failover")
     return shlex.join(map(str, options))
 
 

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import Any, Final
 
-from zkpy.etcd import auth, backup, cluster, kv, leases, locks
+from zkpy.etcd import auth, backup, cluster, kv, leadership, leases, locks
 from zkpy.etcd.api import EtcdService, Handler
 from zkpy.etcd.calls import Call, Stream
 from zkpy.etcd.watches import WatchStream
@@ -122,7 +122,7 @@ METHODS: Final = [
         (
             "MoveLeader",
             etcd_admin.MoveLeaderRequest,
-            cluster.refuse_members,
+            leadership.move_leader,
             "/maintenance/transfer-leadership",
         ),
         (

@@ -10,11 +10,12 @@ the core knows of readers.
 
 import struct
 from abc import ABC, abstractmethod
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 from zkpy.base.effects import Entry
 from zkpy.replica.keys.roles import KeysRole
+from zkpy.replica.zookeeper.keeping import Passage
 from zkpy.replica.zookeeper.links import ClientLink, ReaderLinks
 from zkpy.state.apply import ReplicatedState
 from zkpy.state.digest import Change
@@ -66,6 +67,9 @@ class Backend(Upstream):
     @abstractmethod
     def receive(self, sid: int, message: Any) -> None:
         """Handle a message of another replica."""
+
+    def keep(self, sessions: list[int]) -> None:
+        """These sessions have kept their connections to this server since an earlier role."""
 
     @abstractmethod
     def gone(self, sid: int) -> None:
@@ -143,6 +147,18 @@ class ReaderProcesses(ReaderLinks):
         """Begin a role, as `Clients` does."""
 
     @abstractmethod
+    def go_on(self, backend: Backend, upstream: Upstream, passage: Passage) -> None:
+        """Begin a role that keeps the connections."""
+
+    @abstractmethod
+    def has(self, session: int) -> bool:
+        """Whether a reader may have a connection of the session."""
+
+    @abstractmethod
+    def keep_only(self, may_stay: Callable[[int], bool]) -> list[int]:
+        """Close the connections of all other sessions; returns the sessions that stay."""
+
+    @abstractmethod
     def receive(self, reader: int, kind: int, body: bytes, now: int) -> None:
         """Handle a frame of a reader."""
 
@@ -208,3 +224,17 @@ class PassiveBackend(Backend):
 
     def flush(self) -> None:
         """Nothing to do: this backend collects nothing."""
+
+
+class HoldingBackend(PassiveBackend):
+    """The backend between two leaders while clients are held.  Their requests stay outstanding, and
+    go to the next leader: see `zkpy.replica.zookeeper.keeping`."""
+
+    def claim(self, link: ClientLink, session: int) -> int | None:
+        return None
+
+    def submit(self, header: TxnHeader, opcode: int, body: object, identities: Identities) -> None:
+        """Nothing to do: the write is outstanding."""
+
+    def sync(self, number: int) -> None:
+        """Nothing to do: the sync is outstanding."""

@@ -91,6 +91,10 @@ class LearnerBackend(PassiveBackend):
     def claim(self, link: ClientLink, session: int) -> None:
         self._send(forwarding.Claim(link.id, session, link.password))
 
+    def keep(self, sessions: list[int]) -> None:
+        if sessions:
+            self._send(forwarding.Kept(b"".join(map(SESSION.pack, sessions))))
+
     def sync(self, number: int) -> None:
         self._send(forwarding.Sync(number))
 

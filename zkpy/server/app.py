@@ -3,9 +3,9 @@
 Start (the parts come from `server.boot`): bind the ports, those for the other members first,
 open the data directory, make the core from what it holds, run.  The garbage collector is off.
 
-Stop (SIGTERM, SIGINT, a closed terminal): no new connections, clients cut off, the log batch
-under way finished, the data directory closed.  It waits for no client: what was acknowledged is
-durable.  A second signal ends the process at once.
+Stop (SIGTERM, SIGINT, a closed terminal): a leader hands over; then no new connections, clients cut
+off, the log batch under way finished, the data directory closed.  It waits for no client: what was
+acknowledged is durable.  A second signal ends the process at once.
 
 Halt (a failed disk, a broken invariant): the same, but nothing is finished, and the data
 directory is not touched again.
@@ -56,6 +56,7 @@ from zkpy.server.disk.space import Space
 from zkpy.server.driver import Core, Driver
 from zkpy.server.http.admin_ports import HttpServer, Port, find_etcd_urls, import_for_start
 from zkpy.server.members.connections import OtherMembers
+from zkpy.server.members.departure import depart
 from zkpy.server.resources import acquire
 from zkpy.server.zookeeper import descriptors
 from zkpy.server.zookeeper.browsers import answer_browser
@@ -489,7 +490,10 @@ class Server:
             self._loop.remove_signal_handler(each)
         log.info("stopping: %s", signal.Signals(number).name)
         self._audit_own("serverStop", "invoked")
-        self._finish(EXIT_STOPPED)
+        if isinstance(self.core, Replica):
+            depart(self.core, self.driver, partial(self._finish, EXIT_STOPPED))
+        else:
+            self._finish(EXIT_STOPPED)
 
     def _finish(self, code: int) -> None:
         self.driver.stop()

@@ -26,6 +26,8 @@ How the rules are checked:
     C11    expiry not before the timeout after the last touch    on every expiry proposed
     C13    no reply when the leader, or the quorum, was silent,
            or the server has long ceased to serve                on every send to a client
+
+It also checks that a member of an earlier release gets no message that it does not know.
 """
 
 import struct
@@ -57,8 +59,9 @@ from zkpy.simulator.cluster import Member, SimulatedEnsemble, Watcher
 from zkpy.simulator.histories import Commit
 from zkpy.simulator.setup import Setup
 from zkpy.simulator.world import Violation
+from zkpy.wire import forwarding
 from zkpy.wire import txn as txns
-from zkpy.wire.peer import Ack, AckEpoch, LeaderInfo, Ping, Role
+from zkpy.wire.peer import Ack, AckEpoch, LeaderInfo, Ping, ReplicaMessage, Role, Successor, Terms
 from zkpy.wire.txn import LEADER, CloseSessionTxn, CreateSessionTxn, MultiTxn, TxnHeader
 from zkpy.zab.quorum import Members, VoterSet
 
@@ -139,6 +142,8 @@ class Seen:
     """On a leader: session -> local ms at which it last heard from the client."""
     serves_since: int | None = None
     """On a leader, in local ms."""
+    failover: tuple[int, int] = (0, 0)
+    """The failover time that holds for it, and the local ms at which it last had another."""
     served: int = 0
     """Local ms at which it was last seen to serve; at first, of its start."""
 
@@ -293,6 +298,8 @@ class Invariants(Watcher):
         seen = self.seen[member.sid]
         now = member.clock.now_ms()
         seen.heard[sid] = now
+        if member.sid in self.setup.earlier and _is_new(message):
+            raise Violation("wire", f"server {member.sid} cannot read {message} of {sid}")
         if isinstance(message, LeaderInfo):
             seen.offered[sid] = message.epoch
         elif isinstance(message, Ping) and not message.payload.startswith(ASK):
@@ -321,6 +328,8 @@ class Invariants(Watcher):
         if epoch != seen.epoch:
             seen.epoch, seen.serves_since = epoch, None
             seen.touched.clear()
+        if replica.zab.active.failover_ms != seen.failover[0] or not replica.zab.serving:
+            seen.failover = replica.zab.active.failover_ms, member.clock.now_ms()
         if replica.zab.serving:
             seen.served = member.clock.now_ms()
             if seen.serves_since is None and replica.serving:
@@ -600,7 +609,13 @@ class Invariants(Watcher):
     def _check_not_cut_off(self, member: Member) -> None:
         zab = member.replica.zab
         setup, heard = self.setup, self.seen[member.sid].heard
-        oldest = member.clock.now_ms() - setup.tick_ms * (setup.sync_ticks + 1)
+        now = member.clock.now_ms()
+        oldest = now - setup.tick_ms * (setup.sync_ticks + 1)
+        failover_ms, since = self.seen[member.sid].failover
+        early = now - failover_ms * 4 // 3
+        was_awake = not member.paused and all(end < early for _, end in member.pauses[-1:])
+        if failover_ms and since < early and was_awake:
+            oldest = max(oldest, early)
         if not zab.serving:
             silent = self.seen[member.sid].served < oldest and not setup.read_only
         elif zab.role is Role.LEADING:
@@ -612,6 +627,13 @@ class Invariants(Watcher):
             silent = heard.get(zab.leader, 0) < oldest
         if silent:
             raise Violation("C13", f"server {member.sid} answers clients though it is cut off")
+
+
+def _is_new(message: object) -> bool:
+    """Whether the message came with `failoverTimeout` and `failoverKeepsClients`."""
+    if isinstance(message, ReplicaMessage):
+        return isinstance(forwarding.decode(message.data), forwarding.Kept)
+    return isinstance(message, Terms | Successor)
 
 
 def is_quorum(sids: list[int], voters: VoterSet) -> bool:

@@ -18,6 +18,7 @@ from zkpy.replica.readers.reader import (
     READER_BITS,
     READY,
     SENT,
+    SILENCED,
     Copy,
     Reader,
 )
@@ -324,8 +325,7 @@ class ReadingMember(Member):
 
     def _share(self) -> None:
         """As `zkpy.server.readers.supervisor` does after each pass."""
-        if not self.replica.withheld:
-            self.page[ALIVE] = self.clock.now_ms()
+        self.page[ALIVE] = SILENCED if self.replica.withheld else self.clock.now_ms()
         self.page[READY] = self.replica.backend.keys.ready
         relay = self._relay
         renewed, relay.renewed = relay.renewed, False

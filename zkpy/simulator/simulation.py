@@ -34,6 +34,7 @@ from zkpy.simulator.swarm import (
     Oracle,
     Reconfigurer,
     draw_conditions,
+    draw_failover_faults,
     draw_faults,
     draw_rot,
 )
@@ -51,6 +52,8 @@ WEIGHTS_CHANCE: Final = 0.25
 LOCAL_CHANCE: Final = 0.15
 BATCHES_CHANCE: Final = 0.7
 KEYS_CHANCE: Final = 0.3
+FAILOVER_CHANCE: Final = 0.6
+EARLIER_CHANCE: Final = 0.25
 SMALL_WINDOW_BYTES: Final = 100_000
 LEADER_TICKS: Final = 40
 """Ticks from the last repair to a leader. One failed attempt, up to its initLimit, is included."""
@@ -93,6 +96,8 @@ class Choice:
     """Whether each member has reader processes."""
     keys: bool | None = None
     """Whether there are clients of keyspaces; drawn if None."""
+    failover: bool | None = None
+    """Whether silent leaders are replaced early, and clients are kept; drawn if None."""
 
 
 DRAWN: Final = Choice()
@@ -142,7 +147,24 @@ def draw_plan(seed: int, choice: Choice = DRAWN) -> Plan:
     if random.Random(f"{seed} local").random() < LOCAL_CHANCE:
         setup = attrs.evolve(setup, local_sessions=len(setup.ids) > 1)
     keys_clients = _draw_keys(random.Random(f"{seed} keys"), choice)
+    rng = random.Random(f"{seed} failover")
+    drawn = rng.random() < FAILOVER_CHANCE
+    if len(setup.ids) > 1 and (drawn if choice.failover is None else choice.failover):
+        setup = _draw_failover(rng, setup)
+        faults.intervals.update(draw_failover_faults(rng, duration) if choice.faults else {})
     return Plan(seed, setup, conditions, faults, tuple(mixes), duration, interval, keys_clients)
+
+
+def _draw_failover(rng: random.Random, setup: Setup) -> Setup:
+    """Mostly both settings, and sometimes with servers of an earlier release."""
+    ticks, keeps = rng.choice([(0.6, True), (0.6, True), (1.5, True), (0.6, False), (0, True)])
+    count = rng.choice((1, 1, 2)) if rng.random() < EARLIER_CHANCE else 0
+    return attrs.evolve(
+        setup,
+        failover_ms=int(ticks * setup.tick_ms),
+        keeps_clients=keeps,
+        earlier=tuple(rng.sample(setup.ids, count)),
+    )
 
 
 def _draw_keys(rng: random.Random, choice: Choice) -> int:

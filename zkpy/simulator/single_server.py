@@ -6,6 +6,7 @@ Whole ensembles, with faults of disks and networks, are in `zkpy.simulator.clust
 import itertools
 import random
 from collections.abc import Callable
+from typing import Any
 
 from zkpy.base.effects import Append, DiskBatch, Entry, Recovered, WriteIdentity
 from zkpy.base.limits import Limits
@@ -55,7 +56,7 @@ class Solo:
         return_ms: int = 0,
         seed: int = 7,
         clock_ns: Callable[[], int] = standing_clock,
-        **limits: int,
+        **limits: Any,
     ) -> None:
         """With a `membership` that may change, `super:test` may change it."""
         self.now = 1_000_000

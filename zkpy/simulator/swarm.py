@@ -24,6 +24,7 @@ from zkpy.wire.codes import OpCode
 from zkpy.wire.peer import Role
 
 QUIET: Final = 5 * SECOND
+FLAPS: Final = 4
 DISK_CALLS: Final = ("write", "sync_data", "sync", "rename", "sync_dir", "create", "truncate")
 
 
@@ -45,7 +46,7 @@ def draw_faults(rng: random.Random, span: int) -> Faults:
     intervals = {
         kind: rng.choice((span // 30, span // 10, span // 5, span // 2))
         for kind in _FAULTS
-        if kind != "rot" and rng.random() < 0.4
+        if kind not in ("rot", *_OF_FAILOVER) and rng.random() < 0.4
     }
     return Faults(
         intervals,
@@ -59,6 +60,12 @@ def draw_faults(rng: random.Random, span: int) -> Faults:
 def draw_rot(rng: random.Random, span: int) -> dict[str, int]:
     """The interval of that kind, if the seed has it."""
     return {"rot": rng.choice((span // 10, span // 5, span // 2))} if rng.random() < 0.3 else {}
+
+
+def draw_failover_faults(rng: random.Random, span: int) -> dict[str, int]:
+    """The intervals of the kinds that aim at early elections and at clients that are kept."""
+    intervals = span // 30, span // 10, span // 5
+    return {kind: rng.choice(intervals) for kind in _OF_FAILOVER if rng.random() < 0.5}
 
 
 def draw_conditions(rng: random.Random) -> Conditions:
@@ -188,6 +195,11 @@ class Nemesis:
         member.pause()
         self._world.after(self._duration(), member.resume)
 
+    def hand_over(self) -> bool:
+        leader = self._ensemble.leader()
+        successor = self._rng.choice([None, *self._ensemble.members])
+        return leader is not None and leader.hand_over(successor)
+
     def jump_of_clock(self, member: Member) -> None:
         """Change wall time only, which must not matter (ZOOKEEPER-2774)."""
         member.clock.wall_jump_ms += self._rng.choice((-86_400_000, 86_400_000, 5000, -5000))
@@ -254,7 +266,7 @@ class Nemesis:
         directions = SHAPES[shape](self._rng, hosts)
         return self._block(shape, directions)
 
-    def _block(self, name: str, directions: list[Direction]) -> bool:
+    def _block(self, name: str, directions: list[Direction], duration: int = 0) -> bool:
         self._last_partition += 1
         number = self._last_partition
         pairs = " ".join(f"{a}>{b}" for a, b in directions)
@@ -262,7 +274,7 @@ class Nemesis:
         self._partitions[number] = text, directions
         self._network.block(directions)
         self._ensemble.note("fault", text)
-        self._world.after(self._duration(), self._end_partition, number)
+        self._world.after(duration or self._duration(), self._end_partition, number)
         return True
 
     def _end_partition(self, number: int) -> None:
@@ -303,6 +315,45 @@ class Nemesis:
         out = [(leader.sid, sid) for sid in others]
         back = [(sid, leader.sid) for sid in others]
         return bool(others) and self._block("leader", self._rng.choice((out, back, out + back)))
+
+    def flap(self) -> bool:
+        """One direction of one link fails again and again."""
+        hosts = list(self._ensemble.members)
+        if len(hosts) < 2:
+            return False
+        source, target = self._rng.sample(hosts, 2)
+        period = self._duration()
+        for turn in range(FLAPS):
+            self._world.after(turn * period, self._flap_once, (source, target), period // 2)
+        return True
+
+    def _flap_once(self, direction: Direction, duration: int) -> None:
+        if self._on:
+            self._block("flap", [direction], duration)
+
+    def move_unnoticed(self) -> bool:
+        """A client leaves a follower that has not passed on its writes, and does not notice that
+        the client has gone.  Soon afterwards the leader changes."""
+        leader = self._ensemble.leader()
+        away = [c for c in self._clients if leader and c.server not in (None, leader.sid)]
+        if leader is None or not away:
+            return False
+        client = self._rng.choice(away)
+        assert client.server is not None
+        wait = self._rng.randrange(client.mix.think + 1)
+        self._block("leaving", [(client.server, leader.sid)], wait + 200 * MS)
+        self._world.after(wait, self._leave_unnoticed, client, client.server)
+        self._world.after(wait + self._rng.randrange(200 * MS), self._depose_while_on)
+        return True
+
+    def _leave_unnoticed(self, client: Client, server: int) -> None:
+        if self._on:
+            self._block("client", [(client.host, server)])
+            client.drop()
+
+    def _depose_while_on(self) -> None:
+        if self._on:
+            self.depose()
 
     def half_open(self) -> bool:
         return self._cut(self._peer_socket(), half_open=True)
@@ -363,7 +414,11 @@ _FAULTS: Final[dict[str, Callable[[Nemesis], bool]]] = {
     "client cut": Nemesis.cut_of_client,
     "stall": Nemesis.stall,
     "client stall": Nemesis.stall_of_client,
+    "hand-over": Nemesis.hand_over,
+    "flapping link": Nemesis.flap,
+    "unnoticed move": Nemesis.move_unnoticed,
 }
+_OF_FAILOVER: Final = ("hand-over", "flapping link", "unnoticed move")
 KINDS: Final = tuple(_FAULTS)
 """All kinds of faults."""
 

@@ -16,6 +16,8 @@ from zkpy.testing.server import TICK_MS, Server
 
 LIMITS: Final = "initLimit=20\nsyncLimit=6\n"
 """A member that hears nothing for 3 s looks for another leader."""
+AS_ZOOKEEPER: Final = "failoverTimeout=0\nfailoverKeepsClients=false\n"
+"""Tests count on a disconnection when they kill a leader."""
 STEP_MS: Final = TICK_MS // 2
 """The members' clocks are moved in turn, by less than a member may be silent."""
 
@@ -25,9 +27,12 @@ class Ensemble(ZooKeeper):
 
     Each of `servers` is a `Server`, which can be stopped, killed, frozen and cut off from clients.
     `settings` are more lines for every zoo.cfg.
+
+    A change of leader disconnects all clients, as in ZooKeeper.  With `keeps_clients` it goes as on
+    a zkpy server with default settings: quickly, and unnoticed by the clients of the other members.
     """
 
-    def __init__(self, size: int = 3, settings: str = "") -> None:
+    def __init__(self, size: int = 3, settings: str = "", keeps_clients: bool = False) -> None:
         super().__init__()
         self._scratch = Path(tempfile.mkdtemp(prefix="zkpy-test-"))
         numbers = range(1, size + 1)
@@ -37,7 +42,7 @@ class Ensemble(ZooKeeper):
         self._links = Proxy(list(numbers))
         self._thread = RelayThread()
         self._isolated: list[Server] = []
-        more = f"{LIMITS}{settings}"
+        more = LIMITS + ("" if keeps_clients else AS_ZOOKEEPER) + settings
         self.servers = [Server(self._scratch, more, number) for number in numbers]
         for server in self.servers:
             server.litter = str(self._scratch)

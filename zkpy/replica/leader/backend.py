@@ -20,6 +20,7 @@ from zkpy.replica.keys.leader_role import LeaderKeys
 from zkpy.replica.keys.rights import RightsChanges, read_stamp
 from zkpy.replica.keys.roles import FIRST_KEYS_NUMBER
 from zkpy.replica.leader.expiry import SessionExpiry
+from zkpy.replica.leader.moves import Moves
 from zkpy.replica.leader.pending import Pending
 from zkpy.replica.leader.prepare import Preparer, Rules
 from zkpy.replica.leader.session_ends import LongEnds
@@ -61,6 +62,7 @@ SCAN_NODES: Final = 1000
 SCAN_STEP_MS: Final = 2
 """The time between two such steps."""
 _TXN: Final = int(EntryKind.TXN)
+_PROOF: Final = int(EntryKind.PROOF)
 _RECONFIG: Final = int(OpCode.RECONFIG)
 _CLOSE_SESSION: Final = int(OpCode.CLOSE_SESSION)
 _NEED_ROOM: Final = frozenset(
@@ -155,6 +157,7 @@ class LeaderBackend(Backend):
         self._pending = Pending(state.tree)
         self._ends = LongEnds(state, self._pending.closing, limits.ephemerals_at_once)
         self._claimed = claimed
+        self._moves = Moves()
         ensemble = Membership(zab, membership, notices) if membership.enabled else None
         self._preparer = Preparer(
             state,
@@ -405,22 +408,52 @@ class LeaderBackend(Backend):
             self._expiry.track(header.session, txn.timeout_ms, LEADER, self.now)
 
     def claim(self, link: ClientLink, session: int) -> int | None:
-        return self._judge_claim(self._server_id, link.id, session, link.password)
+        return self._judge_claim(self._server_id, forwarding.Claim(link.id, session, link.password))
 
-    def _judge_claim(self, server: int, link: int, session: int, password: bytes) -> int | None:
+    def _judge_claim(self, server: int, claim: forwarding.Claim) -> int | None:
         """The session's timeout if its client may resume it on that server, else 0; None if the
         answer follows."""
-        pending = self._pending
+        pending, session = self._pending, claim.session
         held = self._state.sessions.get(session) or pending.opening.get(session)
-        if held is None or not compare_digest(held.password, password):
+        if held is None or not compare_digest(held.password, claim.password):
             return 0
         if session in self._ends:
-            self._ends.wait(session, server, link)
+            self._ends.wait(session, server, claim.link)
             return None
         if session in pending.closing or session not in self._expiry:
             return 0
+        if session in self._moves:
+            self._moves.wait(server, claim)
+            return None
+        has_moved = not self._expiry.is_on(session, server)
         self._expiry.track(session, held.timeout_ms, server, self.now)
+        if has_moved and self._zab.active.keeps_clients:
+            self._moves.begin(server, claim)
+            return None
         return held.timeout_ms
+
+    def _settle_claim(self, server: int, claim: forwarding.Claim) -> None:
+        timeout_ms = self._judge_claim(server, claim)
+        if timeout_ms is not None:
+            self._answer_claim(server, claim.link, claim.session, timeout_ms)
+
+    def _answer_claim(self, server: int, link: int, session: int, timeout_ms: int) -> None:
+        if server == self._server_id:
+            self._claimed(link, session, timeout_ms)
+        else:
+            self._zab.send(server, forwarding.encode(forwarding.Claimed(link, session, timeout_ms)))
+
+    def keep(self, sessions: list[int]) -> None:
+        self._keep_on(self._server_id, sessions)
+
+    def _keep_on(self, server: int, sessions: list[int]) -> None:
+        """A session whose client has come to another server in this epoch stays there."""
+        for session in sessions:
+            timeout_ms = self._state.sessions.timeout_of(session)
+            is_ending = session in self._ends or session in self._pending.closing
+            is_free = session in self._expiry and self._expiry.owner_of(session) in (None, LEADER)
+            if timeout_ms is not None and is_free and not is_ending:
+                self._expiry.track(session, timeout_ms, server, self.now)
 
     def wait_for_clients(self, until: int) -> None:
         """Let no session expire before `until` whose client has not come back."""
@@ -451,23 +484,19 @@ class LeaderBackend(Backend):
             self._expiry.track(session, held.timeout_ms, header.origin, self.now)
             self.submit(header, OpCode.CLOSE_SESSION, None, ())
         for server, link in waiting:
-            if server == self._server_id:
-                self._claimed(link, session, 0)
-            else:
-                self._zab.send(server, forwarding.encode(forwarding.Claimed(link, session, 0)))
+            self._answer_claim(server, link, session, 0)
 
     def gone(self, sid: int) -> None:
         self._syncs = deque(each for each in self._syncs if each[2] != sid)
         self._ends.gone(sid)
+        self._moves.gone(sid)
         self._without_room.pop(sid, None)
         self._leader_keys.forget(sid)
         if self._plan is not None:
             self._plan.forget(sid)
 
     def touched(self, sid: int, payload: bytes) -> None:
-        for (session,) in SESSION.iter_unpack(
-            payload[: len(payload) // SESSION.size * SESSION.size]
-        ):
+        for session in _sessions_in(payload):
             self._expiry.touch(session, self.now)
 
     def left(self, link: ClientLink) -> None:
@@ -534,6 +563,9 @@ class LeaderBackend(Backend):
             waiting, self._reconfigs = self._reconfigs, []
             for header, body, identities in waiting:
                 self.submit(header, _RECONFIG, body, identities)
+        if self._moves.proposed:
+            for server, claim in self._moves.take_recorded(self._state.zxid):
+                self._settle_claim(server, claim)
         syncs = self._syncs
         while syncs and syncs[0][0] <= self._zab.active.confirmed:
             _, barrier, server, number = syncs.popleft()
@@ -556,10 +588,10 @@ class LeaderBackend(Backend):
 
     def _on_claim(self, sid: int, message: forwarding.Claim) -> None:
         self._counts.claims += 1
-        timeout_ms = self._judge_claim(sid, message.link, message.session, message.password)
-        if timeout_ms is not None:
-            answer = forwarding.Claimed(message.link, message.session, timeout_ms)
-            self._zab.send(sid, forwarding.encode(answer))
+        self._settle_claim(sid, message)
+
+    def _on_kept(self, sid: int, message: forwarding.Kept) -> None:
+        self._keep_on(sid, _sessions_in(message.sessions))
 
     def _on_keys_write(self, sid: int, message: forwarding.KeysWrite) -> None:
         txn, _ = KeysTxn.decode(message.txn, 0, len(message.txn))
@@ -625,6 +657,8 @@ class LeaderBackend(Backend):
         return len(self._syncs)
 
     def flush(self) -> None:
+        if self._moves.unrecorded and self._zab.serving:
+            self._moves.note_proposed(self._zab.propose(_PROOF, self._moves.encode()))
         self._leader_keys.compact()
         self._zab.time_proposals(self.now)
 
@@ -632,9 +666,16 @@ class LeaderBackend(Backend):
         self._leader_keys.end()
 
 
+def _sessions_in(data: bytes) -> list[int]:
+    """A ping may have other bytes behind the last whole id."""
+    whole = data[: len(data) // SESSION.size * SESSION.size]
+    return [session for (session,) in SESSION.iter_unpack(whole)]
+
+
 _HANDLERS: Final[dict[type, Callable[[LeaderBackend, int, Any], None]]] = {
     forwarding.Forward: LeaderBackend._on_forward,
     forwarding.Claim: LeaderBackend._on_claim,
+    forwarding.Kept: LeaderBackend._on_kept,
     forwarding.Sync: LeaderBackend._on_sync,
     forwarding.KeysWrite: LeaderBackend._on_keys_write,
     forwarding.Leases: LeaderBackend._on_leases,

@@ -8,8 +8,9 @@ Session and connection.  All readers have this server's id, so a leader cannot t
 connection that its session has left (C12).  The relay can: it knows which reader has a session's
 connection.
 
-Roles.  A reader closes its connections when a role ends, but what it sent before may arrive later.
-Nothing counts from a reader that has not entered the present role.
+Roles.  When a role ends, a reader closes its connections or later sends their requests again, but
+what it sent before may still arrive.  Nothing counts from a reader that has not entered the present
+role.
 """
 
 from collections.abc import Callable, Sequence
@@ -22,6 +23,7 @@ from zkpy.replica.core import Replica
 from zkpy.replica.keys.requests import Place
 from zkpy.replica.keys.roles import FIRST_KEYS_NUMBER, KeysRole
 from zkpy.replica.readers.reader import READER_BITS, Copy
+from zkpy.replica.zookeeper.keeping import Passage
 from zkpy.replica.zookeeper.links import ClientLink
 from zkpy.replica.zookeeper.local import LocalSessions
 from zkpy.replica.zookeeper.outstanding import Outstanding
@@ -43,15 +45,21 @@ _CLOSE_SESSION: Final = int(OpCode.CLOSE_SESSION)
 def open_relay(replica: Replica) -> "Relay":
     """From now on, this member has readers.  They go on from `Relay.begin_copy`."""
     clients = replica.clients
-    relay = Relay(clients.requests.outstanding, clients.local, replica.find_place)
+    outstanding = clients.requests.outstanding
+    relay = Relay(outstanding, clients.local, replica.find_place, replica.move_leader)
     clients.add_readers(relay, replica.backend)
     return relay
 
 
 class Relay(ReaderProcesses):
     def __init__(
-        self, outstanding: Outstanding, local: LocalSessions | None, find_place: Callable[[], Place]
+        self,
+        outstanding: Outstanding,
+        local: LocalSessions | None,
+        find_place: Callable[[], Place],
+        move_leader: Callable[[int], None],
     ) -> None:
+        self._move_leader = move_leader
         self._server_id = outstanding.server
         self._incarnation = outstanding.incarnation
         self._local = local
@@ -81,21 +89,32 @@ class Relay(ReaderProcesses):
         read_only: bool,
     ) -> None:
         self._state = state
+        self._serving = serving
+        self._read_only = read_only
+        self._owners.clear()
+        self.go_on(backend, upstream, Passage.CLOSE)
+
+    def go_on(self, backend: Backend, upstream: Upstream, passage: Passage) -> None:
         self._keys, self._sync = backend.keys, backend.sync
         self._asked.clear()
         self._questions.clear()
         self._upstream = upstream
-        self._serving = serving
-        self._read_only = read_only
+        self._passage = passage
         self._roles += 1
-        self._owners.clear()
         self._out.append((EVERY, pack(Kind.ROLE, self._pack_role())))
 
     def _pack_role(self) -> bytes:
         place = self._find_place()
-        return ROLE.pack(
-            self._serving, self._read_only, place.leader, place.epoch, place.cluster_id
-        )
+        ensemble = place.leader, place.epoch, place.cluster_id
+        return ROLE.pack(self._serving, self._read_only, *ensemble, self._passage)
+
+    def has(self, session: int) -> bool:
+        return session in self._owners
+
+    def keep_only(self, may_stay: Callable[[int], bool]) -> list[int]:
+        for session in [session for session in self._owners if not may_stay(session)]:
+            self.close(session)
+        return list(self._owners)
 
     # --- to the readers ---
 
@@ -177,6 +196,8 @@ class Relay(ReaderProcesses):
                 self._hear(session)
         elif kind == Kind.REQUEST:
             self._on_request(reader, forwarding.decode(body))
+        elif kind == Kind.HAND_OVER:
+            self._move_leader(NUMBER.unpack(body)[0])
 
     def _hear(self, session: int) -> None:
         stand_in = self._stand_in
@@ -220,8 +241,8 @@ class Relay(ReaderProcesses):
         elif self._owners.get(write.session) != reader:
             self.answer(write.number, forwarding.Refused(write.number, ErrorCode.SESSION_MOVED))
             return
-        elif write.opcode == _CLOSE_SESSION:  # its client's last request
-            del self._owners[write.session]
+        elif write.opcode == _CLOSE_SESSION and write.session not in self._state.sessions:
+            del self._owners[write.session]  # no transaction will say that it has ended
         header = TxnHeader(
             write.session, write.cxid, self._server_id, self._incarnation, write.number, 0
         )

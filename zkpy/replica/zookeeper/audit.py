@@ -114,6 +114,12 @@ class Audit:
             self._tell(asked, asked.request.opcode, asked.request.body, UNKNOWN, None)
         self._under_way.clear()
 
+    def lose_orphans(self, outstanding: Outstanding) -> None:
+        """Log the writes of closed connections as `unknown`, because they are not sent again."""
+        for number in [number for number in self._under_way if number not in outstanding]:
+            asked = self._under_way.pop(number)
+            self._tell(asked, asked.request.opcode, asked.request.body, UNKNOWN, None)
+
     def session_closed(self, session: int, changes: Sequence[Change]) -> None:
         for path, before, after in changes:
             if before is not None and after is None and zn.ephemeral_owner(before) == session:

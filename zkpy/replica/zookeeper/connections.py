@@ -6,6 +6,7 @@ Each part has one job, and its own state:
     Handshakes       from its first packet to its session
     Requests         from its bytes to the replies, in order
     Events           what it is told by its watches
+    Keeping          which connections outlast a change of leader
     LocalSessions    if they are enabled: sessions that only this server knows
 """
 
@@ -15,11 +16,13 @@ from typing import Final
 from zkpy.base.limits import Limits
 from zkpy.base.steps import TimeSlice
 from zkpy.replica.backend import Backend, ReaderProcesses, Upstream
+from zkpy.replica.leader.moves import MOVE
 from zkpy.replica.zookeeper.audit import Audit
 from zkpy.replica.zookeeper.authentication import Authentication
 from zkpy.replica.zookeeper.events import WATCHES_AT_ONCE, Events
 from zkpy.replica.zookeeper.handshake import Handshakes
 from zkpy.replica.zookeeper.identities import Authenticator
+from zkpy.replica.zookeeper.keeping import Keeping, Passage
 from zkpy.replica.zookeeper.links import ClientLink, LinkTable
 from zkpy.replica.zookeeper.local import LocalSessionRules, LocalSessions
 from zkpy.replica.zookeeper.outstanding import Outstanding
@@ -55,6 +58,7 @@ class Clients:
         audit: Audit | None,
         local_sessions: LocalSessionRules | None,
         time_slice: TimeSlice,
+        hold_ms: int = 0,
     ) -> None:
         self._state = state
         self.audit = audit
@@ -76,6 +80,8 @@ class Clients:
             time_slice,
         )
         self.handshakes = Handshakes(server_id, wall_ms, limits, links, requests)
+        self.keeping = Keeping(links, hold_ms)
+        self._withheld_max = limits.outstanding_per_connection_max
         self.local: LocalSessions | None = None
         """None if every session is replicated."""
         if local_sessions is not None:
@@ -108,21 +114,73 @@ class Clients:
         if backend is self._backend:  # it goes on expiring their sessions
             for link in self.links.by_session.values():
                 self._upstream.left(link)
-        self._backend = backend
+        self.keeping.end()
         self._former.extend(self.links.drop_all())
         if self.audit is not None:
             self.audit.lose()
         state = self._state
-        upstream: Upstream = backend
-        if self.local is not None:
-            self.local.enter(backend, state, serving)
-            upstream = self.local
+        upstream = self._take_backend(backend, serving)
         self._events.enter(state)
         self.requests.enter(state, upstream)
         self.handshakes.enter(state, upstream, serving, read_only)
-        self._upstream: Upstream = upstream
         if self.relay is not None:
             self.relay.enter(state, backend, upstream, serving, read_only)
+
+    def _take_backend(self, backend: Backend, serving: bool) -> Upstream:
+        self._backend = backend
+        if self.local is not None:
+            self.local.enter(backend, self._state, serving)
+        self._upstream: Upstream = backend if self.local is None else self.local
+        return self._upstream
+
+    # --- through a change of leader: see `zkpy.replica.zookeeper.keeping`
+
+    def hold(self, backend: Backend) -> None:
+        """The leader is lost, and the connections stay.  The caller withholds their output."""
+        upstream = self._take_backend(backend, False)
+        self.keeping.hold(self.requests.outstanding.last_number)
+        self.requests.hold(upstream)
+        self.handshakes.hold()
+        if self.relay is not None:
+            self.relay.go_on(backend, upstream, Passage.HOLD)
+
+    def resume(self, backend: Backend, passage: Passage, judges_sessions: bool = True) -> None:
+        """Serve the held connections again.  A reader leaves the sessions to its main process."""
+        upstream = self._take_backend(backend, True)
+        self.keeping.close_unsafe(passage, self._may_stay if judges_sessions else bool)
+        if judges_sessions:
+            kept = list(self.links.by_session)
+            if self.relay is not None:
+                kept += self.relay.keep_only(self._may_stay)
+            backend.keep([session for session in kept if session in self._state.sessions])
+        self.keeping.end()
+        if self.relay is not None:
+            self.relay.go_on(backend, upstream, passage)
+        self.requests.send_again(upstream)
+        self.handshakes.ask_again(upstream)
+
+    def _may_stay(self, session: int) -> bool:
+        """A session may be gone without a transaction: a local one that its client has closed, or
+        whose upgrade was lost with the leader."""
+        if self.local is not None and session in self.local:
+            return True
+        return session in self._state.sessions and session not in self.keeping.moved
+
+    def note_moves(self, record: bytes) -> None:
+        """A record of `zkpy.replica.leader.moves` is applied."""
+        moved, relay = self.keeping.moved, self.relay
+        for session, server in MOVE.iter_unpack(record):
+            if server == self.requests.outstanding.server:
+                moved.pop(session, None)
+            elif session in self.links.by_session or (relay is not None and relay.has(session)):
+                moved[session] = None
+
+    def take_output(
+        self, is_withheld: bool, now: int
+    ) -> tuple[list[tuple[int, bytes]], list[int], list[int]]:
+        """As `LinkTable.take_output`; call it once in a pass."""
+        self.keeping.note_output(is_withheld, now)
+        return ([], [], self.links.take_closes()) if is_withheld else self.links.take_output()
 
     def _close_former(self) -> None:
         """The newest first: a health check must not wait until thousands of sessions are closed."""
@@ -155,7 +213,13 @@ class Clients:
             self.requests.receive(link, data)
         else:
             self.handshakes.receive(link, data)
-        return self.requests.is_overloaded(link)
+        return self._is_overloaded(link)
+
+    def _is_overloaded(self, link: ClientLink) -> bool:
+        is_withheld = self.keeping.withheld_since is not None
+        return self.requests.is_overloaded(link) or (
+            is_withheld and len(link.out) > self._withheld_max
+        )
 
     def overloaded(self, link_id: int, now: int) -> bool:
         """Whether too many writes are outstanding, or too many requests of this link wait.
@@ -168,7 +232,7 @@ class Clients:
             return False
         if not link.choked:
             link.heard_ms = now
-        return self.requests.is_overloaded(link)
+        return self._is_overloaded(link)
 
     def down(self, link_id: int) -> None:
         """Forget a closed connection.  Its session continues until it is closed or expires."""
@@ -201,6 +265,8 @@ class Clients:
         due = handshakes.deadline() if handshakes.silent else None
         if self.links.blocked and (due is None or self._tidy_at < due):
             due = self._tidy_at
+        if self.keeping.withheld_since is not None and (due is None or self.keeping.sweep_at < due):
+            due = self.keeping.sweep_at
         if self._refusals and (due is None or self._refusals[0][0] < due):
             due = self._refusals[0][0]
         if self.local is not None:
@@ -215,6 +281,7 @@ class Clients:
             self.requests.forget_lists()
             self.links.forgive_unread()
         self.handshakes.close_silent(now)
+        self.keeping.handle_timer(now)
         if self._refusals:
             self._authentication.send_refusals(now)
         if self.local is not None:
@@ -246,6 +313,10 @@ class Clients:
             pass
         elif waiting.request.opcode == _CREATE_SESSION:
             self.handshakes.opened(waiting, applied)
+        elif self.keeping.is_holding and waiting.link.queue[0] is not waiting:
+            # The lost leader refused an earlier write, and its answer never came.
+            assert isinstance(waiting.link, ClientLink)
+            self.links.close(waiting.link)
         else:
             requests.applied(waiting, applied, zxid)
         if requests.confirmed:
@@ -260,6 +331,7 @@ class Clients:
         """Close the connection of a closed session.  A reply to closeSession is sent already."""
         if self.audit is not None:
             self.audit.session_closed(session, changes)
+        self.keeping.moved.pop(session, None)
         if self.local is not None:
             self.local.closed(session)
         if self.relay is not None:

@@ -47,6 +47,10 @@ class Handshakes:
         """(link, four-letter word, or HTTP) to be answered by the shell."""
         self.ahead: dict[int, tuple[ClientLink, ConnectRequest]] = {}
         """Clients that have seen elsewhere what is being applied here, and wait for it."""
+        self._postponed: dict[int, tuple[ClientLink, ConnectRequest]] | None = None
+        """Clients that have come while the others are held; None at all other times."""
+        self._claiming: dict[int, tuple[ClientLink, int]] = {}
+        """Connections that wait for the leader's consent, with the session that each resumes."""
 
     def enter(
         self, state: ReplicatedState, upstream: Upstream, serving: bool, read_only: bool
@@ -54,11 +58,24 @@ class Handshakes:
         """Begin a role, when all connections of the one before are closed."""
         self._state = state
         self._upstream = upstream
-        self.silent, self.ahead = {}, {}
+        self.silent, self.ahead, self._claiming, self._postponed = {}, {}, {}, None
         self.serving = serving
         """All clients are served."""
         self.read_only = read_only
         """Only clients that accept a read-only server are served."""
+
+    def hold(self) -> None:
+        """The leader is lost, and the connections stay.  New clients wait as well."""
+        if self._postponed is None:
+            self._postponed = {}
+
+    def ask_again(self, upstream: Upstream) -> None:
+        """Go on under a leader, with the clients that were held."""
+        self._upstream = upstream
+        self.ahead.update(self._postponed or {})
+        self._postponed = None
+        for link, session in list(self._claiming.values()):
+            self._resume(link, session)
 
     # --- the first packet
 
@@ -69,6 +86,9 @@ class Handshakes:
     def forget(self, link: ClientLink) -> None:
         self.silent.pop(link.id, None)
         self.ahead.pop(link.id, None)
+        self._claiming.pop(link.id, None)
+        if self._postponed is not None:
+            self._postponed.pop(link.id, None)
 
     def go_on(self) -> None:
         """Look again at some of those that are `ahead`, in a new pass."""
@@ -124,6 +144,9 @@ class Handshakes:
 
     def _connect(self, link: ClientLink, request: ConnectRequest) -> None:
         """Open or resume a session; the checks are in ZooKeeper's order."""
+        if self._postponed is not None:
+            self._postponed[link.id] = link, request
+            return
         if self._state.zxid < request.last_zxid_seen <= self._requests.coming:
             self.ahead[link.id] = link, request
             return
@@ -198,6 +221,7 @@ class Handshakes:
         old = self._links.by_session.get(session)
         if self.serving and old is not None and compare_digest(old.password, link.password):
             self._links.close(old)
+        self._claiming[link.id] = link, session
         timeout_ms = self._upstream.claim(link, session)
         if timeout_ms is not None:
             self.claimed(link.id, session, timeout_ms)
@@ -205,6 +229,7 @@ class Handshakes:
     def claimed(self, link_id: int, session: int, timeout_ms: int) -> None:
         """The answer to a client that resumes a session; timeout 0: it is gone."""
         link = self._links.by_id.get(link_id)
+        self._claiming.pop(link_id, None)
         if link is None:
             if self._links.reader_links is not None:
                 answer = forwarding.Claimed(link_id, session, timeout_ms)

@@ -293,6 +293,14 @@ class LinkTable:
         self._closes.append(link.id)
         self._note_read(link.id)
 
+    def abandon(self, links: list[ClientLink]) -> None:
+        """Close these connections without their output."""
+        for link in links:
+            link.out.clear()
+            link.bodies, link.pieces = _NO_BODIES, 0
+            self.close(link)
+        self._dirty = [link for link in self._dirty if link.out]
+
     def refuse(self, link: ClientLink, why: object) -> None:
         """Close a connection because of an error of its client."""
         self.failures.append(f"closing {link.address}: {why}")
@@ -327,6 +335,10 @@ class LinkTable:
             link.wrote = False
         self._dirty = []
         self.delayed = self.blocked = False
+
+    def take_closes(self) -> list[int]:
+        """In place of `take_output` while output is withheld: the links to close that have none."""
+        return self._leave(self._closes) if self._closes else []
 
     def take_output(self) -> tuple[list[tuple[int, bytes]], list[int], list[int]]:
         """(bytes for links, the links among these that get the reply to a write, links to close)

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from zkpy.wire.client import Request
+from zkpy.wire.codes import OpCode
 from zkpy.wire.txn import NO_NUMBER, TxnHeader
 
 SLOTS: Final = 2048
@@ -54,6 +55,11 @@ class Waiting:
         self.number = number
         self.size = size
         self.refusal = 0
+
+    @property
+    def is_write(self) -> bool:
+        """Whether it is a write without an outcome."""
+        return self.number != NO_NUMBER and self.request.opcode != OpCode.SYNC
 
 
 class Outstanding:
@@ -141,6 +147,16 @@ class Outstanding:
         else:
             self.bytes -= waiting.size
         return waiting
+
+    def start_again(self) -> list[Waiting]:
+        """Forget the writes of closed connections; returns all other requests, oldest first."""
+        self.bytes -= sum(self._orphans.values())
+        self._orphans.clear()
+        in_slots = [waiting for waiting in self._slots if waiting is not None]
+        return sorted([*in_slots, *self._others.values()], key=lambda waiting: waiting.number)
+
+    def __contains__(self, number: int) -> bool:
+        return self._get(number) is not None
 
     def forget(self, link: Queued) -> None:
         """Forget a closed connection.  Its writes may still commit, without an answer."""

@@ -117,6 +117,28 @@ class Requests:
         self._finishing = False
         self.resting = {}
 
+    def hold(self, upstream: Upstream) -> None:
+        """The leader is lost, and the connections stay.  The barrier of a sync may never be
+        committed, so syncs are asked again, too."""
+        self._upstream = upstream
+        self.confirmed.clear()
+
+    def send_again(self, upstream: Upstream) -> None:
+        """Send all outstanding writes and syncs to the leader, which has none of them."""
+        self._upstream = upstream
+        outstanding = self.outstanding
+        for waiting in outstanding.start_again():
+            link, request, number = waiting.link, waiting.request, waiting.number
+            assert isinstance(link, ClientLink)
+            if link.closed:  # by the answer to an earlier request
+                outstanding.take(number)
+            elif waiting.is_write:
+                self._submit(link, request, number)
+            else:
+                upstream.sync(number)
+        if self._audit is not None:
+            self._audit.lose_orphans(outstanding)
+
     def forget(self, link: ClientLink) -> None:
         self.resting.pop(link.id, None)
         self.long_reads.forget(link)
@@ -351,18 +373,21 @@ class Requests:
             self._links.emit_large(link, encode_reply(request.xid, zxid, 0), body)
 
     def write(self, link: ClientLink, request: Request) -> None:
-        outstanding = self.outstanding
-        number = outstanding.admit_write(link, request)
+        number = self.outstanding.admit_write(link, request)
         self._taken_bytes += request.size
         if self._taken_bytes + request.size > WRITE_BYTES_PER_PASS:
             self._gate_bytes = 0
         if self._audit is not None:
             self._audit.begin(number, link, request)
+        # A reconfig may have to wait at the leader, and later requests must not overtake it.
+        link.barred = request.opcode == _RECONFIG
+        self._submit(link, request, number)
+
+    def _submit(self, link: ClientLink, request: Request, number: int) -> None:
+        outstanding = self.outstanding
         header = TxnHeader(
             link.session, request.xid, outstanding.server, outstanding.incarnation, number, 0
         )
-        # A reconfig may have to wait at the leader, and later requests must not overtake it.
-        link.barred = request.opcode == _RECONFIG
         self._upstream.submit(header, request.opcode, request.body, link.identities)
 
     def _go_on(self, link: ClientLink) -> None:

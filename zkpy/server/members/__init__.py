@@ -10,6 +10,7 @@ logins.py       by which mechanism they do so
 tickets.py      one of them: Kerberos
 keyring.py      the keys that follow, which sign election datagrams
 addresses.py    addresses of the other members, looked up again and again
+departure.py    a leader that is told to stop hands over first
 reconfig.py     carries out here what the membership in the log says
 dynamic.py      the committed membership as a file beside zoo.cfg
 """

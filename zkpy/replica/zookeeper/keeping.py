@@ -1,0 +1,100 @@
+"""Keeps clients connected through a change of leader (`failoverKeepsClients`).
+
+A member that loses its leader *holds* its clients: it sends them nothing, and their writes wait.
+When it serves again, it has applied the history up to the entry that opens the new epoch.  No entry
+of an earlier epoch can be committed behind that one.  So a write that is still outstanding then is
+lost for good, and the member sends it again, in the order of its connection (C2, C8).
+
+If the member joins the same leader again, that leader may still commit such a write.  Then the
+connections with one are closed.
+
+A client may have left for another member without this one noticing.  Its write must not be sent
+again (C12), so the log records each such move (`zkpy.replica.leader.moves`).
+
+A client that gets no answer for a third of its session timeout is disconnected, which leaves it
+time to try another server.  That also holds while zab is paused.
+"""
+
+from collections.abc import Callable
+from enum import IntEnum
+from typing import Final
+
+from zkpy.replica.zookeeper.links import LinkTable
+
+PATIENCE_SHARE: Final = 3
+SWEEP_MS: Final = 100
+"""The time between two searches for clients that have waited long enough."""
+CLOSED_AT_ONCE: Final = 1000
+
+
+class Passage(IntEnum):
+    """What a change of role means for the connections."""
+
+    CLOSE = 0
+    HOLD = 1
+    NEW_EPOCH = 2
+    """They are served again, and no outstanding write is in the history."""
+    SAME_EPOCH = 3
+    """They are served again, and the outcome of writes that were sent is unknown."""
+
+
+class Keeping:
+    """How long the clients of one process have had no answer, and which of them may stay."""
+
+    def __init__(self, links: LinkTable, hold_ms: int) -> None:
+        """No client waits longer than `hold_ms`; with 0, clients are not kept."""
+        self._links = links
+        self.hold_ms = hold_ms
+        self.is_holding = False
+        self.withheld_since: int | None = None
+        self.sweep_at = 0
+        self._last_sent = 0
+        """The number of the last write that a leader may have got."""
+        self.moved: dict[int, None] = {}
+        """Sessions with a connection here that the log last gave to another server."""
+
+    def hold(self, last_number: int) -> None:
+        if not self.is_holding:
+            self.is_holding, self._last_sent = True, last_number
+
+    def end(self) -> None:
+        """The connections are closed, or served again."""
+        self.is_holding = False
+        self.withheld_since = None
+        self.moved.clear()
+
+    def note_output(self, is_withheld: bool, now: int) -> None:
+        """Call this in each pass."""
+        if not is_withheld:
+            self.withheld_since = None
+        elif self.withheld_since is None and self.hold_ms:
+            self.withheld_since, self.sweep_at = now, now + SWEEP_MS
+
+    def is_over(self, now: int) -> bool:
+        """Whether the clients have been held for as long as any may be."""
+        since = self.withheld_since
+        return self.is_holding and since is not None and now - since >= self.hold_ms
+
+    def handle_timer(self, now: int) -> None:
+        """Disconnect the clients that have waited long enough."""
+        if self.withheld_since is None or now < self.sweep_at:
+            return
+        waited_ms = now - self.withheld_since
+        late = [
+            link
+            for link in self._links.by_session.values()
+            if waited_ms >= min(link.timeout_ms // PATIENCE_SHARE, self.hold_ms)
+        ]
+        self._links.abandon(late[:CLOSED_AT_ONCE])
+        self.sweep_at = now if len(late) > CLOSED_AT_ONCE else now + SWEEP_MS
+
+    def close_unsafe(self, passage: Passage, may_stay: Callable[[int], bool]) -> None:
+        """Before the clients are served again.  `may_stay` judges a session."""
+        links = self._links
+        for session, link in list(links.by_session.items()):
+            if not may_stay(session):
+                links.close(link)
+        if passage is Passage.SAME_EPOCH:
+            for link in list(links.by_id.values()):
+                if any(each.is_write and each.number <= self._last_sent for each in link.queue):
+                    links.close(link)
