@@ -18,9 +18,9 @@ from setuptools.command.build_py import build_py
 
 COMPILED = """
     zkpy/base/compiled.py zkpy/base/crc.py zkpy/base/effects.py zkpy/base/steps.py
-    zkpy/base/summary.py zkpy/base/zxid.py
+    zkpy/base/summary.py zkpy/base/traffic.py zkpy/base/zxid.py
     zkpy/etcd/api.py zkpy/etcd/calls.py zkpy/etcd/grpc.py zkpy/etcd/kv.py zkpy/etcd/leases.py
-    zkpy/etcd/deadlines.py zkpy/etcd/watches.py
+    zkpy/etcd/deadlines.py zkpy/etcd/meter.py zkpy/etcd/watches.py
     zkpy/replica/**/*.py zkpy/state/**/*.py zkpy/zab/*.py
     zkpy/server/clock.py zkpy/server/driver.py zkpy/server/in_process_link.py
     zkpy/server/disk/log_disk.py zkpy/server/disk/overlap.py zkpy/server/zookeeper/tcp.py
@@ -33,6 +33,7 @@ COMPILED = """
 NOT_COMPILED = """
     zkpy/**/__init__.py zkpy/replica/status.py zkpy/replica/elapsed.py
     zkpy/replica/members_in_files.py zkpy/replica/membership.py zkpy/replica/keys/checks.py
+    zkpy/replica/keys/audit.py
     zkpy/replica/zookeeper/audit.py zkpy/replica/zookeeper/authentication.py
     zkpy/replica/zookeeper/digest_md5.py zkpy/zab/bootstrap.py zkpy/zab/disk_watch.py
     zkpy/zab/election.py zkpy/zab/stuck_election.py zkpy/zab/sync.py

@@ -1,8 +1,11 @@
 """`zkpy check`: what a server would make of a zoo.cfg."""
 
+import re
+
 import pytest
 from click.testing import CliRunner
 
+from tests.server.authority import Authority
 from zkpy.cli.main import zkpy
 
 
@@ -21,7 +24,7 @@ def check(zoo, more="", *arguments):
 def test_settings_come_with_the_line_that_gives_them(zoo):
     said = check(zoo, "snapCount=5\n", "-DsnapCount=7", "--port", "99")
     assert said.exit_code == 0
-    shown = [line.split() for line in said.stdout.splitlines()[:-1]]
+    shown = [line.split() for line in said.stdout.partition("\n\n")[0].splitlines()]
     assert shown == [
         [f"dataDir={zoo.parent}/data", f"{zoo}:1"],
         ["clientPort=99", "--port"],
@@ -36,7 +39,7 @@ def test_settings_come_with_the_line_that_gives_them(zoo):
 def test_a_setting_is_shown_as_it_counts(zoo):
     said = check(zoo, "enforceQuota=on\nsnapCount=1\njute.maxbuffer=99999999\nleaderServes=no\n")
     assert said.exit_code == 0
-    shown = [line.split()[0] for line in said.stdout.splitlines()]
+    shown = [line.split()[0] for line in said.stdout.splitlines() if line]
     assert shown[2:5] == ["enforceQuota=false", "snapCount=2", "jute.maxbuffer=50331648"]
     assert "leaderServes" not in said.stdout, "it has no effect on a server alone"
     assert f"warning: {zoo}:6: leaderServes has no effect" in said.stderr
@@ -107,3 +110,54 @@ def test_a_member_says_who_votes(zoo):
     lines = "".join(f"server.{n}=zk{n}:2888:3888\n" for n in (1, 2, 3))
     said = check(zoo, lines)
     assert "ok: server 2 of an ensemble with voters 1 2 3, clients on *:2181" in said.stdout
+
+
+def table_of(zoo, more):
+    """Port -> who can connect, and the lines below the table."""
+    said = check(zoo, more)
+    assert said.exit_code == 0, said.output
+    _, *lines = said.stdout.split("\n\n")[1].splitlines()
+    rows = [re.split(r"  +", line) for line in lines if not line.startswith("To ")]
+    return {row[0]: row[2] for row in rows}, [line for line in lines if line.startswith("To ")]
+
+
+ALL_PORTS = """
+etcdPort=2379
+etcdAddress=0.0.0.0
+catalogPort=8500
+initLimit=5
+syncLimit=2
+server.1=zk1:2888:3888
+server.2=zk2:2888:3888
+server.3=zk3:2888:3888
+"""
+
+
+def test_the_table_says_who_can_use_each_port_and_its_remedies_close_them(zoo, tmp_path):
+    (tmp_path / "data").mkdir()
+    (tmp_path / "data" / "myid").write_text("1")
+    who, remedies = table_of(zoo, ALL_PORTS)
+    assert who == dict.fromkeys(("ZooKeeper", "etcd", "members", "elections"), "anyone") | {
+        "Consul": "this machine",
+        "admin": "this machine",
+    }
+    assert remedies == [
+        "To keep strangers from ZooKeeper, etcd, members: "
+        "set tls.certFile, tls.keyFile and tls.caFile.",
+        "To keep strangers from elections: set electionKeyFile.",
+    ]
+    authority = Authority(tmp_path)
+    (tmp_path / "key").write_text("k" * 64 + "\n")
+    files = f"tls.certFile={authority.issue().save('server')}\ntls.caFile={authority.path}\n"
+    who, remedies = table_of(zoo, f"{files}electionKeyFile={tmp_path / 'key'}\n")
+    assert who["etcd"] == who["members"] == "anyone with a certificate" and remedies == []
+    assert table_of(zoo, "tls.clientAuth=none\n")[1] == [
+        "To keep strangers from ZooKeeper, etcd: set tls.clientAuth=need."
+    ]
+
+
+def test_a_required_digest_login_keeps_no_stranger_out(zoo):
+    lines = "etcdPort=2379\nenforce.auth.enabled=true\nenforce.auth.schemes=digest\n"
+    who, remedies = table_of(zoo, lines)
+    assert (who["ZooKeeper"], who["etcd"]) == ("anyone", "this machine with a login")
+    assert len(remedies) == 1 and "under any digest name" in check(zoo).stdout

@@ -11,6 +11,8 @@ fourletter.py    answers of commands as the text ZooKeeper gives
 documents.py     answers of commands as the JSON that ZooKeeper's AdminServer gives
 meanings.py      what each figure means
 prometheus.py    all figures as Prometheus reads them
+protocol_metrics.py  the metrics of etcd and Consul, and of all protocols together
+families.py      families of metrics, and their text
 long_answers.py  long answers in pieces
 web.py           what a request over HTTP is answered, and who may have it
 metrics.py       counters and summaries that the shell keeps

@@ -190,6 +190,8 @@ def _broadcast(view: ServerView) -> Answer:
     return {
         **({} if status.standalone else member),
         "looking_count": counts.looked,
+        "leader_changes_count": counts.leader_changes,
+        "leader_doubts_count": counts.doubts,
         "proposal_count": counts.proposed,
         "commit_count": counts.committed,
         "diff_count": counts.diffs,

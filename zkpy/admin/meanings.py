@@ -1,6 +1,7 @@
 """What each figure of `mntr` means, by its name in Prometheus: `/metrics` says it.
 
-Times are in milliseconds, sizes in bytes.  Events are counted since the start of the process.
+Times are in milliseconds unless the name says seconds, and sizes in bytes.
+Events are counted since the start of the process.
 """
 
 from typing import Final
@@ -63,6 +64,8 @@ uptime                         time since the start of the process
 quorum_size                    number of voters
 current_epoch                  grows with each new leader
 looking_count                  elections with this server; 1 after an undisturbed start
+leader_changes_count           times that this server went on to serve under a new leader
+leader_doubts_count            times that the leader was silent for failoverTimeout
 election_time                  time to elect a leader
 unavailable_time               from the loss of the leader, or the start, until this server served
 leader_unavailable_time        unavailable_time, if this server became the leader
@@ -94,6 +97,42 @@ quota_count_usage_per_namespace   znodes below the first element of a path, with
 quota_bytes_limit_per_namespace   bytes allowed below the first element of a path
 quota_bytes_usage_per_namespace   bytes below the first element of a path, with a quota
 quota_exceeded_error_per_namespace   writes refused because of a quota
+zkpy_serving                   1 while this server is part of a quorum and serves clients
+zkpy_is_leader                 1 on the leader, and on a server that is alone
+zkpy_requests_total            requests of each protocol
+zkpy_request_errors_total      failed requests, without ordinary answers such as a missing key
+zkpy_request_duration_seconds  time until the answer, without requests that wait on purpose
+zkpy_sync_duration_seconds     time to write and sync a batch of the log
+zkpy_certificate_expiry_seconds         when a certificate of this server expires, since 1970
+zkpy_consul_requests_total              answered requests of Consul's clients
+zkpy_consul_request_duration_seconds    time until the answer, without blocking queries
+zkpy_health_checks                      health checks of the services in Consul's catalog
+grpc_server_started_total               calls of etcd's clients, by gRPC or JSON
+grpc_server_handled_total               calls of etcd's clients that have ended
+grpc_server_handling_seconds            duration of calls, without watches, locks and elections
+etcd_disk_wal_fsync_duration_seconds    time to write and sync a batch of the log
+etcd_network_client_grpc_received_bytes_total   bytes from etcd's clients over gRPC
+etcd_network_client_grpc_sent_bytes_total       bytes to etcd's clients over gRPC
+etcd_network_peer_received_bytes_total  bytes from other members
+etcd_network_peer_sent_bytes_total      bytes to other members
+etcd_server_has_leader                  1 while this server knows a leader
+etcd_server_is_leader                   1 on the leader
+etcd_server_leader_changes_seen_total   times that this server went on to serve under a new leader
+etcd_server_proposals_committed_total   log entries that this server has written, of all protocols
+etcd_server_proposals_applied_total     the same
+etcd_server_proposals_failed_total      puts, deletes and transactions that ended as Unavailable
+etcd_server_proposals_pending           puts, deletes and transactions that are under way
+etcd_server_quota_backend_bytes         maxDataBytes, if it is set
+etcd_server_id                          the id of this member, as a label
+etcd_server_version                     the release of etcd whose API this is, as a label
+etcd_cluster_version                    the same without its last number
+etcd_mvcc_db_total_size_in_bytes        size of the data, as the method Status says it
+etcd_mvcc_db_total_size_in_use_in_bytes   the same, because no space is wasted
+etcd_debugging_mvcc_keys_total          etcd's keys
+etcd_debugging_mvcc_current_revision    the present revision
+etcd_debugging_mvcc_compact_revision    the revision of the last compaction
+etcd_debugging_mvcc_watcher_total       watches of etcd's clients
+etcd_debugging_mvcc_watch_stream_total  streams of watches
 process_cpu_seconds_total      processor time
 process_max_fds                limit of open files
 process_open_fds               open files

@@ -7,7 +7,7 @@ may hold many requests.
 from dataclasses import dataclass, field, fields
 
 from zkpy.base.summary import Samples, Summary
-from zkpy.base.traffic import Traffic
+from zkpy.base.traffic import Durations, Traffic
 
 
 @dataclass(eq=False, slots=True)
@@ -24,6 +24,8 @@ class Metrics:
     """The latency of one answer in each pass of the loop, if it answered a write."""
     sync: Samples = field(default_factory=Samples)
     """Time to write one batch to the log and sync it."""
+    sync_buckets: Durations = field(default_factory=Durations)
+    """The same as a histogram, which etcd's dashboards need."""
     slow_syncs: int = 0
     """Batches that took `fsync.warningthresholdms` or longer."""
     batch_entries: Samples = field(default_factory=Samples)
@@ -53,6 +55,8 @@ class Metrics:
     etcd: Traffic = field(default_factory=Traffic)
     """The calls of etcd's clients.  `srst` is ZooKeeper's command, and does not reset them."""
     consul: Traffic = field(default_factory=Traffic)
+    members: Traffic = field(default_factory=Traffic)
+    """The bytes on the links to other members."""
 
     def reset(self, packets_received: int, packets_sent: int) -> None:
         """Start again from zero; the arguments are the core's counts so far."""

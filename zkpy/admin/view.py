@@ -1,12 +1,13 @@
 """What commands may read of a running server, gathered for one answer."""
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from datetime import datetime
 from typing import Final
 
 import attrs
 
 from zkpy import __version__
+from zkpy.admin.families import Family
 from zkpy.admin.metrics import Metrics
 from zkpy.base.summary import Summary
 from zkpy.config import Config
@@ -89,6 +90,8 @@ class ServerView:
     """Key store -> when its certificate expires."""
     count_checks: Callable[[], Mapping[str, int]] = dict
     """Status -> how many health checks of Consul's catalog have it."""
+    etcd_families: Callable[[], Iterable[Family]] = tuple
+    """The metrics that only etcd's port knows."""
     shows_path: Callable[[str], bool] = lambda _: True
     """Whether the client that asks may learn of this path."""
 

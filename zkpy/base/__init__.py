@@ -1,5 +1,6 @@
 """Small modules that every layer may use.  None of them does I/O.
 
+audit_lines.py    the form of a line of the audit log
 compiled.py       whether the compiled core runs
 config_keys.py    declares a key of zoo.cfg at the field that it sets
 config_values.py  parsers for the values of zoo.cfg

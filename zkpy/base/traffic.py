@@ -66,10 +66,12 @@ Report = list[tuple[str, int, list[tuple[int, int]], list[int], int]]
 class Traffic:
     """The requests at one port.  The server names the methods, so their number is bounded."""
 
-    __slots__ = ("methods",)
+    __slots__ = ("bytes_received", "bytes_sent", "methods")
 
     def __init__(self) -> None:
         self.methods: dict[str, MethodCounts] = {}
+        self.bytes_received = 0
+        self.bytes_sent = 0
 
     def begin(self, method: str) -> MethodCounts:
         """Count the start of a request.  The caller reports its end to the result."""
@@ -84,7 +86,7 @@ class Traffic:
         return counts
 
     def take(self) -> Report:
-        """The counts since the last call, for the process that adds up those of all readers."""
+        """The counts of the methods since the last call, which a reader sends to its server."""
         report: Report = []
         for name, each in self.methods.items():
             times = each.durations

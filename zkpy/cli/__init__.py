@@ -4,6 +4,7 @@ A command's module is imported when it is called, so that `zkpy serve` starts wi
 The table of commands is in `main`.  These modules are no commands of their own:
 
     of the shell  shell_commands; link, requests and watches, its connection
+    of check      port_table
     shared        child, formatting, options, refusals, srvr
     for tests     controlled_server, the process that `zkpy.testing.Server` starts
 """

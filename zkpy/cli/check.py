@@ -8,6 +8,7 @@ from typing import Final
 import click
 
 from zkpy.base.config_keys import KEYS
+from zkpy.cli.port_table import show_ports
 from zkpy.cli.serve import build_config, server_options
 from zkpy.config import Config, Setting
 
@@ -26,15 +27,16 @@ def check(
 ) -> None:
     """Check the settings with which `zkpy serve` would start.
 
-    Prints those that take effect, and where each comes from; then the warnings. The exit code is
-    1 if a server would refuse the settings. Nothing is started or changed, and no port is
-    opened.
+    Prints the settings that take effect and where each comes from, a table of who can do what at
+    each port, and the warnings. The exit code is 1 if a server would refuse the settings. Nothing
+    is started or changed, and no port is opened.
     """
     logging.basicConfig(format="warning: %(message)s")
     config = build_config(zoo_cfg, port, data_dir, properties)
     try_files(config)
     for setting in [*config.given.in_effect.values(), *(defaults(config) if with_defaults else ())]:
         click.echo(show(setting))
+    click.echo("\n".join(["", *show_ports(config), ""]))
     for warning in config.warnings:
         click.echo(f"warning: {warning}", err=True)
     warned = f" (warnings: {len(config.warnings)})" if config.warnings else ""

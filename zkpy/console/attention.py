@@ -210,14 +210,6 @@ def _certificates(facts: Facts) -> Iterator[Notice]:
             yield Notice(CARE, f"The certificate in {path} expires on {ends.date()}.", todo)
 
 
-def _checks(facts: Facts) -> Iterator[Notice]:
-    """A service that fails is no fault of this server, so the verdict stays as it is."""
-    count = facts.view.count_checks().get("critical", 0)
-    if count:
-        what = "1 health check is" if count == 1 else f"{count:,} health checks are"
-        yield Notice(NOTE, f"{what} critical.", "The page of services has the details.")
-
-
 def _data(facts: Facts) -> Iterator[Notice]:
     if facts.view.status.served.digest_mismatches:
         yield Notice(
@@ -267,7 +259,6 @@ RULES: Final[tuple[Rule, ...]] = (
     _limits,
     _certificates,
     _quotas,
-    _checks,
     _protection,
     _settings,
 )

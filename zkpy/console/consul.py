@@ -196,7 +196,12 @@ def _rank(described: Document) -> int:
 def _describe_instance(entry: Document) -> Document:
     service, node = entry["Service"], entry["Node"]
     checks = [
-        {"name": each["Name"], "status": each["Status"], "output": each["Output"]}
+        {
+            "name": each["Name"],
+            "status": each["Status"],
+            "output": each["Output"],
+            "of_node": not each["ServiceID"],
+        }
         for each in entry["Checks"]
     ]
     checks.sort(key=_rank)

@@ -90,6 +90,9 @@ def judge(view: ServerView, members: Sequence[Member], notices: Sequence[Notice]
         return {"level": BAD, "text": "Clients are served, but act now."}
     if CARE in levels:
         return {"level": CARE, "text": "Clients are served. Something needs attention."}
+    if critical := view.count_checks().get("critical"):
+        checks = "1 health check is" if critical == 1 else f"{critical:,} health checks are"
+        return {"level": CARE, "text": f"The server is well, but {checks} critical."}
     voters = [each for each in members if each.votes]
     if not voters or any(each.level == NOTE for each in voters):
         return {"level": WELL, "text": "All is well."}

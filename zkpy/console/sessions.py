@@ -20,7 +20,8 @@ HELD_MAX: Final = 20
 
 async def list_sessions(view: ServerView, reader: Reader, find: str, size: int) -> dict[str, Any]:
     """Those with `find` in their id, their client's address or a path that they hold; first those
-    that hold any."""
+    that hold any.  The catalog has a session for each TTL check.  Only a search lists such
+    sessions, because thousands of them would hide the clients."""
     await reader.client.request(OpCode.WHO_AM_I)  # only a connected client may read anything
     connections: dict[int, ConnectionView] = {}
     for at, each in enumerate(view.connections()):
@@ -28,17 +29,20 @@ async def list_sessions(view: ServerView, reader: Reader, find: str, size: int) 
         if at % AT_ONCE == AT_ONCE - 1:
             await reader.rest()
     holding, others, found = list[dict[str, Any]](), list[dict[str, Any]](), 0
+    of_checks = 0
     for at, (session, timeout_ms, connection) in enumerate(_take_sessions(view, connections)):
         if at % AT_ONCE == AT_ONCE - 1:
             await reader.rest()
         address = connection.address if connection is not None else ""
         held, holds_it = await _find_held(reader, session, find)
-        if holds_it or find in show(session) or find in address:
+        if not find and connection is None and held and all(map(reader.is_catalogs, held)):
+            of_checks += 1
+        elif holds_it or find in show(session) or find in address:
             found += 1
             rows = holding if held else others
             if len(rows) < size:
                 rows.append(_describe(view, session, timeout_ms, connection, held))
-    return {"rows": [*holding, *others][:size], "found": found}
+    return {"rows": [*holding, *others][:size], "found": found, "of_checks": of_checks}
 
 
 async def _find_held(reader: Reader, session: int, find: str) -> tuple[list[str], bool]:

@@ -5,6 +5,8 @@ json_codec.py   the same messages as JSON
 methods.py      which function answers which method
 calls.py        a call, as the methods see it
 deadlines.py    ends the calls whose `grpc-timeout` has passed
+meter.py        counts and times each call
+audit.py        the audit log's lines for a call
 api.py          passes requests on to the core, and its answers back
 kv.py           the methods that read and write keys
 watches.py      the stream of watches

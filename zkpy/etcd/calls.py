@@ -24,11 +24,15 @@ If the client leaves, the generator is closed: `finally` tidies up.
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Generator
-from typing import Any, TypeAlias
+from typing import Any, Final, TypeAlias
 
 from mypy_extensions import mypyc_attr, trait
 
+from zkpy.base.traffic import MethodCounts
 from zkpy.wire.protobuf_message import Message
+
+CANCELED: Final = 1
+"""The status of a call whose client has left."""
 
 
 class Job:
@@ -101,6 +105,15 @@ class Call(ABC):
         """The user that the token or the certificate has named, once it is checked."""
         self.running: Stream | Procedure | int | None = None
         """What has to end with the call; a number is that of a request to the core."""
+        self.code = CANCELED
+        """The status with which the call has ended."""
+        self.response: Message | None = None
+        """The response of a call that has only one."""
+        self.name = ""
+        """The full name of the method.  `zkpy.etcd.meter` sets this and the following fields."""
+        self.address = ""
+        self.counts: MethodCounts | None = None
+        self.begun_ns = 0
 
     @abstractmethod
     def send(self, message: Message) -> None:

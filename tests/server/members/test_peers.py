@@ -9,6 +9,7 @@ from unittest.mock import Mock
 import attrs
 import pytest
 
+from zkpy.admin.metrics import Metrics
 from zkpy.base.limits import Limits
 from zkpy.config import parse_server
 from zkpy.server.members import links as peers_module
@@ -36,6 +37,7 @@ class Recorder:
         self.calls = []
         self.changed = asyncio.Event()
         self.halted = None
+        self.metrics = Metrics()
 
     def _note(self, call):
         self.calls.append(call)

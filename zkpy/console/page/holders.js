@@ -5,7 +5,7 @@ import { ago, count, duration, fill, h, head, link, more, number, renew, shown, 
 import { paced } from "./pace.js";
 import { consul, etcd, znodes } from "./stores.js";
 
-const PAGE = 25;
+const PAGE = 15;
 let box, home;
 /** The stores for which this server has a port; null until it has said so. */
 let offered = null;
@@ -75,14 +75,16 @@ const lock = (store, each) => h("tr", {},
 
 /** Reads one list of sessions or leases. */
 const list = (request, noun, heads, figures, row) => async (question, widen) => {
-  const { rows, found } = await ask(request, question);
-  return rows.length ? [table(head(heads, figures), rows.map((each) => h("tr", {}, row(each)))), more(rows.length, found, widen)] : none(noun);
+  const { rows, found, of_checks: others } = await ask(request, question);
+  return [
+    rows.length ? [table(head(heads, figures), rows.map((each) => h("tr", {}, row(each)))), more(rows.length, found, widen)] : none(noun),
+    others > 0 && h("p", { class: "quiet below" }, `Only a search lists the ${count(others, "session")} of Consul's TTL checks.`)];
 };
 
 const LISTS = [
   [znodes, "ZooKeeper's sessions", list("sessions", "session", ["Session", "Client", "Holds", "Watches", "Last request", "Timeout"], ["Watches", "Timeout"], (each) => [
     h("th", { scope: "row", class: "path" }, each.session),
-    h("td", {}, client(each.address)),
+    h("td", { class: "short" }, client(each.address)),
     h("td", {}, held(znodes, each)),
     h("td", { class: "figure" }, each.watches === null ? "" : number(each.watches)),
     h("td", {}, each.answered ? ago(each.answered) : ""),

@@ -73,7 +73,7 @@ function ports({ overview, columns, history }) {
       h("td", {}, port.entrances.map((each) => h("div", {}, h("span", { class: "path" }, shown(each.address)), each.needs && h("small", {}, ` ${each.needs}`)))),
       h("td", {}, h("a", { href: store.link(store.root) }, count(port.keys, store.noun)), ", ",
         h("a", { href: "#/sessions/" }, count(port.sessions, store.view === "etcd" ? "lease" : "session")),
-        failing.map((each) => h("a", { class: "beside", href: `#/services/?status=${each}` }, status(each), ` ${count(overview.checks[each], "check")}`))),
+        failing.map((each) => h("a", { class: "beside", href: `#/services/?status=${each}` }, `${count(overview.checks[each], "check")}: `, status(each)))),
       h("td", { class: "figure" }, number(last("requests"))),
       h("td", { class: "figure" }, number(last("errors"))),
       h("td", { class: "figure" }, last("latency") ? milliseconds(last("latency")) : "–"));

@@ -52,12 +52,12 @@ function services({ rows, counts }) {
     h("button", { type: "button", "aria-pressed": state === wanted, onclick: () => choose(state) }, label, " ", h("small", {}, number(many)));
   renew(filters, button("", "All", all), STATUSES.map((each) => button(each, status(each), counts[each])));
   if (!rows.length) return h("p", { class: "notice" }, "No service fits this search.");
-  return table(head(["Service", "Health", "Instances", "Checks", "Tags", "Why it fails"], ["Instances"]), rows.map((each) =>
+  return table(head(["Service", "Health", "Instances", "Failing checks", "Tags", "Why it fails"], ["Instances"]), rows.map((each) =>
     h("tr", {},
       h("th", { scope: "row" }, h("a", { href: link(`/${each.name}`, "services") }, shown(each.name))),
       h("td", { class: "short" }, status(each.status)),
       h("td", { class: "figure" }, number(each.instances)),
-      h("td", { class: "short quiet" }, tally(each.checks)),
+      h("td", { class: "short quiet" }, tally({ ...each.checks, passing: 0 })),
       h("td", {}, tags(each.tags)),
       h("td", { class: "output" }, shown(each.output, true)))));
 }
@@ -78,6 +78,6 @@ const instance = (each) =>
       h("span", { class: "path" }, shown(`${each.address.includes(":") ? `[${each.address}]` : each.address}:${each.port}`)),
       h("span", { class: "quiet" }, "on ", shown(each.node)),
       h("span", {}, tags([...each.tags, ...Object.entries(each.meta).map((pair) => pair.join("="))]))),
-    h("ul", {}, each.checks.map((check) =>
+    h("ul", {}, each.checks.filter((check) => !check.of_node || check.status !== "passing").map((check) =>
       h("li", {}, status(check.status), " ", shown(check.name),
         check.output && (check.status === "passing" ? h("span", { class: "quiet" }, ": ", shown(check.output.slice(0, 120), true)) : h("pre", { class: "data" }, shown(check.output, true)))))));

@@ -36,7 +36,8 @@ export function open(main) {
 /** Show a key, and open the branches that lead to it. */
 export async function show(rest, query, view) {
   const wanted = STORES.find((each) => each.view === view);
-  if (wanted !== store) {
+  const isFirst = wanted !== store;
+  if (isFirst) {
     [store, input.value] = [wanted, ""];
     input.placeholder = store === znodes ? "Search names, or go to a /path" : "Search keys";
     branches.clear();
@@ -46,7 +47,7 @@ export async function show(rest, query, view) {
   [current, below] = [store.pathOf(rest), 0];
   node.show(store, current);
   if (query.has("find")) look((input.value = query.get("find")), query.get("below") ?? store.root);
-  const above = lineage(store, current).filter((each) => each !== current || each === store.root);
+  const above = lineage(store, current).filter((each) => each !== current || each === store.root || (isFirst && store.isFolder(each)));
   await Promise.all(above.filter((each) => !branches.has(each)).map((each) => toggle(each, true)));
   draw();
   list.querySelector("[aria-selected=true]")?.scrollIntoView({ block: "nearest" });

@@ -9,5 +9,6 @@ watches.py       what has changed, for each watch
 roles.py         the way of a request to the leader
 leader_role.py   what the leader does with such a request
 lease_expiry.py  the leader ends the leases whose clients are silent
+audit.py         the audit log's lines for such leases
 compaction.py    the leader keeps histories short
 """

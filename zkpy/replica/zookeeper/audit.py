@@ -9,14 +9,13 @@ A write is logged by the server that its client is connected to, when its outcom
 the client has left by then.  The result is `unknown` if this server stops or changes its role
 first: the write may have been applied.  Every server logs the deletes that no client asked for:
 ephemerals of ended sessions, containers and TTL znodes.
-
-Values come from clients, so tabs, backslashes and unprintable characters are escaped.
 """
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from zkpy.base.audit_lines import FAILURE, SUCCESS, UNKNOWN, audit_line
 from zkpy.base.zxid import show
 from zkpy.replica.zookeeper.links import ClientLink
 from zkpy.replica.zookeeper.outstanding import Outstanding
@@ -29,10 +28,6 @@ from zkpy.wire.forwarding import Identities
 from zkpy.wire.operations import MultiRequest
 from zkpy.wire.records import ACL
 from zkpy.wire.txn import LEADER, TxnHeader
-
-SUCCESS: Final = "success"
-FAILURE: Final = "failure"
-UNKNOWN: Final = "unknown"
 
 _MULTI: Final = "multiOperation"
 _SESSION_END: Final = "ephemeralZNodeDeletionOnSessionCloseOrExpire"
@@ -145,7 +140,7 @@ class Audit:
         self._write((*asked.who, *what, ("result", result)))
 
     def _write(self, pairs: Sequence[tuple[str, str]]) -> None:
-        self.lines.append("\t".join([f"{key}={_escape(value)}" for key, value in pairs]))
+        self.lines.append(audit_line(pairs))
 
 
 def _name(link: ClientLink) -> tuple[tuple[str, str], ...]:
@@ -193,16 +188,3 @@ def _show_id(entry: ACL) -> str:
 
 def _show_perms(perms: int) -> str:
     return "".join([letter for bit, letter in _PERMS.items() if perms & bit])
-
-
-def _escape(text: str) -> str:
-    """The text on one line, unambiguously, whatever name a client chose."""
-    if text.isprintable() and "\\" not in text:
-        return text
-    return "".join([_escape_char(char) for char in text])
-
-
-def _escape_char(char: str) -> str:
-    if char == "\\":
-        return "\\\\"
-    return char if char.isprintable() else ascii(char)[1:-1]

@@ -61,7 +61,7 @@ class Authentication:
         Answer with an error, then close, even for a ping, as in ZooKeeper.  The session expires by
         its timeout."""
         code = ErrorCode.SESSION_CLOSED_REQUIRE_SASL_AUTH
-        self._links.emit(link, encode_reply(request.xid, 0, code))
+        self._links.emit_error(link, request.xid, 0, code)
         schemes = " or ".join(self._authenticator.required)
         self._links.refuse(link, f"the client must authenticate by {schemes} first")
 
@@ -73,7 +73,7 @@ class Authentication:
             )
         except ZkError as refusal:
             self._note_failure(link, f"scheme {packet.scheme[:20]!r}")
-            self._links.emit(link, encode_reply(request.xid, 0, refusal.code))
+            self._links.emit_error(link, request.xid, 0, refusal.code)
             self._links.close(link)
             return
         except RemoteProtocolError as error:

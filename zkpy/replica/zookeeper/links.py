@@ -17,7 +17,7 @@ from zkpy.replica.zookeeper.digest_md5 import SaslExchange
 from zkpy.replica.zookeeper.identities import identities_of_address
 from zkpy.replica.zookeeper.outstanding import Queued
 from zkpy.wire import forwarding
-from zkpy.wire.client import ClientConnection, Request, Role
+from zkpy.wire.client import ClientConnection, Request, Role, encode_reply
 from zkpy.wire.forwarding import Identities
 
 _NOTHING: Final[deque[Request]] = deque()
@@ -243,6 +243,12 @@ class LinkTable:
         if not link.out:
             self._dirty.append(link)
         link.out.append(data)
+
+    def emit_error(self, link: ClientLink, xid: int, zxid: int, code: int) -> None:
+        """Add the reply to a request that has failed, and count its error."""
+        errors = self.counts.errors
+        errors[int(code)] = errors.get(code, 0) + 1
+        self.emit(link, encode_reply(xid, zxid, code))
 
     def emit_large(self, link: ClientLink, reply: bytes, body: Body) -> None:
         """Add a reply with a body of `LARGE_BYTES` or more; `reply` is the frame without it."""

@@ -15,7 +15,7 @@ from zkpy.replica.zookeeper.outstanding import Waiting
 from zkpy.replica.zookeeper.reads import Reads
 from zkpy.replica.zookeeper.watches import ALL
 from zkpy.state.apply import ReplicatedState
-from zkpy.wire.client import Request, encode_reply
+from zkpy.wire.client import Request
 
 _READING: Final = -1
 """The number of a long read in its connection's queue; no write has it."""
@@ -77,7 +77,7 @@ class LongReads:
         except StopIteration as end:
             self._reply(link, request, self._state.zxid, end.value)
         except ZkError as refusal:
-            self._links.emit(link, encode_reply(request.xid, self._state.zxid, refusal.code))
+            self._links.emit_error(link, request.xid, self._state.zxid, refusal.code)
         else:
             return False
         return True

@@ -362,7 +362,7 @@ class Requests:
         try:
             body = op.read(self._reads, link, request.body)
         except ZkError as refusal:
-            self._links.emit(link, encode_reply(request.xid, self._state.zxid, refusal.code))
+            self._links.emit_error(link, request.xid, self._state.zxid, refusal.code)
             return
         self._reply(link, request, self._state.zxid, body)
 
@@ -412,8 +412,7 @@ class Requests:
             request = waiting.request
             op = OPS.get(request.opcode)
             if waiting.refusal:
-                reply = encode_reply(request.xid, self._state.zxid, waiting.refusal)
-                self._links.emit(link, reply)
+                self._links.emit_error(link, request.xid, self._state.zxid, waiting.refusal)
             elif op is not None and op.read is not None:
                 self._answer_read(link, request, op)
             else:
@@ -426,7 +425,7 @@ class Requests:
 
     def _unknown(self, link: ClientLink, request: Request) -> None:
         """Answer UNIMPLEMENTED with zxid -1, then close the connection, as ZooKeeper does."""
-        self._links.emit(link, encode_reply(request.xid, -1, ErrorCode.UNIMPLEMENTED))
+        self._links.emit_error(link, request.xid, -1, ErrorCode.UNIMPLEMENTED)
         self._links.close(link)
 
     def _ping(self, link: ClientLink, request: Request) -> None:
@@ -536,7 +535,7 @@ class Requests:
             body = write_reply(request.opcode, request.body, applied)
             self._reply(link, request, zxid, body)
         elif applied.error != _SESSION_MOVED:
-            self._links.emit(link, encode_reply(request.xid, zxid, applied.error))
+            self._links.emit_error(link, request.xid, zxid, applied.error)
         else:
             self._links.close(link)  # without a reply: the client may be served elsewhere
         if queue or link.held or link.barred:

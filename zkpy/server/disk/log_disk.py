@@ -172,6 +172,7 @@ class LogDisk:
 
     def _add(self, duration_ns: int, entries: int) -> None:
         self._metrics.sync.add(duration_ns)
+        self._metrics.sync_buckets.add(duration_ns // 1000)
         if entries:
             self._metrics.batch_entries.add(entries)
         if duration_ns >= self._warning_ns:

@@ -7,6 +7,7 @@ It is ready, and healthy, if a read that the leader has confirmed succeeds.
 import asyncio
 import json
 from collections.abc import Awaitable, Callable, Iterable
+from functools import partial
 from typing import Final
 from urllib.parse import parse_qs
 
@@ -65,6 +66,8 @@ class ProbeSite:
         self._api = api
         self._names = names
         self._on_input = on_input
+        self.render_metrics: Callable[[], Awaitable[str]] = partial(metrics.render_in_reader, api)
+        """The main process replaces it by the metrics of the whole server."""
 
     def body_bytes_max(self, request: Request) -> int:
         return 0
@@ -77,11 +80,14 @@ class ProbeSite:
         if request.method not in ("GET", "HEAD"):
             return say(405, "Method Not Allowed", allow="GET, HEAD")
         if request.path == "/metrics":
-            return Response(200, CONTENT_TYPE, metrics.render(self._api).encode())
+            return self._show_metrics()
         query = parse_qs(request.target.partition("?")[2], keep_blank_values=True)
         if request.path == "/health":
             return self._show_health(query)
         return self._show_checks(PATHS[request.path], query)
+
+    async def _show_metrics(self) -> Response:
+        return Response(200, CONTENT_TYPE, (await self.render_metrics()).encode())
 
     async def _show_health(self, query: dict[str, list[str]]) -> Response:
         reason = ""

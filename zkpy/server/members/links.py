@@ -25,6 +25,7 @@ from collections.abc import Awaitable, Callable, Container, Iterable, Sequence
 from functools import partial
 from typing import Any, Final, Protocol, cast
 
+from zkpy.admin.metrics import Metrics
 from zkpy.base.limits import Limits
 from zkpy.server.clock import monotonic_ms, monotonic_ns
 from zkpy.server.log_limits import Complaints
@@ -52,6 +53,8 @@ which takes 50 ms on a member that catches up."""
 
 class Inputs(Protocol):
     """The part of `Driver` that takes input from other members."""
+
+    metrics: Metrics
 
     def link_up(self, sid: int) -> None: ...
     def link_down(self, sid: int) -> None: ...
@@ -355,6 +358,7 @@ class PeerLink(asyncio.Protocol):
         self._transport.write(self.wire.send(peers.greeting()))
 
     def data_received(self, data: bytes) -> None:
+        self._peers.driver.metrics.members.bytes_received += len(data)
         begun_ns = monotonic_ns()
         try:
             messages = self._receive(data)
@@ -414,6 +418,7 @@ class PeerLink(asyncio.Protocol):
             return
         before = transport.get_write_buffer_size()
         transport.write(data)
+        self._peers.driver.metrics.members.bytes_sent += len(data)
         waiting = transport.get_write_buffer_size()
         if waiting:
             self._check_output(before, waiting)

@@ -56,6 +56,7 @@ _COUNTED: Final = (
     *("handshakes_failed", "handshakes_exceeded", "bytes_received", "bytes_sent"),
 )
 """Attributes of `Metrics`."""
+_BYTES: Final = ("bytes_received", "bytes_sent")
 _SAMPLED: Final = ("reads", "updates")
 SUMMARY: Final = ("count", "total", "least", "greatest", "last")
 _Row = tuple[object, ...]
@@ -101,6 +102,9 @@ def take_counts(process: Reporter) -> bytes:
     found: dict[str, Any] = {
         "served": _take(clients.counts, _SERVED),
         "counted": _take(metrics, _COUNTED),
+        "errors": [clients.counts.errors.popitem() for _ in [*clients.counts.errors]],
+        "etcd": metrics.etcd.take(),
+        "etcd_bytes": _take(metrics.etcd, _BYTES),
         "latency": _take_summary(metrics.latency),
         "sampled": {name: _take_samples(getattr(metrics, name)) for name in _SAMPLED},
         "sizes": _take_sizes(clients),
@@ -249,6 +253,10 @@ class Figures:
         clients, metrics = self._replica.clients, self._metrics
         _add(clients.counts, _SERVED, found["served"])
         _add(metrics, _COUNTED, found["counted"])
+        for code, count in found["errors"]:
+            clients.counts.errors[code] = clients.counts.errors.get(code, 0) + count
+        metrics.etcd.merge(found["etcd"])
+        _add(metrics.etcd, _BYTES, found["etcd_bytes"])
         metrics.latency.merge(Summary(*found["latency"]))
         for name, (summary, values) in found["sampled"].items():
             getattr(metrics, name).absorb(Summary(*summary), values)

@@ -1,0 +1,89 @@
+"""The audit log has each change of etcd's and Consul's clients, and no value or password."""
+
+import logging
+
+import pytest
+
+from tests.server.all_ports import serving
+from tests.server.fakes import until
+from zkpy.etcd.audit import CHANGES
+from zkpy.etcd.methods import METHODS
+
+ETCDS_READS = """
+    Range RangeStream Watch LeaseKeepAlive LeaseTimeToLive LeaseLeases MemberList Status Defragment
+    Hash HashKV Snapshot Downgrade AuthStatus Authenticate UserGet UserList RoleGet RoleList Check
+    Leader Observe
+    """.split()
+
+
+@pytest.fixture
+def take(caplog):
+    """Returns the lines of a protocol since the last call, without their protocol and address."""
+    caplog.set_level(logging.INFO, "zkpy.audit")
+
+    def take(protocol):
+        head = f"protocol={protocol}\t"
+        lines = [line.removeprefix(head) for line in caplog.messages if line.startswith(head)]
+        caplog.clear()
+        return [line.replace("\tip=127.0.0.1", "", 1).replace("\t", " ") for line in lines]
+
+    return take
+
+
+def test_each_method_of_etcd_is_audited_or_changes_nothing():
+    for method in METHODS:
+        name = method.name.rpartition("/")[2]
+        assert (name in CHANGES) != (name in ETCDS_READS), name
+        assert all(hasattr(method.request(), field) for field in CHANGES.get(name, ())), name
+
+
+async def test_changes_of_etcds_keys(tmp_path, take):
+    async with serving(tmp_path, "audit.enable=true") as clients:
+        await clients.etcd("lease/grant", ID=0xAB, TTL=60)
+        await clients.etcd("kv/put", key=b"a\tb\n\xff", value=b"secret", lease=0xAB)
+        await clients.etcd("kv/range", key=b"a")
+        await clients.etcd("kv/put", status=404, key=b"b", lease=1)
+        await clients.etcd(
+            "kv/txn",
+            compare=[{"key": b"none", "target": "VERSION", "version": 1}],
+            success=[{"request_put": {"key": b"won"}}],
+            failure=[
+                {"request_range": {"key": b"a"}},
+                {"request_txn": {"success": [{"request_put": {"key": b"lost"}}]}},
+                {"request_delete_range": {"key": b"a", "range_end": b"b"}},
+            ],
+        )
+        assert take("etcd") == [
+            "user= operation=LeaseGrant lease=ab ttl=60 result=success",
+            r"user= operation=Put key=a\tb\n\udcff lease=ab result=success",
+            "user= operation=Put key=b lease=1 result=failure",
+            "user= operation=Put key=won result=failure",
+            "user= operation=Put key=lost result=success",
+            "user= operation=DeleteRange key=a range_end=b deleted=1 result=success",
+        ]
+
+
+async def test_changes_of_etcds_users_and_the_user_of_a_change(tmp_path, take):
+    async with serving(tmp_path, "audit.enable=true") as clients:
+        await clients.switch_on_etcds_users()
+        lines = take("etcd")
+        assert lines[0] == "user= operation=UserAdd name=root result=success"
+        assert "name=app permission=READ key=/app/ range_end=/app0 result=success" in lines[6]
+        assert len(lines) == 9 and not any("pw" in line for line in lines)
+        for path in ("/app/own/a", "/app/a"):
+            await clients.console("etcd/create", path=path, data="", login=["ann", "pw"])
+        assert [line for line in take("etcd") if line.startswith("user=ann")] == [
+            "user=ann operation=Put key=/app/own/a result=success",
+            "user=ann operation=Put key=/app/a result=failure",
+        ]
+
+
+async def test_the_keys_of_an_expired_lease(tmp_path, take, caplog):
+    async with serving(tmp_path, "audit.enable=true") as clients:
+        await clients.etcd("lease/grant", ID=0xAB, TTL=1)
+        await clients.etcd("kv/put", key=b"a", lease=0xAB)
+        await until(lambda: "leaseExpiry" in caplog.text)
+        assert take("etcd")[2:] == [
+            "operation=leaseExpiry lease=ab result=success",
+            "operation=leaseExpiry lease=ab key=a result=success",
+        ]
