@@ -437,7 +437,7 @@ def test_mntr_of_a_leader_has_its_learners_and_proposals():
         pending_syncs=5,
         epoch=7,
         lag=6,
-        counts=Counts(1, 20, 19, 3, 2),
+        counts=Counts(looked=1, proposed=20, committed=19, diffs=3, snaps=2),
         proposal_sizes=(40, 32, 100),
     )
     found = dict(line.split("\t") for line in ask("mntr", status=status).splitlines())

@@ -25,6 +25,8 @@ OURS = {
     "compiled": "gauge",
     "disk_low": "gauge",
     "disk_slow": "gauge",
+    "leader_changes_count": "counter",
+    "leader_doubts_count": "counter",
     "learner_lag": "gauge",
     "max_learner_lag": "gauge",
 }
@@ -105,7 +107,7 @@ def test_summaries_have_zookeepers_quantiles_and_labels():
     known = registered()
     for view in all_views():
         for name, family in parse(render(view)).items():
-            if family.type != "summary":
+            if family.type != "summary" or name.startswith("zkpy_"):
                 continue
             _, quantiles, keyed = known[name]
             shown = sorted({s.labels["quantile"] for s in family.samples if "quantile" in s.labels})

@@ -13,6 +13,7 @@ from zkpy.replica.zookeeper.identities import digest_id
 from zkpy.wire.codes import CreateMode, OpCode, Perm
 from zkpy.wire.records import ACL, OPEN_ACL, CreateRequest, ExistsRequest
 
+LOOPS = ["uvloop"]
 ANN = ["ann", "pw"]
 ANNS = [ACL(int(Perm.ALL), "digest", digest_id(b"ann:pw"))]
 ON_TREE = ("node", "children", "search", "uses", "sessions", "locks", "set", "create", "delete")

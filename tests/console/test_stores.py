@@ -10,6 +10,7 @@ from zkpy.console import etcd
 from zkpy.wire.codes import CreateMode, OpCode
 from zkpy.wire.records import OPEN_ACL, CreateRequest
 
+LOOPS = ["uvloop"]
 both = pytest.mark.parametrize("store", ["etcd", "consul"])
 
 

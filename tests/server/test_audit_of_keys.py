@@ -1,14 +1,19 @@
 """The audit log has each change of etcd's and Consul's clients, and no value or password."""
 
 import logging
+import uuid
 
 import pytest
 
+from tests.etcd.scene import Scene
 from tests.server.all_ports import serving
-from tests.server.fakes import until
 from zkpy.etcd.audit import CHANGES
 from zkpy.etcd.methods import METHODS
+from zkpy.state.keys.keyspaces import CONSUL
+from zkpy.wire.consul import ConsulRequest, Operation, Verb
+from zkpy.wire.etcd import LeaseGrantRequest, PutRequest
 
+LOOPS = ["uvloop"]
 ETCDS_READS = """
     Range RangeStream Watch LeaseKeepAlive LeaseTimeToLive LeaseLeases MemberList Status Defragment
     Hash HashKV Snapshot Downgrade AuthStatus Authenticate UserGet UserList RoleGet RoleList Check
@@ -78,12 +83,44 @@ async def test_changes_of_etcds_users_and_the_user_of_a_change(tmp_path, take):
         ]
 
 
-async def test_the_keys_of_an_expired_lease(tmp_path, take, caplog):
+async def test_changes_of_consuls_keys_and_services(tmp_path, take):
     async with serving(tmp_path, "audit.enable=true") as clients:
-        await clients.etcd("lease/grant", ID=0xAB, TTL=1)
-        await clients.etcd("kv/put", key=b"a", lease=0xAB)
-        await until(lambda: "leaseExpiry" in caplog.text)
-        assert take("etcd")[2:] == [
-            "operation=leaseExpiry lease=ab result=success",
-            "operation=leaseExpiry lease=ab key=a result=success",
+        await clients.consul("PUT", "kv/a%09b", b"secret", token="ann:pw")
+        await clients.consul("PUT", "kv/a%09b?cas=0", b"secret")
+        await clients.consul("GET", "kv/a%09b")
+        verbs = [{"KV": {"Verb": verb, "Key": "a"}} for verb in ("get-tree", "delete-tree")]
+        await clients.consul("PUT", "txn", verbs)
+        service = {"Name": "web", "ID": "web-1", "Check": {"TTL": "1h"}}
+        await clients.consul("PUT", "agent/service/register", service)
+        await clients.consul("PUT", "agent/check/pass/service:web-1")
+        await clients.consul("PUT", "agent/service/deregister/other", status=404)
+        await clients.consul("PUT", "agent/service/register", b"{", status=400)
+        entity = {"Node": "n", "Address": "127.0.0.1", "Service": {"Service": "db"}}
+        await clients.consul("PUT", "catalog/register", entity)
+        assert take("consul") == [
+            r"user=digest:ann operation=set key=a\tb result=success",
+            r"user= operation=cas key=a\tb result=failure",
+            "user= operation=delete-tree key=a result=success",
+            "user= operation=agent/service/register name=web id=web-1 result=success",
+            "user= operation=agent/service/deregister id=other result=failure",
+            "user= operation=agent/service/register result=failure",
+            "user= operation=catalog/register node=n service=db result=success",
         ]
+
+
+def test_the_keys_of_an_expired_lease_or_session():
+    scene = Scene(audited=True)
+    keys = scene.solo.replica.keys
+    scene.ask("LeaseGrant", LeaseGrantRequest(ID=0xAB, TTL=10))
+    scene.ask("Put", PutRequest(key=b"a", lease=0xAB))
+    session = str(uuid.UUID(int=1))
+    create = Operation(verb=Verb.CREATE_SESSION, session=session, ttl_s=10)
+    lock = Operation(verb=Verb.LOCK, key=b"b", session=session)
+    keys.write(ConsulRequest(operations=[create, lock]), scene.solo.now, CONSUL)
+    scene.advance(30_000)
+    assert [line.replace("\t", " ") for line in scene.solo.replica.take_audit()] == [
+        "protocol=etcd operation=leaseExpiry lease=ab result=success",
+        "protocol=etcd operation=leaseExpiry lease=ab key=a result=success",
+        f"protocol=consul operation=sessionExpiry session={session} result=success",
+        f"protocol=consul operation=sessionExpiry session={session} key=b result=success",
+    ]

@@ -11,10 +11,11 @@ from zkpy.base.errors import ZkError
 from zkpy.base.traffic import NOT_TIMED, Traffic
 from zkpy.server.http.admin_ports import ETCD
 from zkpy.testing.realserver import HOST, RealServer, free_ports
-from zkpy.wire.codes import OpCode
+from zkpy.wire.codes import OpCode, Perm
 from zkpy.wire.etcd import PutRequest
-from zkpy.wire.records import GetDataRequest
+from zkpy.wire.records import ACL, CreateRequest, GetDataRequest
 
+LOOPS = ["uvloop"]
 PUT = 'grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary"'
 
 
@@ -54,13 +55,32 @@ async def test_calls_of_etcds_clients_have_etcds_names(tmp_path):
 async def test_errors_of_zookeepers_clients_are_counted_by_code(tmp_path):
     async with serving(tmp_path) as clients:
         client = clients.zookeeper()
-        for path in ("/missing", "/zkpy/secrets"):
-            await clients.consul("GET", "catalog/services")  # the catalog has made its znodes
+        closed = [ACL(int(Perm.ADMIN), "world", "anyone")]
+        await client.request(OpCode.CREATE, CreateRequest("/closed", b"", closed, 0))
+        for path in ("/missing", "/closed"):
             with pytest.raises(ZkError):
                 await client.request(OpCode.GET_DATA, GetDataRequest(path, False))
         found = parse((await clients.admin("/metrics"))[1])
         errors = {name: n for name, n in found.items() if name.startswith("zkpy_request_errors")}
         assert errors == {'zkpy_request_errors_total{protocol="zookeeper",code="NO_AUTH"}': 1}
+
+
+async def test_requests_of_consuls_clients_and_failing_checks(tmp_path):
+    async with serving(tmp_path) as clients:
+        await clients.consul("PUT", "agent/service/register", {"Name": "a", "Check": {"TTL": "1h"}})
+        await clients.consul("GET", "kv/a", status=404)
+        await clients.consul("GET", "kv/a?index=1&wait=1ms", status=404)
+        await clients.consul("GET", "kv/a?index=x", status=400)
+        await clients.consul("GET", "made/up", status=404)
+        found = parse((await clients.admin("/metrics"))[1])
+        assert found['zkpy_requests_total{protocol="consul"}'] == 5
+        assert found['zkpy_request_errors_total{protocol="consul",code="400"}'] == 1
+        assert found['zkpy_consul_requests_total{route="keys.read",code="404"}'] == 2
+        assert found['zkpy_consul_request_duration_seconds_count{route="keys.read"}'] == 1
+        assert found['zkpy_health_checks{status="critical"}'] == 1
+        await clients.consul("PUT", "agent/check/pass/service:a")
+        found = parse((await clients.admin("/metrics"))[1])
+        assert found['zkpy_health_checks{status="critical"}'] == 0
 
 
 @pytest.mark.served

@@ -92,8 +92,8 @@ def _describe_rights(config: Config, protocol: str, entrance: Entrance) -> tuple
         can = "read and change EVERYTHING: skipACL is on"
     if "digest" in schemes:
         return f"{can}, under any digest name", ""
-    if schemes and protocol == CONSUL:
-        return "do nothing: its clients are digest users", "a token"
+    if schemes and protocol == CONSUL and "sasl" not in schemes:
+        return "do nothing: its clients log in only by a password", "a token"
     return can, "" if not schemes or "ip" in schemes else f"a login by {' or '.join(schemes)}"
 
 

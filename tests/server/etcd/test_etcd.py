@@ -21,6 +21,7 @@ from tests.etcd.scene import Scene
 from tests.server.authority import Authority, lines_of
 from zkpy.base.limits import Limits
 from zkpy.base.steps import finish
+from zkpy.base.traffic import Traffic
 from zkpy.etcd.json_codec import to_pieces
 from zkpy.etcd.methods import BY_ROUTE
 from zkpy.server.etcd.gateway import GatewaySite, JsonCall, _pass_on, decode_parts
@@ -296,7 +297,9 @@ def test_leases_and_watches_survive_the_leader(tmp_path):
 
 
 def mock_port():
-    return Mock(**{"api.keys.limits": Limits()})
+    port = Mock(**{"api.keys.limits": Limits()})
+    port.api.meter.traffic = Traffic()
+    return port
 
 
 def test_a_long_answer_leaves_in_several_passes():

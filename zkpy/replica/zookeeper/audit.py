@@ -144,8 +144,12 @@ class Audit:
 
 
 def _name(link: ClientLink) -> tuple[tuple[str, str], ...]:
-    users = ",".join(dict.fromkeys(_users(link.identities)))
+    users = show_users(link.identities)
     return (("session", show(link.session)), ("user", users), ("ip", link.host))
+
+
+def show_users(identities: Identities) -> str:
+    return ",".join(dict.fromkeys(_users(identities)))
 
 
 def _users(identities: Identities) -> Iterator[str]:

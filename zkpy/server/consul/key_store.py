@@ -18,6 +18,7 @@ from zkpy.consul.query import Query
 from zkpy.replica.core import Replica
 from zkpy.replica.keys.requests import LeaseTime
 from zkpy.server.clock import monotonic_ms
+from zkpy.server.consul.audit import ConsulAudit
 from zkpy.server.consul.blocking_queries import BlockingQueries, Look
 from zkpy.server.consul.callers import Call
 from zkpy.server.driver import Driver
@@ -51,6 +52,7 @@ class KeyStore:
         self._driver = driver
         self._replica = replica
         self._core = replica.keys
+        self._audit = driver.audit and ConsulAudit(driver.audit)
         self._waiting: dict[int, list[asyncio.Future[Any]]] = {}
         """The number of a request to the core -> the futures for its answer."""
         self._catching_up = 0
@@ -113,19 +115,21 @@ class KeyStore:
                 access.check(each)
 
         if not is_read:
-            return await self.write(operations, call.identities, judge)
+            return await self.write(operations, call, judge)
         request, judged = ConsulRequest(operations=operations), self._judge(call.identities, judge)
         number = self._core.read(request, monotonic_ms(), CONSUL, call.query.is_stale, judged)
         found: ConsulResponse = await self._ask(number)
         return found
 
     async def write(
-        self, operations: list[Operation], identities: Identities = (), judge: Judge | None = None
+        self, operations: list[Operation], call: Call | None = None, judge: Judge | None = None
     ) -> ConsulResponse:
-        """The server's own writes have no judge."""
+        """The server's own writes have neither a call nor a judge."""
         request = ConsulRequest(operations=operations)
-        judged = judge and self._judge(identities, judge)
+        judged = self._judge(call.identities, judge) if call and judge else None
         number = self._core.write(request, monotonic_ms(), CONSUL, judged)
+        if self._audit is not None:
+            return await self._audit.change_keys(call, operations, self._ask(number))
         found: ConsulResponse = await self._ask(number)
         return found
 

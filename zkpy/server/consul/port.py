@@ -4,6 +4,7 @@ On the way, a request passes the rules against foreign web pages and the check o
 be passed on to another data centre.  `zkpy.consul.routes` lists the routes.
 """
 
+import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Final
@@ -11,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 import zkpy
 from zkpy.base.membership import ServerSpec
 from zkpy.base.steps import finish
+from zkpy.base.traffic import NOT_TIMED, MethodCounts
 from zkpy.base.web import Request, Response, say
 from zkpy.base.web_pages import FOREIGN_HOST, is_from_browser, names_foreign_host
 from zkpy.config import LOOPBACK, Config
@@ -27,7 +29,8 @@ from zkpy.consul.routes import ROUTES, Route, find_route
 from zkpy.consul.tokens import Tokens
 from zkpy.replica.core import Replica
 from zkpy.replica.membership import configuration_of
-from zkpy.server.clock import wall_ms
+from zkpy.server.clock import monotonic_ns, wall_ms
+from zkpy.server.consul.audit import ConsulAudit, is_registration
 from zkpy.server.consul.blocking_queries import JITTER
 from zkpy.server.consul.callers import Call, Machines
 from zkpy.server.consul.catalog_reads import CatalogReads
@@ -53,6 +56,10 @@ BODY_BYTES_MAX: Final = 512 * 1024
 """The longest body of a request, as in Consul."""
 FOR_PROGRAMS: Final = "requests that change something are refused to browsers"
 HOME: Final = "Consul's clients find services here: /v1/catalog/services; Prometheus: /targets"
+NO_ROUTE: Final = "unknown"
+"""In metrics, the route of a request that has none."""
+CLIENT_LEFT: Final = 499
+"""In metrics, the status of a request whose client has not waited for the answer, as in nginx."""
 
 Handler = Callable[[Call], Response | Awaitable[Response]]
 """Raises Refusal, and so may what it returns."""
@@ -70,6 +77,8 @@ class CatalogSite:
         self._config = config
         self._names = config.own_names
         self._replica = replica
+        self._traffic = driver.metrics.consul
+        self._audit = driver.audit and ConsulAudit(driver.audit)
         self._step_runner = step_runner
         self._ensemble: tuple[object, Servers] | None = None
         """What the description of the ensemble depends on, and that description."""
@@ -124,24 +133,36 @@ class CatalogSite:
     def answer(self, request: Request) -> Response | Awaitable[Response]:
         if names_foreign_host(request, self._names):
             return say(403, FOREIGN_HOST)
+        begun_ns, counts = monotonic_ns(), None
         try:
-            answer = self._answer(request)
+            path, _, parameters = request.target.partition("?")
+            route, rest = find_route(request.method, path)
+            counts = self._traffic.begin(route.name)
+            query = parse_query(parameters)
+            answer = self._answer(request, route, rest, query)
         except Refusal as refusal:
+            (counts or self._traffic.begin(NO_ROUTE)).end(refusal.status, NOT_TIMED)
             return answers.refuse(refusal)
-        return answer if isinstance(answer, Response) else _unless_refused(answer)
+        if not isinstance(answer, Response):
+            return _finish(answer, counts, None if query.is_blocking else begun_ns)
+        counts.end(int(answer.status), (monotonic_ns() - begun_ns) // 1000)
+        return answer
 
-    def _answer(self, request: Request) -> Response | Awaitable[Response]:
-        path, _, parameters = request.target.partition("?")
-        route, rest = find_route(request.method, path)
+    def _answer(
+        self, request: Request, route: Route, rest: str, query: Query
+    ) -> Response | Awaitable[Response]:
         if not route.is_read and is_from_browser(request):
             raise Refusal(403, FOR_PROGRAMS)
-        query = parse_query(parameters)
         identities = self._tokens.identify(request, query)
         far = self._find_far(request, query, route)
         if far:
             wait_ms = query.wait_ms + query.wait_ms // JITTER if query.index else 0
             return self._datacenters.pass_on(far, request, wait_ms)
-        return self._handlers[route](Call(request, query, route, rest, identities, self._machines))
+        call = Call(request, query, route, rest, identities, self._machines)
+        answer = self._handlers[route](call)
+        if self._audit is not None and is_registration(route):
+            return self._audit.register(call, answer)
+        return answer
 
     def greet(self, call: Call) -> Response:
         return say(200, HOME)
@@ -204,11 +225,24 @@ class CatalogSite:
         return self._reads.view(identities)
 
 
-async def _unless_refused(answer: Awaitable[Response]) -> Response:
+async def _finish(
+    answer: Awaitable[Response], counts: MethodCounts, begun_ns: int | None
+) -> Response:
+    """Wait for the answer, and count it.  A blocking query is not timed, and has no `begun_ns`."""
+    status = 500
     try:
-        return await answer
+        response = await answer
+        status = response.status
+        return response
     except Refusal as refusal:
+        status = refusal.status
         return answers.refuse(refusal)
+    except asyncio.CancelledError:
+        status = CLIENT_LEFT
+        raise
+    finally:
+        took_us = NOT_TIMED if begun_ns is None else (monotonic_ns() - begun_ns) // 1000
+        counts.end(int(status), took_us)
 
 
 def describe_ensemble(

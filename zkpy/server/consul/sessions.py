@@ -61,7 +61,7 @@ class Sessions:
         except Refusal:  # another member may have registered the node or the check a moment ago
             await self._watch.sync()
             operation = self._parse(plain, id, caller)
-        response = await self._store.write([operation], call.identities, _judge)
+        response = await self._store.write([operation], call, _judge)
         for error in response.errors:
             raise Refusal(500, error.what)
         headers: tuple[tuple[str, str], ...] = ()
@@ -96,7 +96,7 @@ class Sessions:
         return path
 
     async def destroy(self, call: Call) -> Response:
-        await self._store.write([_destruction(call.rest)], call.identities, _judge)
+        await self._store.write([_destruction(call.rest)], call, _judge)
         return answers.TRUE
 
     async def renew(self, call: Call) -> Response:
@@ -111,7 +111,7 @@ class Sessions:
         await self._store.catch_up(Query({}))
         ids = await self._step_runner.finish(self._find(lambda e: sessions.node_of(e) == node))
         for some in batched(ids, kv.OPERATIONS_MAX):
-            await self._store.write([*map(_destruction, some)], call.identities, _judge)
+            await self._store.write([*map(_destruction, some)], call, _judge)
 
     # --- reads
 
