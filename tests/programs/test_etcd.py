@@ -44,13 +44,13 @@ def run(*command, **options):
 
 @pytest.fixture(scope="module")
 def etcdctl(server):
-    """Debian's, with version 3 of the API."""
+    """The one in PATH, or Debian's.  Version 3 of the API is the default from 3.4 on."""
     program = debian.install("etcd-client", lambda: shutil.which("etcdctl"))
     if program is None:
         pytest.skip("etcdctl is missing: it is Debian's package etcd-client")
 
     def ask(*arguments, at=server.etcd, **options):
-        env = {**os.environ, "ETCDCTL_API": "3", "ETCDCTL_ENDPOINTS": at}
+        env = {**os.environ, "ETCDCTL_ENDPOINTS": at}
         return run(program, *arguments, env=env, **options)
 
     return ask
@@ -94,7 +94,7 @@ def test_make_mirror_copies_keys_and_changes_from_etcd(etcdctl, tmp_path):
         new = stack.enter_context(Server()).etcd
         etcdctl("put", "before", "1", "--dial-timeout=60s", "--command-timeout=60s", at=old)
         line = example("docs/reference/etcd.md", "make-mirror", {"OLD:2379": old, "NEW:2379": new})
-        mirror = stack.enter_context(subprocess.Popen(["env", "ETCDCTL_API=3", *line.split()]))
+        mirror = stack.enter_context(subprocess.Popen(line.split()))
         stack.callback(mirror.terminate)
 
         def copied():

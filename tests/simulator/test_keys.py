@@ -3,17 +3,19 @@
 import pytest
 
 from tests.simulator.stages import begin, followers_of, leader_of, run, settle
+from zkpy.etcd.watches import WatchStream
 from zkpy.replica.keys import requests as module
 from zkpy.replica.keys import watches
 from zkpy.replica.keys.leader_role import LeaderKeys
 from zkpy.replica.keys.requests import KeyRequests
+from zkpy.replica.keys.rights import RightsChanges
 from zkpy.replica.keys.roles import LearnerKeys
 from zkpy.replica.keys.watches import KeyWatches
 from zkpy.simulator import keys as simulated
 from zkpy.simulator.simulation import Choice, run_seed
-from zkpy.simulator.world import MS, SECOND
+from zkpy.simulator.world import MS, SECOND, Violation
 from zkpy.state.keys.refusals import UNAVAILABLE
-from zkpy.wire.etcd import LeaseGrantRequest, PutRequest
+from zkpy.wire.etcd import LeaseGrantRequest, PutRequest, WatchResponse
 
 SHORT = Choice(keys=True, seconds=4)
 
@@ -96,8 +98,8 @@ def test_a_lease_that_is_ending_is_renewed_for_no_client():
 
 
 def read_at_once(honest):
-    def read(self, request, now, space=1):
-        number = honest(self, request, now, space)
+    def read(self, *arguments, **options):
+        number = honest(self, *arguments, **options)
         if self._asked and self._asked[-1].number == number:
             self._settle(self._asked.pop())
         return number
@@ -129,6 +131,60 @@ def submit_twice(honest):
     return submit
 
 
+def always(answer):
+    return lambda honest: lambda *arguments: answer
+
+
+def progress_at_once(honest):
+    def tell_progress(self, room):
+        behind, self._behind = self._behind, {}
+        try:
+            return honest(self, room)
+        finally:
+            self._behind = behind
+
+    return tell_progress
+
+
+def answer_between_fragments(honest):
+    def send_packed(self, packed, tail):
+        honest(self, packed, tail)
+        if tail.startswith(b"\x38"):
+            self._send(WatchResponse(watch_id=1, created=True))
+
+    return send_packed
+
+
+def run_busy_clients(seed, monkeypatch):
+    """The rule that was broken, if any.  The clients hardly rest, and one follower lags often."""
+    monkeypatch.setattr(simulated, "THINK", 2 * MS)
+    monkeypatch.setattr(simulated, "LONG_TXN", 1)
+    stage = begin()
+    ports = [simulated.KeysPort(member) for member in stage.ensemble.members.values()]
+    clients = [simulated.KeysClient(8 * seed + n, stage.world, ports) for n in range(8)]
+    network, slow = stage.ensemble.network, [(leader_of(stage).sid, followers_of(stage)[0])]
+    try:
+        for client in clients:
+            client.start()
+        for _ in range(5):
+            run(stage, 20 * MS)
+            network.block(slow)
+            run(stage, 60 * MS)
+            network.unblock(slow)
+        for client in clients:
+            client.asks = False
+        run(stage, 30 * MS)
+        assert simulated.check(clients, stage.invariants.commits) > 100
+    except Violation as violation:
+        return violation.rule
+    return None
+
+
+@pytest.mark.patches
+def test_busy_clients_break_no_rule(seed, monkeypatch):
+    assert run_busy_clients(seed, monkeypatch) is None
+
+
 @pytest.mark.patches
 @pytest.mark.parametrize(
     ("rule", "owner", "name", "mistake"),
@@ -136,10 +192,19 @@ def submit_twice(honest):
         ("K1", LeaderKeys, "submit", submit_twice),
         ("K2", KeyRequests, "read", read_at_once),
         ("K3", KeyWatches, "read", skip_a_revision),
-        ("K4", LeaderKeys, "granted", half_the_time),
+        ("K3", WatchStream, "tell_progress", progress_at_once),
+        ("K3", WatchStream, "_send_packed", answer_between_fragments),
+        ("K5", RightsChanges, "is_outdated", always(False)),
+        ("K5", WatchStream, "_keeps_right", always(True)),
     ],
 )
 def test_a_mistake_is_found(monkeypatch, rule, owner, name, mistake):
     monkeypatch.setattr(owner, name, mistake(getattr(owner, name)))
+    assert any(run_busy_clients(seed, monkeypatch) == rule for seed in range(1, 10))
+
+
+@pytest.mark.patches
+def test_a_lease_that_ends_too_soon_is_found(monkeypatch):
+    monkeypatch.setattr(LeaderKeys, "granted", half_the_time(LeaderKeys.granted))
     found = (run_seed(seed, SHORT)[0].violation for seed in range(1, 40))
-    assert any(violation is not None and violation.rule == rule for violation in found)
+    assert any(violation is not None and violation.rule == "K4" for violation in found)

@@ -8,9 +8,8 @@ from hashlib import blake2b
 from typing import Any, Final
 
 from zkpy.etcd.users import ROOT, Users
-from zkpy.replica.keys.requests import KeyRequests
 from zkpy.replica.keys.rights import ANY_KEY, LeaseUse
-from zkpy.state.keys.keyspaces import ETCD
+from zkpy.state.keys.keyspace import Keyspace
 from zkpy.state.keys.refusals import Refusal
 from zkpy.wire import etcd, etcd_admin
 from zkpy.wire.etcd import (
@@ -46,7 +45,7 @@ class Caller:
 
     __slots__ = ("_endable", "keys", "name", "users")
 
-    def __init__(self, users: Users, keys: KeyRequests, name: str) -> None:
+    def __init__(self, users: Users, keys: Keyspace, name: str) -> None:
         self.users = users
         self.keys = keys
         self.name = name
@@ -98,7 +97,7 @@ class Caller:
             self._endable[lease] = None
 
     def _check_lease(self, lease: int, *, writes: bool) -> None:
-        held = self.keys.keyspace(ETCD).leases.get(lease)
+        held = self.keys.leases.get(lease)
         if held is not None:
             self.users.check_keys(self.name, held.rows, writes=writes)
 

@@ -17,7 +17,7 @@ from librt.strings import BytesWriter
 
 from zkpy.etcd.api import EtcdService, ProgressTeller, WatchReader, size_of_event
 from zkpy.etcd.calls import Call, Stream, Waiter
-from zkpy.replica.keys.requests import REQUEST_BYTES_MAX, REQUEST_BYTES_MIN
+from zkpy.replica.keys.requests import REQUEST_BYTES_MIN
 from zkpy.replica.keys.watches import WatchNews
 from zkpy.state.keys.history import Change
 from zkpy.state.keys.keyspaces import ETCD
@@ -37,8 +37,6 @@ WATCHES_MAX: Final = 100_000
 """Watches of one stream."""
 QUEUED_BYTES_MAX: Final = 16 * 1024 * 1024
 """Requests of a stream that may wait behind one whose rights are not known yet."""
-FRAGMENT_BYTES: Final = REQUEST_BYTES_MAX + 512 * 1024
-"""A longer message is split if the client can join it, as in etcd."""
 CODES: Final = {
     3: "InvalidArgument",
     7: "PermissionDenied",
@@ -278,8 +276,8 @@ class WatchStream(Stream, Waiter, WatchReader, ProgressTeller):
         else:
             packed = api.pack_news(news, watch.previous_after)
         watch.is_quiet = False
-        if request.fragment and sum([len(part) for part in packed]) >= FRAGMENT_BYTES:
-            *fragments, rest = split(changes, watch.previous_after)
+        if request.fragment and sum([len(part) for part in packed]) >= api.fragment_bytes:
+            *fragments, rest = split(changes, watch.previous_after, api.fragment_bytes)
             for some in fragments:
                 before = api.pack_changes(news.revision, some, watch.previous_after)
                 self._send_packed(before, _IS_FRAGMENT + watch.packed_id)
@@ -330,13 +328,13 @@ class WatchStream(Stream, Waiter, WatchReader, ProgressTeller):
         self._call.send(response)
 
 
-def split(changes: list[Change], previous_after: int) -> list[list[Change]]:
+def split(changes: list[Change], previous_after: int, limit: int) -> list[list[Change]]:
     """Fragments below the limit, or with one event that is longer."""
     fragments: list[list[Change]] = [[]]
     size = 0
     for change in changes:
         more = size_of_event(change, previous_after)
-        if fragments[-1] and size + more >= FRAGMENT_BYTES:
+        if fragments[-1] and size + more >= limit:
             fragments.append([])
             size = 0
         fragments[-1].append(change)

@@ -11,6 +11,8 @@ memfs.py            a file system that crashes and fails on demand
 world.py            time and randomness
 workload.py         clients, and a record of all replies
 keys.py             clients of keyspaces, and the check of what they were told
+key_watches.py      their watches, as etcd's Go client joins and resumes them
+key_rights.py       their users, and the rights at each place of the log
 invariants.py       checks of the ensemble from outside, after every step
 rules.py            the rules that these checks name
 histories.py        checks of what clients saw

@@ -1,14 +1,17 @@
 """Clients of keyspaces in a simulated ensemble, and the check of what they were told.
 
-A client asks any member for transactions, ranges and leases, one request at a time, and watches a
-range, which it goes on with at another member now and then.  The committed log is replayed through
-a keyspace; `tests/state/keys` compares that with a model of etcd's rules.  So each answer is known:
+A client asks any member for transactions, ranges and leases, one request at a time, as one of
+several users.  It also watches two ranges, and resumes them at another member now and then.  The
+committed log is replayed through a keyspace; `tests/state/keys` compares that with a model of
+etcd's rules.  So each answer is known:
 
     K1   a write has its answer's effect, once, behind all that was answered before it was sent
     K2   a read shows the state at its revision, and unless it is serializable, nothing older than
          what was answered before it was sent
     K3   a watch tells each change once, in order, wherever it is continued
     K4   a lease lasts for its time after each renewal that was answered
+    K5   a write is permitted by the state before it in the log, a read or an event by a state that
+         may have answered it, and a refusal by a state with all that was answered before
 """
 
 from bisect import bisect_left, bisect_right
@@ -18,15 +21,21 @@ from typing import TYPE_CHECKING, Any, Final
 
 import attrs
 
+from zkpy.etcd.api import EtcdService
+from zkpy.etcd.calls import Call, Job, Waiter
+from zkpy.etcd.users import DENIED, ROOT, USER_EMPTY
 from zkpy.replica.keys.requests import KeyRequests, LeaseTime
 from zkpy.simulator.cluster import Member
 from zkpy.simulator.histories import Commit
+from zkpy.simulator.key_rights import RightsHistory, draw_rights, draw_user
+from zkpy.simulator.key_watches import PROGRESS, GoStream, Told, Watch, check_watch
 from zkpy.simulator.world import MS, SECOND, Violation, World, exponential
 from zkpy.state.keys import etcd_rules
 from zkpy.state.keys.consul_rules import lease_of
 from zkpy.state.keys.keyspaces import (
     CONSUL,
     ETCD,
+    ETCD_AUTH,
     KeysListener,
     Keyspaces,
     Response,
@@ -41,12 +50,14 @@ from zkpy.wire.etcd import (
     CompareTarget,
     DeleteRangeRequest,
     LeaseGrantRequest,
+    LeaseKeepAliveRequest,
     LeaseRevokeRequest,
     PutRequest,
     RangeRequest,
     RequestOp,
     TxnRequest,
 )
+from zkpy.wire.protobuf_message import Message
 from zkpy.wire.txn import LEADER, KeysTxn, TxnHeader
 
 if TYPE_CHECKING:
@@ -63,6 +74,8 @@ DRIFT: Final = 0.05
 SHARED: Final = (b"a", b"a/1", b"a/2", b"b")
 READ_MAX: Final = 5
 """Changes that a watch reads at once."""
+FRAGMENT_BYTES: Final = 60
+"""A fragment has one or two events."""
 LONG_TXN: Final = 18
 """So many transactions of as many operations are more than one pass carries out."""
 _ALL: Final = b"\0"
@@ -77,6 +90,8 @@ class Op:
     space: int
     invoked: int
     lease: int = 0
+    user: str = ROOT
+    """It counts for etcd's keyspace alone."""
     sender: tuple[int, int, int] = (0, 0, 0)
     """(server, incarnation, forward number); zeros if it has not arrived."""
     returned: int = UNKNOWN
@@ -89,10 +104,49 @@ class Op:
         return self.request is not None and not isinstance(self.request, RangeRequest)
 
     @property
+    def asked(self) -> Any:
+        """The request as rights are checked for it."""
+        return LeaseKeepAliveRequest(ID=self.lease) if self.request is None else self.request
+
+    @property
+    def is_denied(self) -> bool:
+        return isinstance(self.answer, Refusal) and self.answer.args in (DENIED, USER_EMPTY)
+
+    @property
+    def has_read(self) -> bool:
+        return isinstance(self.request, RangeRequest) and self.is_known and not self.is_denied
+
+    @property
     def is_known(self) -> bool:
         """Whether there is an answer that tells what happened."""
         refused = isinstance(self.answer, Refusal) and self.answer.code == UNAVAILABLE
         return self.returned != UNKNOWN and not refused
+
+
+class _Asker(Call, Waiter):
+    """The caller of one request, which goes straight to the core."""
+
+    def __init__(self, user: str, done: Callable[[Any], None]) -> None:
+        super().__init__("", user)
+        self._done = done
+
+    def answered(self, answer: object) -> None:
+        self._done(answer)
+
+    def send(self, message: Message) -> None:
+        raise AssertionError("the core answers")
+
+    def finish(self, code: int = 0, text: str = "") -> None:
+        raise AssertionError("the core answers")
+
+    @property
+    def has_room(self) -> bool:
+        return True
+
+
+def _raise() -> None:
+    """The server would log the exception; a simulation has to fail."""
+    raise AssertionError("etcd's API has failed")
 
 
 class KeysPort:
@@ -100,8 +154,7 @@ class KeysPort:
 
     def __init__(self, member: "Member | Seat") -> None:
         self.member = member
-        self.watches: dict[int, Watch] = {}
-        self._waiting: dict[int, Callable[[Any], None]] = {}
+        self._api: EtcdService | None = None
         self._life = 0
         member.after_pass = self._deliver
 
@@ -118,91 +171,48 @@ class KeysPort:
         self.member._input(life, self._carry_out, act)
 
     def _carry_out(self, act: Callable[[], None]) -> None:
-        self.forget_former_life()
+        self.api.now = self.member.clock.now_ms()
         act()
         self.member._request_pass()
 
-    def forget_former_life(self) -> None:
-        if self._life != self.member.life:
-            self._life = self.member.life
-            self._waiting, self.watches = {}, {}
+    @property
+    def api(self) -> EtcdService:
+        """etcd's API in the present process."""
+        member = self.member
+        if self._api is None or self._life != member.life:
+            self._life = member.life
+            self._api = EtcdService(
+                self.keys, member.rng, member.clock.wall_ms, list, _do_at_once, _raise
+            )
+            self._api.changes_max, self._api.fragment_bytes = READ_MAX, FRAGMENT_BYTES
+        return self._api
 
     def ask(self, op: Op, done: Callable[[Any], None]) -> None:
         """Ask the member's core; call this within `give`."""
-        keys, now = self.keys, self.member.clock.now_ms()
+        keys, api, asker = self.keys, self.api, _Asker(op.user, done)
+        judge = api.judge(asker, op.asked) if op.space == ETCD else None
         if op.request is None:
-            number = keys.renew(op.lease, now, op.space)
+            number = keys.renew(op.lease, api.now, op.space, judge)
         elif isinstance(op.request, RangeRequest):
-            number = keys.read(op.request, now)
+            number = keys.read(op.request, api.now, judge=judge)
         else:
-            number = keys.write(op.request, now, op.space)
+            number = keys.write(op.request, api.now, op.space, judge)
         op.sender = self.member.sid, self.member.replica.incarnation, number
-        self._waiting[number] = done
+        api.waiting[number] = asker
 
     def _deliver(self) -> None:
-        self.forget_former_life()
-        for number, answer in self.keys.take_answers() + self.keys.take_consuls_answers():
-            self._waiting.pop(number)(answer)
-        for number in self.keys.take_watches():
-            self.watches[number].has_news = True
-        for watch in list(self.watches.values()):
-            watch.read()
-
-
-class Watch:
-    """A watch that goes on where it left off, at any member."""
-
-    def __init__(self, key: bytes, range_end: bytes) -> None:
-        self.key = key
-        self.range_end = range_end
-        self.next = 1
-        """The revision that it has to be told next."""
-        self.told: list[tuple[int, bytes, bytes | None]] = []
-        self.gaps: list[tuple[int, int]] = []
-        """Revisions from, to before: they were compacted before they were read."""
-        self.has_news = False
-        self._port: KeysPort | None = None
-        self._number = 0
-        self._life = 0
-
-    @property
-    def is_alive(self) -> bool:
-        port = self._port
-        return port is not None and port.member.alive and port.member.life == self._life
-
-    def move(self, port: KeysPort) -> None:
-        """Go on at this member; call it within `KeysPort.give`."""
-        if self.is_alive and self._port is not None:
-            self._port.keys.unwatch(self._number)
-            self._port.watches.pop(self._number, None)
-        port.forget_former_life()
-        self._port, self._life, self.has_news = port, port.member.life, False
-        now = port.member.clock.now_ms()
-        self._number = port.keys.watch(self.key, self.range_end, self.next, now)
-        port.watches[self._number] = self
-
-    def ask_progress(self) -> None:
-        """Ask how far it has come: a watch hears of nothing while its keys do not change."""
-        if self.is_alive:
-            self.has_news = True
-            self.read()
-
-    def read(self) -> None:
-        """Read a part of the news."""
-        if not self.has_news:
+        if self._life != self.member.life:  # no client has come to this process yet
             return
-        assert self._port is not None
-        news = self._port.keys.read_watch(self._number, READ_MAX)
-        if news.compacted:
-            self.gaps.append((self.next, news.compacted))
-            self.next = news.compacted
-            self.move(self._port)
-            return
-        self.told += [(change.revision, change.key, change.after) for change in news.changes]
-        self.next = max(self.next, news.revision + 1)
-        self.has_news = news.more
-        if news.more:
-            self._port.member._request_pass()
+        api = self.api
+        for number, answer in self.keys.take_consuls_answers():
+            api.waiting.pop(number).answered(answer)
+        api.deliver(self.member.clock.now_ms())
+        if api.has_more:
+            self.member._request_pass()
+
+
+def _do_at_once(job: Job, done: Callable[[object], None]) -> None:
+    done(job.work())
 
 
 class KeysClient:
@@ -220,7 +230,10 @@ class KeysClient:
         """The highest one that it has seen."""
         self._turn = 0
         self.ops: list[Op] = []
-        self.watch = Watch(*self._rng.choice([(_ALL, _ALL), (b"a/", b"a0"), (b"a", b"")]))
+        ranges = [(_ALL, _ALL), (b"a/", b"a0"), (b"a", b""), (b"a", b"c")]
+        self.watches = [Watch(*each) for each in self._rng.sample(ranges, 2)]
+        self._stream: GoStream | None = None
+        self._stream_port, self._stream_life = self._port, 0
         self.asks = True
 
     def start(self) -> None:
@@ -233,14 +246,12 @@ class KeysClient:
     def _begin(self) -> None:
         if self._rng.random() < 0.1 or not self._port.member.alive:
             self._port = self._rng.choice(self._ports)
-        if not self.watch.is_alive or self._rng.random() < 0.05:
-            port = self._rng.choice(self._ports)
-            if port.member.alive:
-                port.give(partial(self.watch.move, port))
+        self._tend_stream()
         if not self.asks or not self._port.member.alive:
             self._rest()
             return
         op = self._draw()
+        op.user = draw_user(self._rng)
         self.ops.append(op)
         turn, port = self._turn, self._port
         port.give(lambda: port.ask(op, lambda answer: self._on_answer(turn, op, answer)))
@@ -269,6 +280,35 @@ class KeysClient:
         else:
             self._lease = 0
 
+    # --- watches
+
+    def _tend_stream(self) -> None:
+        """Resume the watches elsewhere, stop reading for a while, or ask for progress."""
+        stream, port, chance = self._stream, self._stream_port, self._rng.random()
+        is_alive = port.member.alive and port.member.life == self._stream_life
+        if stream is None or not is_alive or not stream.is_whole or chance < 0.05:
+            other = self._rng.choice(self._ports)
+            if other.member.alive:
+                other.give(partial(self._resume_at, other))
+        elif chance < 0.2:
+            stream.reads = False
+        elif chance < 0.5:
+            port.give(stream.read_on)
+        elif chance < 0.8:
+            port.give(partial(stream.request, PROGRESS))
+
+    def _resume_at(self, port: KeysPort) -> None:
+        before = self._stream_port
+        if self._stream is not None:
+            self._stream.abandon()
+            if before.member.alive and before.member.life == self._stream_life:
+                before.give(self._stream.finish)
+        user = draw_user(self._rng) if self.asks else ROOT
+        # A stream gets no progress while one of its watches begins behind the present revision.
+        watches = self._rng.sample(self.watches, self._rng.choice((1, 2, 2)))
+        self._stream = GoStream(port.api, user, watches, lambda: self._world.now)
+        self._stream_port, self._stream_life = port, port.member.life
+
     # --- requests
 
     def _draw(self) -> Op:
@@ -276,8 +316,9 @@ class KeysClient:
             [
                 *(self._put, self._swap, self._delete, self._read),
                 *(self._use_lease, self._compact, self._use_session, self._nest),
+                self._change_rights,
             ],
-            [6, 5, 2, 8, 5, 1, 8, 1],
+            [6, 5, 2, 8, 5, 1, 8, 1, 3],
         )[0]
         return act()
 
@@ -368,6 +409,9 @@ class KeysClient:
         operation = Operation(**{"verb": verb, "session": self._session, **fields})
         return self._op(ConsulRequest(operations=[operation]), space=CONSUL)
 
+    def _change_rights(self) -> Op:
+        return self._op(draw_rights(self._rng), space=ETCD_AUTH)
+
     def _compact(self) -> Op:
         return self._op(
             CompactionRequest(revision=max(self._revision - self._rng.randint(0, 30), 1))
@@ -384,7 +428,7 @@ class _Replay(KeysListener):
         self.keys = Keyspaces()
         self.keys.listener = self
         self.answer: Response | Refusal
-        self.history: list[tuple[int, bytes, bytes | None]] = []
+        self.history: list[Told] = []
 
     def commit(self, header: TxnHeader, txn: KeysTxn) -> None:
         before = self.keys.get(ETCD).revision
@@ -413,24 +457,28 @@ def check(clients: list[KeysClient], commits: list[Commit]) -> int:
     replay = _Replay()
     reads: dict[int, list[Op]] = {}
     for op in ops:
-        if isinstance(op.request, RangeRequest) and op.is_known:
+        if op.has_read:
             reads.setdefault(op.answer.header.revision, []).append(op)
     _check_reads(reads.pop(1, []), replay)
     writes = {op.sender: op for op in ops if op.is_write and op.sender[2]}
     placed: dict[int, int] = {1: UNKNOWN}
     """Revision -> the place in the log of its write."""
-    renewed = _renewals(ops)
+    renewed, rights = _renewals(ops), RightsHistory()
     for place, commit in enumerate(commits):
         header, txn = commit.header, commit.txn
         if header is None or not isinstance(txn, KeysTxn):
             continue
+        sender = header.origin, header.incarnation, header.number
+        if txn.space == ETCD and sender in writes:
+            _check_right_to_write(writes[sender], rights, replay)
         replay.commit(header, txn)
+        if txn.space == ETCD_AUTH:
+            rights.add(place, commit.at, replay.keys.get(ETCD_AUTH))
         placed.setdefault(replay.keys.get(ETCD).revision, place)
         request = request_of(txn)
         if header.origin == LEADER:
             _check_lease(commit, request, renewed)
         else:
-            sender = header.origin, header.incarnation, header.number
             if sender not in writes:
                 raise Violation("K1", f"{request} was committed twice, or no client asked for it")
             op = writes.pop(sender)
@@ -443,9 +491,11 @@ def check(clients: list[KeysClient], commits: list[Commit]) -> int:
     for op in writes.values():
         if op.is_known and not isinstance(op.answer, Refusal):
             raise Violation("K1", f"{op.request} was answered, and is not in the log")
-    _check_real_time(ops, placed)
+    _check_real_time(ops, placed, rights)
     for client in clients:
-        _check_watch(client.watch, replay.history)
+        for watch in client.watches:
+            check_watch(watch, replay.history)
+            _check_right_to_watch(watch, rights, placed)
     return sum(op.is_known for op in ops)
 
 
@@ -460,10 +510,10 @@ def _check_reads(ops: list[Op], replay: _Replay) -> None:
             raise Violation("K2", f"{op.request}: {op.answer}, not {expected}")
 
 
-def _check_real_time(ops: list[Op], placed: dict[int, int]) -> None:
+def _check_real_time(ops: list[Op], placed: dict[int, int], rights: RightsHistory) -> None:
     """What is answered before a request is sent comes before it in the log."""
     for op in ops:
-        if op.is_known and isinstance(op.request, RangeRequest):
+        if op.has_read:
             op.place = placed[op.answer.header.revision]
     told = sorted((op.returned, op.place) for op in ops if op.is_known)
     times, highest = [at for at, _ in told], [UNKNOWN]
@@ -474,11 +524,36 @@ def _check_real_time(ops: list[Op], placed: dict[int, int]) -> None:
         before = highest[bisect_left(times, op.invoked)]
         if op.is_write and UNKNOWN < op.place <= before:
             raise Violation("K1", f"{op.request} took effect before it was sent")
-        if isinstance(op.request, RangeRequest) and op.is_known and not op.request.serializable:
+        if op.space == ETCD and op.is_known:
+            _check_right_to_ask(op, rights, before)
+        if op.has_read and not op.request.serializable:
             following = bisect_right(places, op.place)
             if following < len(places) and places[following] <= before:
                 shown = op.answer.header.revision
                 raise Violation("K2", f"revision {shown} was read when a later one was known")
+
+
+def _check_right_to_write(op: Op, rights: RightsHistory, replay: _Replay) -> None:
+    if not rights.versions[-1].permit(op.user, op.request, replay.keys.get(ETCD)):
+        raise Violation("K5", f"{op.request} is in the log, where {op.user!r} may not write it")
+
+
+def _check_right_to_ask(op: Op, rights: RightsHistory, before: int) -> None:
+    """`before` is the last place of the log that was answered before the request was sent."""
+    if op.has_read:
+        before = op.place if op.request.serializable else max(op.place, before)
+    permits = [each.permit(op.user, op.asked) for each in rights.between(before, op.returned)]
+    if not op.is_write and not op.is_denied and not any(permits):
+        raise Violation("K5", f"{op.asked} was answered, although {op.user!r} had no right to it")
+    if op.is_denied and isinstance(op.request, RangeRequest | DeleteRangeRequest) and all(permits):
+        raise Violation("K5", f"{op.asked} was refused, although {op.user!r} had the right to it")
+
+
+def _check_right_to_watch(watch: Watch, rights: RightsHistory, placed: dict[int, int]) -> None:
+    read = RangeRequest(key=watch.key, range_end=watch.range_end)
+    for at, user, revision in watch.deliveries:
+        if not any(each.permit(user, read) for each in rights.between(placed[revision], at)):
+            raise Violation("K5", f"{user!r} was told revision {revision} without a right to it")
 
 
 def _renewals(ops: list[Op]) -> dict[int, list[tuple[int, int]]]:
@@ -498,24 +573,3 @@ def _check_lease(commit: Commit, request: Write, renewed: dict[int, list[tuple[i
         if returned <= commit.at < sent + LEASE_S * SECOND * (1 - DRIFT):
             after = (commit.at - sent) // MS
             raise Violation("K4", f"lease {request.ID} ended {after} ms after it was renewed")
-
-
-def _check_watch(watch: Watch, history: list[tuple[int, bytes, bytes | None]]) -> None:
-    end = etcd_rules.end_of(watch.key, watch.range_end)
-    expected = [
-        change
-        for change in history
-        if change[0] < watch.next
-        and change[1] >= watch.key
-        and (end is None or change[1] < end)
-        and not any(start <= change[0] < stop for start, stop in watch.gaps)
-    ]
-    if watch.told != expected:
-        raise Violation("K3", _difference(watch, expected))
-
-
-def _difference(watch: Watch, expected: list[tuple[int, bytes, bytes | None]]) -> str:
-    for told, change in zip(watch.told, expected, strict=False):
-        if told != change:
-            return f"the watch on {watch.key!r} was told {told}, not {change}"
-    return f"the watch on {watch.key!r} was told {len(watch.told)} changes, not {len(expected)}"

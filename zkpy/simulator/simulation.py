@@ -429,9 +429,7 @@ class Simulation:
     def _all_told(self) -> bool:
         replicas = [member.replica for member in self.ensemble.members.values()]
         last = max(replica.keys.status().revision for replica in replicas)
-        for client in self.keys_clients:
-            client.watch.ask_progress()
-        return all(client.watch.next > last for client in self.keys_clients)
+        return all(watch.next > last for client in self.keys_clients for watch in client.watches)
 
     def _no_links(self) -> bool:
         return not any(member.open_client_links for member in self.ensemble.members.values())
