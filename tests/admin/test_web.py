@@ -132,9 +132,7 @@ def test_other_methods_are_refused(method):
     assert (refused.status, refused.allow) == (405, "GET, HEAD, POST")
 
 
-@pytest.mark.parametrize(
-    "name", ["snapshot", "snap", "restore", "rest", "set_trace_mask", "stmk", "orst"]
-)
+@pytest.mark.parametrize("name", ["restore", "rest", "set_trace_mask", "stmk", "orst"])
 def test_commands_that_only_zookeeper_has_name_an_alternative(name):
     for method in ("GET", "POST"):
         response = ask(f"/commands/{name}", method)

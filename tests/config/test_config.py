@@ -575,7 +575,10 @@ def test_incomplete_tls_between_members_is_refused(text, why):
     [
         ("admin.forceHttps=true", "or ssl.keyStore.location: THE PROTECTION IT ASKS FOR"),
         ("metricsProvider.ssl.keyStore.type=PEM", "without metricsProvider.httpsPort"),
-        ("admin.snapshot.enabled=true", "the admin server has no commands snapshot and restore"),
+        (
+            "admin.restore.enabled=true",
+            "`zkpy restore` restores a backup while the server is stopped",
+        ),
         ("admin.serverAddress=0.0.0.0", "opens the admin server to other machines"),
         ("metricsProvider.className=a.b.C", "has no effect: a.b.C is unknown, unlike org"),
         ("metricsProvider.className=a.b.C", "a.b.C is unknown"),

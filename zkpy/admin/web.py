@@ -5,9 +5,10 @@ In: a request as data.  Out: status, headers, and the body in pieces.  No socket
     GET  /commands           the list, in HTML
     GET  /commands/NAME      one command's answer, in JSON
     POST /commands/NAME      commands that change something
+    GET  /commands/snapshot  a backup, which `zkpy.server.http.backups` sends
     GET  /metrics            all figures, for Prometheus
 
-There is no authentication, so these rules limit what a request can do:
+Only a backup needs authentication, so these rules limit what a request can do:
 
 - A command that changes something needs POST, and its four-letter word in
   `4lw.commands.whitelist`.  It is refused to browsers: any web page can make them send it.
@@ -51,10 +52,9 @@ OVERHEAD_BYTES: Final = 16 * 1024
 WORDS_WITH_PATHS: Final = ("dump", "wchc", "wchp")
 CONNECTIONS_MAX: Final = 64
 NAME_SHOWN_MAX: Final = 64
+BACKUP: Final = ("snapshot", "snap")
 UNBUILT: Final = {
-    ("snapshot", "snap"): "zkpy does not have this command: `zkpy export` backs up a running "
-    "server, see docs/guides/operations/backup.md",
-    ("restore", "rest"): "zkpy does not have this command: `zkpy import` restores a backup while "
+    ("restore", "rest"): "zkpy does not have this command: `zkpy restore` restores a backup while "
     "the server is stopped, see docs/guides/operations/backup.md",
     ("set_trace_mask", "stmk"): "zkpy has no trace log, and so no mask to set",
     ("observer_connection_stat_reset", "orst"): "zkpy has no figures of observers' connections",
@@ -88,6 +88,7 @@ class AdminSite:
     _ask_console: Callable[[Request], Awaitable[Response]] | None = None
     _data_bytes_max: int = 0
     """How much the console may write to a znode."""
+    _ask_backup: Callable[[Request], Awaitable[Response]] | None = None
 
     def body_bytes_max(self, request: Request) -> int:
         """The console's page sends data as base64."""
@@ -98,7 +99,21 @@ class AdminSite:
     def answer(self, request: Request) -> Response | Awaitable[Response]:
         if self._ask_console is not None and is_for_console(request.path):
             return self._ask_console(request)
+        if self._ask_backup is not None and _is_for_backup(request, self._pages):
+            return self._ask_backup(request)
         return respond(request, self._pages, self._view)
+
+
+def _is_for_backup(request: Request, pages: Pages) -> bool:
+    """Other requests for this path get their refusals from `respond`."""
+    if (
+        pages.commands is None
+        or request.method != "GET"
+        or names_foreign_host(request, pages.names)
+    ):
+        return False
+    above, _, name = request.path.rpartition("/")
+    return above == pages.commands.rstrip("/") and name in BACKUP
 
 
 def is_for_console(path: str) -> bool:
@@ -144,6 +159,8 @@ def _link(path: str, command: Command) -> str:
 
 
 def _command(request: Request, name: str, pages: Pages, view: Callable[[], ServerView]) -> Response:
+    if name in BACKUP:
+        return _refuse(405, BACKUP[0], "use GET", "GET")
     if name in _UNBUILT:
         full, why = _UNBUILT[name]
         return _refuse(501, full, why)

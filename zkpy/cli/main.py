@@ -17,6 +17,7 @@ from zkpy.base.errors import ConfigError, StorageError
 from zkpy.cli.formatting import escape_unprintable, suggest
 
 COMMANDS: Final = {
+    "backup": "zkpy.cli.backup",
     "check": "zkpy.cli.check",
     "ensemble": "zkpy.cli.ensemble",
     "etcd": "zkpy.cli.etcd",

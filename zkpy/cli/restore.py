@@ -1,13 +1,34 @@
 """`zkpy restore`: fills an empty data directory with a backup."""
 
+import gc
 import time
+from collections.abc import Callable
+from functools import wraps
+from typing import Any
 
 import click
 
 from zkpy.cli.serve import DATA_DIR, load_config
 from zkpy.cli.snapshot import describe_backup
-from zkpy.cli.transfer import without_collector
 from zkpy.config import Config
+
+Command = Callable[..., None]
+
+
+def without_collector(command: Command) -> Command:
+    """Run a command without garbage collection, which would only slow it down."""
+
+    @wraps(command)
+    def run(*arguments: Any, **named: Any) -> None:
+        was_on = gc.isenabled()
+        gc.disable()
+        try:
+            command(*arguments, **named)
+        finally:
+            if was_on:
+                gc.enable()
+
+    return run
 
 
 @click.command()

@@ -42,8 +42,9 @@ class Tls:
 
     def wrap(self, link: socket.socket, host: str) -> socket.socket:
         """Make the handshake, as kazoo does; SSLError says why it failed."""
-        if not self.is_on:
-            return link
+        return self.context().wrap_socket(link, server_hostname=host) if self.is_on else link
+
+    def context(self) -> ssl.SSLContext:
         # `create_default_context` is stricter since Python 3.13.
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.load_default_certs()
@@ -51,7 +52,7 @@ class Tls:
             context.load_verify_locations(self.authority)
         if self.certificate is not None:
             context.load_cert_chain(self.certificate)
-        return context.wrap_socket(link, server_hostname=host)
+        return context
 
 
 PLAIN = Tls()

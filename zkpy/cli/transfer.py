@@ -1,38 +1,19 @@
 """`zkpy import` and `zkpy export`: move data from ZooKeeper to zkpy, and back."""
 
-import gc
 import os
 import time
-from collections.abc import Callable
-from functools import wraps
-from typing import Any, Final
+from typing import Final
 
 import click
 
 from zkpy import config as configs
 from zkpy.cli.options import source_options
+from zkpy.cli.restore import restore_backup, without_collector
 from zkpy.cli.serve import DATA_DIR, load_config
 
-Command = Callable[..., None]
 NEXT_THERE: Final = """\
 Copy this directory into the empty dataDir of each ZooKeeper server, or restore it to zkpy by
 `zkpy restore`."""
-
-
-def without_collector(command: Command) -> Command:
-    """Run a command without garbage collection, which would only slow it down."""
-
-    @wraps(command)
-    def run(*arguments: Any, **named: Any) -> None:
-        was_on = gc.isenabled()
-        gc.disable()
-        try:
-            command(*arguments, **named)
-        finally:
-            if was_on:
-                gc.enable()
-
-    return run
 
 
 @click.command("import")
@@ -68,8 +49,6 @@ def import_(
     If --from names a file, it is restored as by `zkpy restore`.
     """
     if os.path.isfile(source):
-        from zkpy.cli.restore import restore_backup
-
         restore_backup(configs.load(zoo_cfg), source, logs_from=logs_from, dry_run=dry_run)
         return
     from zkpy.offline.bootstrap import tell_next

@@ -44,6 +44,9 @@ class Admin:
     console: bool = key("admin.enableConsole", config_values.switch("false", off=True), "true")
     """If false, the admin server answers its commands and `/metrics`, but does not serve the web
     console. See docs/guides/operations/console.md."""
+    backups: bool = key("admin.snapshot.enabled", config_values.system_property, "true")
+    """If false, the admin server refuses `/commands/snapshot`, and so `zkpy backup`. See
+    docs/guides/operations/backup.md."""
     only_https: bool = key("admin.forceHttps", config_values.protection, "false")
     """If true, the admin server accepts only HTTPS. It uses the key store for members
     (`ssl.quorum.keyStore.*`) if there is one, and otherwise the one for clients

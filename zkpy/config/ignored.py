@@ -19,7 +19,6 @@ class Ignored:
     """The values that ask for what zkpy does anyway: they bring no warning."""
 
 
-BACKUP: Final = "the admin server has no commands snapshot and restore"
 AUDIT: Final = "the audit log has one format"
 CLIENT: Final = "it concerns ZooKeeper's Java client"
 JAVA: Final = "it concerns ZooKeeper's Java server alone"
@@ -43,9 +42,8 @@ _REASONS: Final = {
         ssl.authProvider=x509 ssl.context.supplier.class ssl.sslProvider
         ssl.quorum.context.supplier.class
     """,
-    BACKUP: """
-        admin.rateLimiterIntervalInMS admin.restore.enabled=false admin.snapshot.enabled=false
-    """,
+    "`zkpy restore` restores a backup while the server is stopped": "admin.restore.enabled=false",
+    "the admin server sends at most two backups at a time": "admin.rateLimiterIntervalInMS",
     "it names the servers for ZooKeeper's Java client": "server.principal server.realm",
     "a user has only the rights that ACLs give it": "letAnySaslUserDoX",
     "no server reads it: sessionRequireClientSASLAuth=true makes clients authenticate": """

@@ -24,6 +24,7 @@ class Rule(Enum):
     SESSIONS = "the right to write /zkpy/kv"
     READ_SERVICES = "the right to read an instance's znode, or the answer leaves the instance out"
     WRITE_SERVICES = "the right to write the znodes of the registration"
+    EVERYTHING = "to be the superuser, if any data of any protocol is protected"
 
 
 @attrs.frozen(cache_hash=True)
@@ -97,6 +98,8 @@ ROUTES: Final = (
     _changes("/v1/agent/check/warn/", "warn", "check ID"),
     _changes("/v1/agent/check/fail/", "fail", "check ID"),
     _changes("/v1/agent/check/update/", "update", "check ID"),
+    Route("GET", "/v1/snapshot", "port.send_backup", Rule.EVERYTHING),
+    Route("PUT", "/v1/snapshot", "port.refuse_restore", Rule.NONE),
     Route("GET", "/v1/agent/self", "ensemble.agent", Rule.NONE),
     Route("GET", "/v1/agent/members", "ensemble.members", Rule.NONE),
     Route("GET", "/v1/catalog/datacenters", "ensemble.datacenters", Rule.NONE),
@@ -115,7 +118,6 @@ _ABSENT: Final = {
     "event": "there is no gossip, and so no events",
     "operator": "use zkpy's own commands",
     "query": "there are no prepared queries",
-    "snapshot": "back up the data directory: see docs/guides/operations/backup.md",
 }
 _ALSO: Final = {"HEAD": "GET", "POST": "PUT"}
 _BY_PATH: Final = {

@@ -41,7 +41,7 @@ class Tokens:
         token = token_of(request, query)
         login = token and self._logins.get(_hash(token), token)
         if ":" in login:
-            identities += self._log_in(login)
+            identities += self.log_in(login)
         if not self._authenticator.must_authenticate(identities):
             return identities
         schemes = " or ".join(self._authenticator.required)
@@ -51,7 +51,8 @@ class Tokens:
             f"{schemes}: send user:password as the token, or list the token in catalogTokenFile",
         )
 
-    def _log_in(self, login: str) -> Identities:
+    def log_in(self, login: str) -> Identities:
+        """The identities that `user:password` proves.  Raises Refusal."""
         authenticator, found = self._authenticator, self._find_sasl_user(login)
         if authenticator.digest_scheme:
             return authenticator.authenticate("digest", login.encode(), "") + found

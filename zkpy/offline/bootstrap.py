@@ -17,6 +17,7 @@ they are not needed any more.
 """
 
 import os
+from dataclasses import replace
 from typing import Final
 
 import attrs
@@ -26,7 +27,7 @@ from zkpy.base.errors import ConfigError, StorageError
 from zkpy.base.membership import Configuration
 from zkpy.base.zxid import show
 from zkpy.config import Config
-from zkpy.storage import OsFileSystem
+from zkpy.storage import OsFileSystem, Storage
 from zkpy.storage.fs import join, write_new
 from zkpy.zab.bootstrap import Claim
 from zkpy.zab.quorum import VoterSet
@@ -41,6 +42,8 @@ unfinished data would look empty, and could create an ensemble without the data.
 MOVED: Final = "moved"
 """This file exists from an import to the first start after it.  It has the time when ZooKeeper
 stopped, in ms since 1970, since which the clients wait."""
+UNNUMBERED: Final = "unnumbered"
+"""This file exists from a restore without a server id to the first start after it."""
 RETURN_MS: Final = 10_000
 RETURN_MS_MAX: Final = 120_000
 
@@ -130,6 +133,19 @@ def note_serving(config: Config, voters: VoterSet) -> None:
     """A server that serves as the only voter is a seed from now on, if its files name others."""
     if voters.voters() == [config.server_id] != config.membership.voters:
         mark_held(config)
+
+
+def take_id(config: Config, storage: Storage, recovered: Recovered) -> None:
+    """Give restored data the id of the first server that starts with it."""
+    identity, server_id = recovered.identity, config.server_id
+    if identity is None or not has_mark(config, UNNUMBERED):
+        return
+    if server_id is not None and server_id != identity.server_id:
+        voters = VoterSet.of([server_id]).encode()
+        identity = replace(identity, server_id=server_id, voters=voters, proposed_voters=voters)
+        storage.execute(DiskBatch(0, [WriteIdentity(identity)]))
+        recovered.identity = identity
+    unmark(config, UNNUMBERED)
 
 
 def narrow(config: Config, server_id: int) -> Config:

@@ -33,5 +33,7 @@ def restore(config: Config, backup: Backup, now_ms: int, keep_revision: bool = F
     target = Takeover.begin(config)
     with closing(target.storage):
         target.write_state(state)
+        if config.server_id is None:
+            bootstrap.mark(config, bootstrap.UNNUMBERED)
         target.write_identity(os.urandom(16), epoch_of(state.zxid))
         bootstrap.unmark(config, bootstrap.IMPORTING)

@@ -11,6 +11,7 @@ import attrs
 
 from zkpy.base.effects import Recovered
 from zkpy.config import Config
+from zkpy.offline.bootstrap import take_id
 from zkpy.offline.data import OpenData, fit_volume, open_storage
 from zkpy.offline.startup_checks import check_data, refuse_unmounted
 from zkpy.server.boot import bind_clients
@@ -57,6 +58,7 @@ def _acquire(config: Config, stack: ExitStack, open_data: OpenData) -> Resources
         opened_ns = monotonic_ns()
         storage, recovered = open_data(config, space.on_full, space.wait_for_room)
         try:
+            take_id(config, storage, recovered)
             check_data(config, recovered, measure_free((config.log_dir,)))
         except BaseException:
             storage.close()

@@ -38,7 +38,7 @@ from zkpy.state import acl as acls_of
 from zkpy.state import paths
 from zkpy.state.acl import AclList
 from zkpy.state.apply import ReplicatedState
-from zkpy.state.digest import MASK, term_of_session
+from zkpy.state.digest import MASK, sum_of_nodes, term_of_session
 from zkpy.state.keys.snapshot import (
     KIND_HISTORY,
     KIND_KEYSPACE,
@@ -77,7 +77,13 @@ class SnapshotWriter:
     Ask for chunks until there are no more, or `give_up`.  A backup is made without the sessions.
     """
 
-    def __init__(self, state: ReplicatedState, with_sessions: bool = True) -> None:
+    def __init__(
+        self,
+        state: ReplicatedState,
+        with_sessions: bool = True,
+        replaced: dict[str, bytes] | None = None,
+    ) -> None:
+        """The snapshot has the znodes in `replaced` in place of those with the same paths."""
         tree = state.tree
         self.zxid: int = state.zxid
         self.digest: int = state.digest
@@ -86,8 +92,11 @@ class SnapshotWriter:
         if not with_sessions:
             for number, session in sessions.items():
                 self.digest -= term_of_session(number, session.timeout_ms, session.password)
-            self.digest &= MASK
             sessions = SessionTable()
+        if replaced:
+            self.digest += sum_of_nodes(replaced.keys(), replaced.values())
+            self.digest -= sum_of_nodes(replaced.keys(), [tree.nodes[path] for path in replaced])
+        self.digest &= MASK
         acls, owners, nodes = tree.acls.copy(), tree.owners.copy(), tree.nodes.copy()
         self._copies: list[Copy[Any]] = [acls, owners, nodes]
         # Generator functions, because mypyc turns generator expressions into lists.
@@ -96,7 +105,7 @@ class SnapshotWriter:
                 (_KIND_SESSIONS, _session_rows(sessions)),
                 (_KIND_ACLS, _acl_rows(acls.rows())),
                 (_KIND_OWNERS, _owner_rows(owners.rows())),
-                (_KIND_NODES, nodes.rows()),
+                (_KIND_NODES, _replacing(nodes.rows(), replaced) if replaced else nodes.rows()),
             ]
         )
         self._keys = KeysWriter(state.keys.spaces)
@@ -143,6 +152,11 @@ class SnapshotWriter:
 def _session_rows(sessions: SessionTable) -> Iterator[Row]:
     for number, session in sessions.items():
         yield f"/{number}", _pack_session(session)
+
+
+def _replacing(rows: Iterator[Row], replaced: dict[str, bytes]) -> Iterator[Row]:
+    for path, znode in rows:
+        yield path, replaced.get(path, znode)
 
 
 def _acl_rows(acls: Iterable[tuple[str, AclList]]) -> Iterator[Row]:

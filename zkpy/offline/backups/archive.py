@@ -21,7 +21,6 @@ from collections.abc import Callable, Iterable, Iterator
 from itertools import chain
 from typing import Final, TypeAlias
 
-from zkpy import __version__
 from zkpy.base.errors import CorruptionError, StorageError
 from zkpy.state.apply import ReplicatedState
 from zkpy.state.snapshot import SnapshotWriter, load
@@ -46,10 +45,15 @@ Contents: TypeAlias = bytes | mmap.mmap
 # --- writing
 
 
-def pack(state: ReplicatedState, now_ms: int) -> Iterator[bytes]:
-    """Return the pieces of a backup of the state as it is now.  The state may change meanwhile."""
-    description = {"time_ms": now_ms, "release": __version__}
-    pieces = _with_checksum(_frames(description, SnapshotWriter(state, with_sessions=False)))
+def pack(
+    state: ReplicatedState, now_ms: int, replaced: dict[str, bytes] | None = None
+) -> Iterator[bytes]:
+    """Return the pieces of a backup of the state as it is now.  The state may change meanwhile.
+
+    The backup has the znodes in `replaced` in place of those with the same paths."""
+    description: dict[str, object] = {"time_ms": now_ms}
+    writer = SnapshotWriter(state, with_sessions=False, replaced=replaced)
+    pieces = _with_checksum(_frames(description, writer))
     # Only a generator that has begun cleans up when it is dropped.
     return chain([next(pieces)], pieces)
 

@@ -51,10 +51,12 @@ from zkpy.server.zookeeper.descriptors import find_limit, share_for_port
 
 if TYPE_CHECKING:
     from zkpy.server.consul.dns import Resolver
+    from zkpy.server.http.backups import Backups
 
 BODY_BYTES_MAX: Final = 512 * 1024
 """The longest body of a request, as in Consul."""
 FOR_PROGRAMS: Final = "requests that change something are refused to browsers"
+NO_RESTORE: Final = "stop the servers, and run `zkpy restore`: see docs/guides/operations/backup.md"
 HOME: Final = "Consul's clients find services here: /v1/catalog/services; Prometheus: /targets"
 NO_ROUTE: Final = "unknown"
 """In metrics, the route of a request that has none."""
@@ -76,6 +78,7 @@ class CatalogSite:
         self.connections_max = share_for_port(find_limit())
         self._config = config
         self._names = config.own_names
+        self._driver = driver
         self._replica = replica
         self._traffic = driver.metrics.consul
         self._audit = driver.audit and ConsulAudit(driver.audit)
@@ -163,6 +166,20 @@ class CatalogSite:
         if self._audit is not None and is_registration(route):
             return self._audit.register(call, answer)
         return answer
+
+    @cached_property
+    def _backups(self) -> "Backups":
+        from zkpy.server.http.backups import Backups
+
+        return Backups(self._config, self._driver, self._replica)
+
+    async def send_backup(self, call: Call) -> Response:
+        await load("zkpy.server.http.backups")
+        is_stale = call.query.is_stale
+        return await self._backups.answer_consul(call.request, call.identities, is_stale=is_stale)
+
+    def refuse_restore(self, call: Call) -> Response:
+        return say(501, NO_RESTORE)
 
     def greet(self, call: Call) -> Response:
         return say(200, HOME)

@@ -1,0 +1,151 @@
+"""A backup goes only to a caller who may read all of it."""
+
+import asyncio
+import hashlib
+import io
+import tarfile
+
+import pytest
+
+from tests.json_clients import ask
+from tests.offline.backups.states import NOW_MS, create, write
+from tests.server.all_ports import serving
+from zkpy.config import option_setting, standalone
+from zkpy.consul.catalog.check_signatures import find_key
+from zkpy.offline.backups import archive
+from zkpy.server.http.admin_ports import ADMIN, CATALOG
+from zkpy.server.http.backup_rights import find_protection
+from zkpy.state.apply import ReplicatedState
+from zkpy.state.keys.keyspaces import ETCD
+from zkpy.wire.codes import OpCode
+from zkpy.wire.etcd import PutRequest
+from zkpy.wire.records import ACL, CreateRequest
+
+SUPERUSER = "DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU="
+
+
+async def fetch(clients, credential="", target="/commands/snapshot", **headers):
+    if credential:
+        headers["Authorization"] = f"digest {credential}"
+    return await asyncio.to_thread(ask, clients.ports[ADMIN], "GET", target, None, headers)
+
+
+async def hide_a_znode(clients):
+    request = CreateRequest("/secret", b"", [ACL(31, "auth", "")], 0)
+    await clients.zookeeper("ann:pw").request(OpCode.CREATE, request)
+
+
+async def add_etcds_users(clients):
+    await clients.switch_on_etcds_users()
+
+
+async def sign_a_check(clients):
+    check = {"TCP": f"127.0.0.1:{clients.ports[ADMIN]}", "Interval": "1h"}
+    await clients.consul("PUT", "agent/service/register", {"Name": "web", "Check": check})
+
+
+@pytest.mark.parametrize("protect", [hide_a_znode, add_etcds_users, sign_a_check])
+async def test_protected_data_goes_to_the_superuser_alone(protect, tmp_path):
+    async with serving(tmp_path, SUPERUSER) as clients:
+        for _ in range(4):  # more than may be under way at a time
+            status, data = await fetch(clients)
+            assert status == 200
+        await protect(clients)
+        for credential in ("", "ann:pw", "root:pw", "super:wrong", "super:\xe4"):
+            for target in ("/commands/snapshot", "/commands/snap?stale"):
+                status, data = await fetch(clients, credential, target)
+                assert status == 403 and data.startswith(b"only the superuser")
+            await clients.consul("GET", "snapshot", token=credential, status=403)
+        status, data = await fetch(clients, "super:test")
+        assert archive.read(data)[0].node_count >= 4
+
+
+async def test_the_key_that_signs_checks_is_only_in_the_superusers_backup(tmp_path):
+    async with serving(tmp_path, SUPERUSER) as clients:
+        await clients.consul("GET", "catalog/services")
+        trees = [
+            archive.read((await fetch(clients, credential))[1])[0].tree
+            for credential in ("super:test", "super:test", "")
+        ]
+        real, same, other = map(find_key, trees)
+        assert real == same != other and len(other) == len(real) > 0
+
+
+async def test_skipping_acls_opens_no_keys_of_etcd(tmp_path):
+    async with serving(tmp_path, "skipACL=yes") as clients:
+        await clients.switch_on_etcds_users()
+        assert (await fetch(clients))[0] == 403
+        await clients.consul("GET", "snapshot", status=403)
+
+
+async def test_consuls_archive_has_the_checksums_that_its_command_verifies(tmp_path):
+    async with serving(tmp_path) as clients:
+        await clients.consul("PUT", "kv/a", b"1")
+        _, data = await asyncio.to_thread(ask, clients.ports[CATALOG], "GET", "/v1/snapshot")
+    with tarfile.open(fileobj=io.BytesIO(data), mode="r:gz") as packed:
+        files = {each.name: packed.extractfile(each).read() for each in packed}
+    sums = [line.split() for line in files.pop("SHA256SUMS").decode().splitlines()]
+    assert sums == [[hashlib.sha256(each).hexdigest(), name] for name, each in files.items()]
+    assert archive.read(files["state.bin"])[0].keys.count == 1
+
+
+async def test_a_web_page_gets_no_backup_by_a_name_of_its_own(tmp_path):
+    async with serving(tmp_path) as clients:
+        assert (await fetch(clients, Host="page.example", Referer="http://page.example/"))[0] == 403
+
+
+async def test_backups_can_be_switched_off(tmp_path):
+    async with serving(tmp_path, SUPERUSER, "admin.snapshot.enabled=false") as clients:
+        status, text = await fetch(clients, "super:test")
+        assert status == 403 and b"admin.snapshot.enabled" in text
+
+
+def config_with(*lines):
+    return standalone("data", 2181, [*map(option_setting, lines)])
+
+
+EVERYWHERE = ["clientPortAddress=0.0.0.0", "etcdPort=2379", "etcdAddress=0.0.0.0"]
+CERTIFICATES = ["etcdTls=true", "ssl.keyStore.location=a.pem", "ssl.trustStore.location=b.pem"]
+
+
+@pytest.mark.parametrize(
+    ("lines", "on_loopback", "why"),
+    [
+        (["etcdPort=2379"], True, ""),
+        (["etcdPort=2379"], False, "ZooKeeper client"),
+        (EVERYWHERE, False, ""),
+        (EVERYWHERE[:2], False, "etcd client"),
+        ([], True, "etcd client"),
+        (EVERYWHERE + CERTIFICATES, True, "etcd client"),
+        (["enforce.auth.enabled=true", "enforce.auth.schemes=digest"], True, "authenticate"),
+    ],
+)
+def test_settings_that_protect_data(lines, on_loopback, why):
+    state = ReplicatedState.founded()
+    write(state, ETCD, PutRequest(key=b"a"))
+    found = find_protection(config_with(*lines), state, on_loopback=on_loopback)
+    assert why in found and bool(found) == bool(why)
+
+
+@pytest.mark.parametrize(
+    ("acl", "protects"),
+    [
+        ((ACL(1, "world", "anyone"),), False),
+        ((ACL(30, "world", "anyone"),), True),
+        ((ACL(31, "ip", "127.0.0.1"),), True),
+        ((ACL(1, "world", "anyone"), ACL(31, "digest", "ann:hash")), True),
+    ],
+)
+def test_acls_that_protect_data(acl, protects):
+    state = ReplicatedState.founded()
+    create(state, "/a", acl=acl)
+    assert bool(find_protection(config_with(), state, on_loopback=True)) == protects
+
+
+def test_a_backup_that_is_never_read_leaves_no_copy_under_way():
+    state = ReplicatedState.founded()
+    state.tree.nodes.update((f"/{number}-node", b"") for number in range(20_000))
+    pieces = archive.pack(state, NOW_MS)
+    assert state.tree.nodes._copies
+    del pieces
+    assert not state.tree.nodes._copies

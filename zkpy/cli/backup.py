@@ -1,0 +1,200 @@
+"""`zkpy backup`: fetches a backup from the admin server of a running member."""
+
+import http.client
+import mmap
+import os
+import ssl
+import sys
+import tempfile
+import time
+from contextlib import closing
+from typing import IO, Final
+from urllib.parse import SplitResult, urlsplit
+
+import click
+
+from zkpy.base.errors import StorageError
+from zkpy.base.zxid import show
+from zkpy.cli.security import Tls, tls_options
+from zkpy.offline.backups import archive
+from zkpy.storage import OsFileSystem
+
+SERVER: Final = "127.0.0.1:8080"
+ADMIN_PORT: Final = 8080
+PIECE_BYTES: Final = 1 << 20
+REFUSAL_BYTES_MAX: Final = 500
+PROGRESS_S: Final = 5.0
+"""The time between two lines of progress in a log.  A terminal shows each megabyte."""
+
+
+class Failure(Exception):
+    """One member gave no backup.  The next one may."""
+
+
+def parse_servers(_: click.Context, __: click.Parameter, text: str) -> list[SplitResult]:
+    urls = []
+    for each in map(str.strip, text.split(",")):
+        try:
+            url = urlsplit(each if "://" in each else f"//{each}")
+            if not url.hostname or url.port == 0 or url.scheme not in ("", "http", "https"):
+                raise ValueError("HOST:PORT or a URL of the admin server is expected")
+            if url.username is not None or url.query:
+                raise ValueError("a user belongs into --auth, and a query is not allowed")
+        except ValueError as why:
+            raise click.BadParameter(str(why)) from None
+        urls.append(url)
+    return urls
+
+
+def parse_auth(_: click.Context, __: click.Parameter, text: str | None) -> str | None:
+    if text is None:
+        return None
+    scheme, _colon, credential = text.strip("\r\n").partition(":")
+    if scheme != "digest" or ":" not in credential or not credential.isprintable():
+        raise click.BadParameter("digest:USER:PASSWORD is expected, such as digest:super:secret")
+    return credential
+
+
+@click.command()
+@click.argument("path", metavar="FILE")
+@click.option(
+    "-s",
+    "--server",
+    "servers",
+    default=SERVER,
+    show_default=True,
+    callback=parse_servers,
+    metavar="HOST:PORT[,...]",
+    help="The admin servers of the members, as addresses or URLs. They are tried in this order.",
+)
+@click.option(
+    "--auth",
+    "credential",
+    envvar="ZKPY_AUTH",
+    show_envvar=True,
+    callback=parse_auth,
+    metavar="digest:super:PASSWORD",
+    help="The superuser. It is needed if any data is protected.",
+)
+@click.option(
+    "--stale", is_flag=True, help="Accept a member without a quorum, which may lack recent writes."
+)
+@click.option(
+    "--timeout",
+    type=click.FloatRange(0.1),
+    default=30.0,
+    show_default=True,
+    metavar="SECONDS",
+    help="How long a member may be silent.",
+)
+@tls_options
+def backup(
+    path: str,
+    servers: list[SplitResult],
+    credential: str | None,
+    stale: bool,
+    timeout: float,
+    ca: str | None,
+    cert: str | None,
+) -> None:
+    """Save all data of a running ensemble in one file.
+
+    The file has the data of ZooKeeper's, etcd's and Consul's clients, with ACLs and users. Only its
+    owner can read it. An existing FILE is replaced only when the new backup is complete and its
+    checksum is right. `zkpy snapshot FILE` describes it, and `zkpy restore` restores it.
+    """
+    directory = os.path.dirname(os.path.abspath(path))
+    if path == "-" or (os.path.exists(path) and not os.path.isfile(path)):
+        raise click.BadParameter(f"{path} is not the name of a regular file", param_hint="FILE")
+    if not os.path.isdir(directory):
+        raise click.BadParameter(f"there is no directory {directory}", param_hint="FILE")
+    for url in servers:
+        descriptor, partial = tempfile.mkstemp(".part", f"{os.path.basename(path)}.", directory)
+        try:
+            with open(descriptor, "w+b") as file:
+                with closing(_connect(url, Tls(ca, cert), timeout)) as link:
+                    zxid = _fetch(link, url, credential, stale, file)
+                size = _verify(file)
+            os.replace(partial, path)
+        except Failure as why:
+            click.echo(f"zkpy: {url.netloc}: {why}", err=True)
+            continue
+        finally:
+            if os.path.exists(partial):
+                os.unlink(partial)
+        OsFileSystem().sync_dir(directory)
+        click.echo(f"Saved {path}: {size:,} bytes from {url.netloc}, at zxid {show(zxid)}.")
+        return
+    raise StorageError("no member gave a backup, so nothing was saved")
+
+
+def _connect(url: SplitResult, tls: Tls, timeout_s: float) -> http.client.HTTPConnection:
+    host, port = url.hostname or "", url.port or ADMIN_PORT
+    if url.scheme == "http" and tls.is_on:
+        raise click.UsageError(f"--ca and --cert need https, but {url.geturl()} is plain HTTP")
+    if url.scheme != "https" and not tls.is_on:
+        return http.client.HTTPConnection(host, port, timeout_s)
+    return http.client.HTTPSConnection(host, port, timeout=timeout_s, context=tls.context())
+
+
+def _fetch(
+    link: http.client.HTTPConnection,
+    url: SplitResult,
+    credential: str | None,
+    stale: bool,
+    file: IO[bytes],
+) -> int:
+    """Write the backup into the file, and return its zxid."""
+    commands = url.path.rstrip("/").removesuffix("/snapshot") or "/commands"
+    headers = {} if credential is None else {"Authorization": f"digest {credential}".encode()}
+    try:
+        link.request("GET", f"{commands}/snapshot{'?stale' if stale else ''}", headers=headers)
+        answer = link.getresponse()
+        if answer.status != http.HTTPStatus.OK:
+            text = answer.read(REFUSAL_BYTES_MAX).decode(errors="replace")
+            raise Failure(f"{answer.status} {answer.reason}: {' '.join(text.split())}")
+    except (OSError, http.client.HTTPException) as why:
+        hint = "" if isinstance(why, ssl.SSLError) else ". Is this the port of the admin server?"
+        raise Failure(f"no answer: {why}{hint}") from why
+    _copy(answer, file)
+    zxid = answer.headers.get("last_zxid", "")
+    return int(zxid) if zxid.isdigit() else 0
+
+
+def _copy(answer: http.client.HTTPResponse, file: IO[bytes]) -> None:
+    """An error of the disk is no Failure: another member would not help."""
+    on_terminal, told = sys.stderr.isatty(), time.monotonic()
+    try:
+        while piece := _read(answer):
+            file.write(piece)
+            progress = f"received {file.tell() / 1e6:,.1f} MB"
+            if on_terminal:
+                click.echo(f"\r{progress}", nl=False, err=True)
+            elif time.monotonic() >= told + PROGRESS_S:
+                told = time.monotonic()
+                click.echo(progress, err=True)
+    finally:
+        if on_terminal:
+            click.echo(err=True)
+
+
+def _read(answer: http.client.HTTPResponse) -> bytes:
+    try:
+        return answer.read(PIECE_BYTES)
+    except (OSError, http.client.HTTPException) as why:
+        raise Failure(f"the transfer broke off: {why}") from why
+
+
+def _verify(file: IO[bytes]) -> int:
+    """Make the file durable, check it, and return its size."""
+    file.flush()
+    os.fsync(file.fileno())
+    file.seek(0)
+    if file.read(len(archive.FAMILY)) != archive.FAMILY:
+        raise Failure("its answer is no backup of zkpy")
+    with mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as data:
+        try:
+            archive.verify(data)
+        except StorageError as why:
+            raise Failure(str(why)) from why
+        return len(data)
