@@ -295,3 +295,13 @@ class LeaseStatus(Message):
 class LeaseLeasesResponse(Message):
     header: Field[ResponseHeader | None, 1] = None
     leases: Field[Sequence[LeaseStatus], 2] = ()
+
+
+def needs_room(request: object) -> bool:
+    """Whether etcd refuses this request while it has no space."""
+    if isinstance(request, TxnRequest):
+        return any(
+            operation.request_put is not None or needs_room(operation.request_txn)
+            for operation in (*request.success, *request.failure)
+        )
+    return isinstance(request, PutRequest | LeaseGrantRequest)

@@ -47,6 +47,8 @@ def figures(view: ServerView) -> Answer:
         "watch_count": status.watches,
         "ephemerals_count": status.ephemerals,
         "approximate_data_size": status.data_bytes,
+        "stored_bytes": status.stored_bytes,
+        "stored_bytes_max": status.stored_bytes_max,
         "global_sessions": status.sessions,
         "local_sessions": status.local_sessions,
         "open_file_descriptor_count": count_descriptors(),

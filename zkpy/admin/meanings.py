@@ -44,6 +44,8 @@ updatelatency                  latency of writes, sampled; to open or close a se
 znode_count                    znodes
 ephemerals_count               ephemeral znodes
 approximate_data_size          bytes of all paths and data
+stored_bytes                   estimated memory of the data of all protocols, without history
+stored_bytes_max               bound at which writes that add data are refused; 0 if there is none
 watch_count                    watches of all kinds
 node_created_watch_count       connections notified by one event
 node_deleted_watch_count       connections notified by one event

@@ -11,6 +11,7 @@ import attrs
 from zkpy.base import config_values
 from zkpy.base.config_keys import key, section
 from zkpy.base.config_values import Corrected
+from zkpy.base.data_limits import DataLimits
 
 ENTRY_BYTES_CEILING: Final = 48 * 1024 * 1024
 """The largest `entry_bytes_max`.  A frame between members holds 64 MiB, of which 8 MiB may be
@@ -153,6 +154,8 @@ class Limits:
     """Znodes encoded in one pass while a snapshot is made."""
     batch_ms: int = 4
     """The longest time that a leader's proposal waits for others to form a batch."""
+    data: DataLimits = attrs.field(factory=DataLimits)
+    """The bound on stored data, and the retention of history."""
     window_bytes_max: int = 16 * 1024 * 1024
     """Committed entries kept in memory to synchronise learners by DIFF: about 45,000 small ones;
     ZooKeeper keeps 500."""

@@ -7,6 +7,7 @@ import attrs
 
 from zkpy.base.config_keys import key, section
 from zkpy.base.config_values import bound, whole
+from zkpy.base.data_limits import REVISION, DataLimits
 from zkpy.base.hosts import ANY_ADDRESS, ANY_IPV4
 from zkpy.base.limits import ENTRY_BYTES_CEILING, ENTRY_BYTES_LEAST, Limits, buffer
 from zkpy.base.membership import ClientAddress, ServerSpec
@@ -140,6 +141,16 @@ class _Shared:
     `globalOutstandingLimit` applies. 0 means no second limit."""
 
 
+def _read_data_limits(given: Given) -> DataLimits:
+    limits = given.read(DataLimits)
+    if limits.compaction_mode == REVISION and not limits.retention:
+        given.set_idle(["etcdCompactionMode"], " without etcdCompactionRetention")
+    elif limits.compaction_mode == REVISION and not limits.retention.isdigit():
+        why = "must be a number of revisions, because etcdCompactionMode is revision"
+        raise given.error("etcdCompactionRetention", why)
+    return limits
+
+
 def _read_limits(config: Config) -> Limits:
     """Session timeouts are 2 and 20 ticks unless given (-1 counts as not given)."""
     limits, shared = config.given.read(Limits), config.given.read(_Shared)
@@ -153,6 +164,7 @@ def _read_limits(config: Config) -> Limits:
         entry_bytes = max(entry_bytes, limits.etcd_request_bytes_max + ENTRY_BYTES_LEAST)
     limits = attrs.evolve(
         limits,
+        data=_read_data_limits(config.given),
         # 0 is the same as not set for a server alone, as in ZooKeeper.
         init_ticks=limits.init_ticks or Limits().init_ticks,
         sync_ticks=limits.sync_ticks or Limits().sync_ticks,

@@ -1,17 +1,14 @@
-"""Alarms that clients set: with one about space, keys can be read and deleted, but not added.
+"""etcd's alarm NOSPACE: while it is raised, keys can be read and deleted, but not added.
 
-They lie beside the users (`zkpy.etcd.users`), as `alarms/MEMBER`.  zkpy sets none itself: a member
-without space on its disk refuses each write.
+Alarms lie beside the users (`zkpy.etcd.users`), as `alarms/MEMBER`.  A client can raise and disarm
+them.  The leader raises one while the bound on stored data is reached, and disarms it afterwards.
 """
 
-from typing import Final
-
+from zkpy.replica.keys.space_alarm import ALARMS, BOUND_MEMBER
 from zkpy.state.keys.row import value_of
 from zkpy.state.keys.table import SortedRows
-from zkpy.wire.etcd import LeaseGrantRequest, PutRequest, TxnRequest
+from zkpy.wire.etcd import needs_room
 from zkpy.wire.etcd_admin import AlarmMember
-
-ALARMS: Final = b"alarms/"
 
 
 def load(rows: SortedRows) -> list[AlarmMember]:
@@ -19,11 +16,7 @@ def load(rows: SortedRows) -> list[AlarmMember]:
     return [AlarmMember.decode(value_of(row)) for row in found]
 
 
-def needs_room(request: object) -> bool:
-    """Whether an alarm forbids this write."""
-    if isinstance(request, TxnRequest):
-        return any(
-            operation.request_put is not None or needs_room(operation.request_txn)
-            for operation in (*request.success, *request.failure)
-        )
-    return isinstance(request, PutRequest | LeaseGrantRequest)
+def forbid(alarms: list[AlarmMember], request: object) -> bool:
+    """Whether a client's alarm forbids this write.  About the bound, the leader decides: there may
+    be room already while its alarm is still being disarmed."""
+    return any(each.memberID != BOUND_MEMBER for each in alarms) and needs_room(request)

@@ -7,10 +7,10 @@ change the ensemble is refused with the command that does it.
 from typing import Final
 from zlib import crc32
 
-from zkpy.etcd.alarms import ALARMS
 from zkpy.etcd.api import EtcdService
 from zkpy.etcd.calls import Call, Part, Pass, Procedure, Tick
 from zkpy.etcd.kv import in_parts
+from zkpy.replica.keys.space_alarm import ALARMS
 from zkpy.state.keys.keyspaces import ETCD_AUTH
 from zkpy.state.keys.refusals import Refusal
 from zkpy.state.keys.row import key_of
@@ -102,6 +102,7 @@ def status(api: EtcdService, call: Call, request: StatusRequest) -> StatusRespon
             *[f"memberID:{each.memberID} alarm:NOSPACE" for each in api.alarms],
         ],
         dbSizeInUse=now.size,
+        dbSizeQuota=max(api.keys.limits.data.bytes_max, 0),
         storageVersion=STORAGE_VERSION,
         downgradeInfo=DowngradeInfo(),
     )

@@ -2,6 +2,7 @@
 
 data.py            opens the directory, also for a server that starts
 bootstrap.py       creating an ensemble
+memory_limit.py    the memory that the process may use, and the limits that follow from it
 mounts.py          disks that belong below a directory and are not mounted
 startup_checks.py  starts that are refused
 recover.py         one member goes on alone after the majority is lost for good

@@ -9,6 +9,7 @@ from typing import Final, TypeAlias
 from zkpy.base.effects import EntryKind, Recovered
 from zkpy.base.errors import ConfigError, MissingError
 from zkpy.config import Config
+from zkpy.offline.memory_limit import LOG_PARTS, find_memory
 from zkpy.replica.membership import founding_set
 from zkpy.replica.snapshots import load_state
 from zkpy.state.apply import ReplicatedState
@@ -49,11 +50,13 @@ OpenData: TypeAlias = Callable[
 
 
 def fit_volume(wanted: int, directory: str) -> int:
-    """`wanted` bytes, or a sixteenth of the directory's volume if that is less.
+    """`wanted` bytes, or a sixteenth of the directory's volume or of the memory if that is less.
 
     Used for the size of a log file: on a volume of 100 MB, one of 64 MB and the reserve for the
     next one would leave no room for writes.  And for the log between two snapshots: the server
-    keeps the log since the third last one, which would fill a volume of 1 GB."""
+    keeps the log since the third last one, which would fill a volume of 1 GB.  A start reads both
+    into memory."""
+    wanted = min(wanted, find_memory() // LOG_PARTS)
     while not os.path.isdir(directory):  # a start will create it
         directory = os.path.dirname(os.path.abspath(directory))
     try:

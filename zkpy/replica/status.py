@@ -22,6 +22,7 @@ from zkpy.state.acl import Identity, allowed
 from zkpy.state.keys.keyspace import Keyspace
 from zkpy.state.listing import Listing
 from zkpy.state.quota import Excess, Quota
+from zkpy.state.size import stored_bytes
 from zkpy.state.tree import DataTree
 from zkpy.wire.codes import EventType, Perm
 from zkpy.wire.peer import Role, Standing
@@ -129,6 +130,10 @@ class Status:
     """On a leader: synchronised member -> entries that it has not acknowledged."""
     lost: Lost | None = None
     """The last leader that this member gave up, and why."""
+    stored_bytes: int = 0
+    """The size of the data, as `zkpy.state.size` estimates it."""
+    stored_bytes_max: int = 0
+    """This member's bound on that size, or on a leader the lowest of all members; 0: none."""
     plan_delay: str = ""
     """On a leader: why the members differ from those in the files of some servers."""
 
@@ -304,6 +309,10 @@ def status_of(replica: Replica) -> Status:
         zxid=state.zxid,
         znodes=len(state.tree.nodes),
         data_bytes=state.data_bytes,
+        stored_bytes=stored_bytes(state),
+        stored_bytes_max=leading.bound_in_force
+        if leading
+        else max(replica.options.limits.data.bytes_max, 0),
         ephemerals=state.lifetimes.ephemeral_count,
         watches=replica.clients.watches.count,
         sessions=len(state.sessions),

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final
 
 import attrs
 
+from zkpy.base.data_limits import AUTO
 from zkpy.base.effects import Recovered
 from zkpy.base.errors import ConfigError
 from zkpy.base.limits import Limits
@@ -26,6 +27,7 @@ from zkpy.config.text import decode_text
 from zkpy.config.tls import Tls
 from zkpy.offline import bootstrap
 from zkpy.offline.data import find_server_id, fit_volume, propose_voters
+from zkpy.offline.memory_limit import derive_bound, find_memory
 from zkpy.replica.core import Replica, ReplicaOptions
 from zkpy.replica.leader.prepare import Rules
 from zkpy.replica.membership import VOTERS_MIN_STANDALONE, MembershipRules
@@ -206,11 +208,14 @@ def find_rules(config: Config) -> Rules:
 
 
 def limits_of(config: Config) -> Limits:
-    """The limits of the configuration, for this volume; a server alone has no learners, and keeps
+    """The limits of the configuration, for this machine; a server alone has no learners, and keeps
     no applied entries.  New entries then reuse memory that is still in the processor's cache."""
-    limits = config.limits
+    limits, data = config.limits, config.limits.data
+    if data.bytes_max == AUTO:
+        data = attrs.evolve(data, bytes_max=derive_bound(find_memory(), config.readers))
     return attrs.evolve(
         limits,
+        data=data,
         snap_bytes=fit_volume(limits.snap_bytes, config.log_dir),
         window_bytes_max=limits.window_bytes_max if config.is_ensemble else 0,
     )

@@ -31,6 +31,9 @@ _DIGITS_MAX: Final = 4096
 """Digits of a number in an address, leading zeros included.  Longer ones are refused unread."""
 _COLONS_MAX: Final = 8
 """Colons in an IPv6 address: seven segments and `::` at one end."""
+_USE_BYTES: Final = 50
+_ENTRY_BYTES: Final = 170
+"""The memory for a znode that has an ACL, and for an entry of an ACL beside its text."""
 _SUPER: Final = "super"
 _UNAUTHENTICATED: Final = ("ip", "world", _SUPER)
 """Schemes that `auth` does not expand to: an address does not prove an identity."""
@@ -161,20 +164,29 @@ class AclPool:
 
     _shared: dict[bytes, AclList] = field(default_factory=dict)
     _uses: dict[bytes, int] = field(default_factory=dict)
+    size: int = 0
+    """An estimate of the memory that the lists and their uses take, in bytes."""
 
     def __iter__(self) -> Iterator[AclList]:
         return iter(self._shared.values())
 
     def take(self, packed: bytes, acl: Sequence[ACL]) -> AclList:
         """The shared tuple equal to `acl`, whose packed form is `packed`."""
-        self._uses[packed] = self._uses.get(packed, 0) + 1
+        self._uses[packed] = uses = self._uses.get(packed, 0) + 1
+        self.size += _USE_BYTES + (_size_of(packed, acl) if uses == 1 else 0)
         return self._shared.setdefault(packed, tuple(acl))
 
     def drop(self, packed: bytes) -> None:
         """Note that one znode fewer carries this list."""
         self._uses[packed] -= 1
+        self.size -= _USE_BYTES
         if not self._uses[packed]:
-            del self._uses[packed], self._shared[packed]
+            del self._uses[packed]
+            self.size -= _size_of(packed, self._shared.pop(packed))
+
+
+def _size_of(packed: bytes, acl: Sequence[ACL]) -> int:
+    return 2 * len(packed) + _ENTRY_BYTES * (1 + len(acl))
 
 
 @lru_cache(maxsize=1024)

@@ -89,6 +89,11 @@ class DataTree:
         """The names below `path` as a jute vector, oldest first, followed by `behind`."""
         return b"".join(vector_of(self.children_of(path), behind))
 
+    @property
+    def acl_bytes(self) -> int:
+        """An estimate of the memory that all ACLs take."""
+        return self._pool.size
+
     def acl_of(self, path: str) -> AclList:
         acl = self.acls.get(path)
         return OPEN_ACL if acl is None else acl

@@ -5,7 +5,6 @@ import itertools
 import pytest
 
 from zkpy.base.steps import STEP_NS, WORK_BETWEEN_LOOKS
-from zkpy.replica.keys import compaction
 from zkpy.replica.keys import requests as module
 from zkpy.simulator.single_server import Solo
 from zkpy.state.keys import consul_rules
@@ -216,20 +215,6 @@ def test_a_session_of_consul_ends_unless_it_is_renewed(world, keys):
     assert keys.keys.take_watches() == [watch]
     assert keys.wait(keys.keys.renew(consul_rules.lease_of(session), world.now, space)).ttl == 0
     assert "invalid session" in keys.write(lock, space=space).errors[0].what
-
-
-@pytest.mark.patches
-def test_the_history_stays_short_by_itself(world, keys, monkeypatch):
-    monkeypatch.setattr(compaction, "HISTORY_BYTES_MAX", 20_000)
-    watch = keys.keys.watch(b"a", b"", 0, world.now)
-    told = []
-    for number in range(1000):
-        keys.put(b"a", b"%0100d" % number)
-        if watch in keys.keys.take_watches():
-            told += [change.revision for change in keys.keys.read_watch(watch, 100).changes]
-    assert told == list(range(2, 1002))
-    assert world.replica.state.keys.get(1).history_bytes < 21_000
-    assert keys.keys.status().compacted > 800
 
 
 def test_a_client_that_has_gone_gets_no_answer(world, keys):

@@ -1,29 +1,143 @@
-"""The leader keeps histories short, because they lie in the memory of every member."""
+"""The leader keeps histories short, because they lie in the memory of every member.
 
+There are three reasons to compact:
+
+- Retention.  etcd's history is kept for a time or for a number of revisions, as zoo.cfg says.
+- Size.  Without such a setting, the older half of a long history goes.  etcd's history keeps the
+  last five minutes all the same, because Kubernetes pages through lists and resumes watches for
+  that long.  Clients of the other keyspaces never read an old revision.
+- The bound on stored data.  All histories together get what the data leaves of the bound.
+
+The log has no times for revisions.  So the leader notes the revision now and then, and a new leader
+keeps all history for the whole retention again.
+"""
+
+from collections import deque
+from collections.abc import Callable
 from typing import Final
 
-from zkpy.state.keys.keyspaces import Keyspaces
+from zkpy.base.data_limits import DataLimits
+from zkpy.state.keys.history import size_of
+from zkpy.state.keys.keyspace import Keyspace
+from zkpy.state.keys.keyspaces import ETCD, Keyspaces
 
-HISTORY_BYTES_MAX: Final = 32 * 1024 * 1024
-"""From this size on, the older half of a history is compacted."""
+LONG_BYTES: Final = 32 * 1024 * 1024
+"""A history of this size is long."""
+KEPT_MS: Final = 300_000
+"""Without a setting, etcd's history covers at least this time."""
+NOTES: Final = 10
+"""How often the revision is noted within the retention."""
+NOTE_MS_MIN: Final = 100
+REVISIONS_EVERY_MS: Final = 300_000
+"""The time between two compactions to a number of revisions, as in etcd."""
+LEAST_PARTS: Final = 20
+"""The histories may always take the bound divided by this, so that watches work at the bound."""
+CHANGES_MAX: Final = 50_000
+"""About the most changes that one compaction drops.  That takes a member a few milliseconds."""
+REPORT_MS: Final = 60_000
+"""The least time between two lines in the log."""
 
 
 class Compaction:
     """Decides which histories are compacted, during one leadership."""
 
-    def __init__(self, keys: Keyspaces) -> None:
+    def __init__(
+        self, keys: Keyspaces, limits: DataLimits, tell: Callable[[bool, str], None], now: int
+    ) -> None:
+        """`tell(is_warning, line)` writes to the log."""
         self._keys = keys
+        self._tell = tell
+        self._is_default = not limits.retention
+        self._kept_ms = KEPT_MS if self._is_default else limits.kept_ms
+        self._kept_revisions = limits.kept_revisions
+        self._every_ms = (
+            max(self._kept_ms // NOTES, NOTE_MS_MIN) if self._kept_ms else REVISIONS_EVERY_MS
+        )
+        self.deadline = now
+        """When `handle_timer` is due."""
+        self._noted: deque[tuple[int, int]] = deque()
+        """(time, etcd's revision then), oldest first."""
+        self._expired = 0
+        """The retention allows a compaction of etcd's history up to this revision."""
+        self._wanted: dict[int, int] = {}
+        """Keyspace -> the revision up to which its history is being compacted, step by step."""
         self._proposed: dict[int, int] = {}
         """Keyspace -> the revision of the last compaction that was proposed for it."""
+        self._reported_at = {False: now - REPORT_MS, True: now - REPORT_MS}
+        self.handle_timer(now)
 
-    def take_due(self) -> list[tuple[int, int]]:
-        """(keyspace, revision) for each compaction that the leader has to propose now."""
+    def handle_timer(self, now: int) -> None:
+        """Find out which revisions have left the retention."""
+        if now < self.deadline:
+            return
+        self.deadline = now + self._every_ms
+        revision = self._keys.get(ETCD).revision
+        if self._kept_revisions:
+            self._expired = revision - self._kept_revisions
+        elif self._kept_ms:
+            self._noted.append((now, revision))
+            while self._noted[0][0] <= now - self._kept_ms:
+                self._expired = self._noted.popleft()[1]
+
+    def take_due(self, bound: int, stored: int, now: int) -> list[tuple[int, int]]:
+        """(keyspace, revision) for each compaction that the leader has to propose now.
+
+        `stored` is the size of the data, and `bound` is its bound, or 0."""
         due: list[tuple[int, int]] = []
-        for space, keyspace in self._keys.spaces.items():
-            if keyspace.history_bytes < HISTORY_BYTES_MAX:
+        for space, keys in self._keys.spaces.items():
+            if not self._proposed.get(space, 0) <= keys.compacted < keys.revision:
                 continue
-            revision = keyspace.history[len(keyspace.history) // 2].revision
-            if self._proposed.get(space, 0) <= keyspace.compacted < revision:
-                self._proposed[space] = revision
+            if self._wanted.get(space, 0) <= keys.compacted:
+                self._wanted[space] = self._plan(space, keys, bound, stored, now)
+            if self._wanted[space] > keys.compacted:
+                self._proposed[space] = revision = _next_step(keys, self._wanted[space])
                 due.append((space, revision))
         return due
+
+    def _plan(self, space: int, keys: Keyspace, bound: int, stored: int, now: int) -> int:
+        """The revision up to which a history has to be compacted, or 0."""
+        if bound and self._takes_too_much(keys, max(bound - stored, bound // LEAST_PARTS)):
+            revision = _without_oldest(keys, keys.history_bytes // 4)
+            if space == ETCD:
+                self._report(True, revision, "to stay within maxDataBytes", now)
+            return revision
+        is_long = keys.history_bytes >= LONG_BYTES
+        if space != ETCD:
+            return _without_oldest(keys, LONG_BYTES // 2) if is_long else 0
+        revision = self._expired
+        if revision <= max(keys.compacted, 1) or (self._is_default and not is_long):
+            return 0
+        if self._is_default:
+            revision = min(revision, _without_oldest(keys, keys.history_bytes - LONG_BYTES // 2))
+        self._report(False, revision, "whose retention has ended", now)
+        return revision
+
+    def _takes_too_much(self, keys: Keyspace, room: int) -> bool:
+        """Whether the histories exceed the room, and this one has more than an equal share."""
+        total = 0
+        for each in self._keys.spaces.values():
+            total += each.history_bytes
+        return total > room and keys.history_bytes * len(self._keys.spaces) > room
+
+    def _report(self, is_warning: bool, revision: int, why: str, now: int) -> None:
+        if now >= self._reported_at[is_warning] + REPORT_MS:
+            self._reported_at[is_warning] = now
+            self._tell(is_warning, f"compacting etcd's history before revision {revision}, {why}")
+
+
+def _without_oldest(keys: Keyspace, size: int) -> int:
+    """The revision at which a compaction frees `size` bytes, or drops `CHANGES_MAX` changes.  The
+    changes of the present revision cannot be dropped."""
+    revision = keys.compacted
+    for change in keys.history[:CHANGES_MAX]:
+        revision = change.revision
+        size -= size_of(change)
+        if size <= 0:
+            break
+    return min(revision + 1, keys.revision)
+
+
+def _next_step(keys: Keyspace, wanted: int) -> int:
+    if len(keys.history) <= CHANGES_MAX:
+        return wanted
+    return min(wanted, keys.history[CHANGES_MAX].revision + 1)

@@ -1,5 +1,6 @@
 """What a leader does for keys: it proposes its clients' writes, the ends of expired leases
-(`lease_expiry`) and compactions (`compaction`).  It also knows whether all members can store keys.
+(`lease_expiry`), compactions (`compaction`) and the alarm at the bound (`space_alarm`).  It also
+knows whether all members can store keys.
 """
 
 from collections.abc import Callable, Iterable
@@ -8,9 +9,10 @@ from typing import Any
 from zkpy.replica.keys.compaction import Compaction
 from zkpy.replica.keys.lease_expiry import LeaseExpiry
 from zkpy.replica.keys.roles import READS_KEYS, KeysRole, has_mark
+from zkpy.replica.keys.space_alarm import find_correction
 from zkpy.state.apply import ReplicatedState
 from zkpy.state.keys import keyspaces
-from zkpy.state.keys.keyspaces import Write
+from zkpy.state.keys.keyspaces import ETCD, ETCD_AUTH, Write
 from zkpy.wire.etcd import CompactionRequest, LeaseRevokeRequest
 from zkpy.wire.txn import LEADER, NO_NUMBER, KeysTxn, TxnHeader
 
@@ -25,6 +27,7 @@ class LeaderKeys(KeysRole):
         members: Callable[[], Iterable[int]],
         header: Callable[[int], TxnHeader],
         clock: Callable[[], int],
+        compaction: Compaction,
     ) -> None:
         """`members()` gives the ids of all other members, and `header(number)` the header for a
         write of this member's own client."""
@@ -37,7 +40,10 @@ class LeaderKeys(KeysRole):
         """The members that read transactions on keys."""
         self._all_read = not self._missing()
         self._leases = LeaseExpiry(state, clock())
-        self._compaction = Compaction(state.keys)
+        self._compaction = compaction
+        self._alarm_for = False, 0
+        """What the alarm was last checked against: whether the bound is reached, and the revision
+        of the alarm's keyspace."""
 
     def end(self) -> None:
         """See `Backend.end`.  The four callbacks refer to the backend, which refers to this."""
@@ -101,19 +107,33 @@ class LeaderKeys(KeysRole):
         self._leases.paused(pause_ms)
 
     def deadline(self) -> int | None:
-        return self._leases.deadline()
+        due = self._leases.deadline()
+        return self._compaction.deadline if due is None else min(due, self._compaction.deadline)
 
     # --- the leader's own writes
 
     def handle_timer(self) -> None:
         """Propose the ends of the leases that are due."""
+        self._compaction.handle_timer(self._clock())
         for space, lease in self._leases.take_due(self._clock()):
             self._submit_own(space, LeaseRevokeRequest(ID=lease))
 
-    def compact(self) -> None:
-        """Propose the compactions that are due; call it once in a pass."""
-        for space, revision in self._compaction.take_due():
+    def keep_within(self, bound: int, stored: int) -> None:
+        """Propose the compactions that are due, and a change of the alarm.  Call it once in a pass,
+        with the bound on stored data, or 0, and the size of that data."""
+        if not self._keys.in_use:
+            return
+        for space, revision in self._compaction.take_due(bound, stored, self._clock()):
             self._submit_own(space, CompactionRequest(revision=revision))
+        facts = (
+            0 < bound <= stored and ETCD in self._keys.spaces,
+            self._keys.get(ETCD_AUTH).revision,
+        )
+        if facts != self._alarm_for:
+            self._alarm_for = facts
+            correction = find_correction(self._keys, facts[0])
+            if correction is not None:
+                self._submit_own(ETCD_AUTH, correction)
 
     def _submit_own(self, space: int, request: Write) -> None:
         header = TxnHeader(0, 0, LEADER, 0, NO_NUMBER, 0)

@@ -16,9 +16,11 @@ from zkpy.base.limits import Limits
 from zkpy.base.membership import Configuration, parse_configuration
 from zkpy.replica.backend import SESSION, Backend
 from zkpy.replica.elapsed import ElapsedTime
+from zkpy.replica.keys.compaction import Compaction
 from zkpy.replica.keys.leader_role import LeaderKeys
 from zkpy.replica.keys.rights import RightsChanges, read_stamp
 from zkpy.replica.keys.roles import FIRST_KEYS_NUMBER
+from zkpy.replica.leader.bound import DataBound
 from zkpy.replica.leader.expiry import SessionExpiry
 from zkpy.replica.leader.moves import Moves
 from zkpy.replica.leader.pending import Pending
@@ -131,6 +133,7 @@ class LeaderBackend(Backend):
         heard_ms: Callable[[int], int],
         claimed: Callable[[int, int, int], None],
         notices: list[str],
+        tell: Callable[[bool, str], None],
         counts: ServingCounts,
         now: int,
     ) -> None:
@@ -186,8 +189,11 @@ class LeaderBackend(Backend):
         self._without_room: dict[int, None] = {}
         """Learners whose disks are nearly full."""
         self._last_size = self._least_size = self._greatest_size = -1
+        self._bound = DataBound(state, server_id, limits.data.bytes_max, tell)
+        self._bound.measure(now)
+        compaction = Compaction(state.keys, limits.data, tell, now)
         self._leader_keys = LeaderKeys(
-            state, self._submit_keys, self._others, self._header_of, self._read_now
+            state, self._submit_keys, self._others, self._header_of, self._read_now, compaction
         )
         self.keys = self._leader_keys
         self._rights = RightsChanges(state.zxid)
@@ -223,6 +229,10 @@ class LeaderBackend(Backend):
     def _append(self, header: TxnHeader, opcode: int, txn: Txn) -> None:
         """Append what was just prepared to the log."""
         header.time_ms = self._wall_ms if self._wall_at == self.now else self._read_clock()
+        if self._bound.is_full and opcode != _RECONFIG and self._bound.refuses(txn):
+            if type(txn) is CreateSessionTxn:
+                del self._pending.opening[header.session]
+            txn = self._preparer.refuse(ErrorCode.QUOTA_EXCEEDED)
         data = txns.encode(header, txn)
         if len(data) > self._entry_bytes_max:
             txn = self._preparer.refuse(ErrorCode.BAD_ARGUMENTS)
@@ -252,7 +262,8 @@ class LeaderBackend(Backend):
         if not self._leader_keys.ready:  # a member has left since its server was told
             self._refuse(header, ErrorCode.UNIMPLEMENTED)
             return
-        if self._low_space and header.origin != LEADER:
+        has_no_room = self._low_space or (self._bound.is_full and self._bound.refuses_keys(txn))
+        if has_no_room and header.origin != LEADER:
             self._refuse(header)
             return
         stamp = read_stamp(txn)
@@ -496,6 +507,7 @@ class LeaderBackend(Backend):
             self._plan.forget(sid)
 
     def touched(self, sid: int, payload: bytes) -> None:
+        self._bound.hear(sid, payload, self._others())
         for session in _sessions_in(payload):
             self._expiry.touch(session, self.now)
 
@@ -632,6 +644,11 @@ class LeaderBackend(Backend):
             self._plan.note(sid, message.text)
             self._follow_files(self._plan)
 
+    @property
+    def bound_in_force(self) -> int:
+        """The lowest bound on stored data of all members; 0 if there is none."""
+        return self._bound.bytes_max
+
     def set_low_space(self, low: bool) -> None:
         self._low_space = low
 
@@ -659,7 +676,8 @@ class LeaderBackend(Backend):
     def flush(self) -> None:
         if self._moves.unrecorded and self._zab.serving:
             self._moves.note_proposed(self._zab.propose(_PROOF, self._moves.encode()))
-        self._leader_keys.compact()
+        self._bound.measure(self.now)
+        self._leader_keys.keep_within(self._bound.bytes_max, self._bound.size)
         self._zab.time_proposals(self.now)
 
     def end(self) -> None:

@@ -62,7 +62,7 @@ REFUSALS: Final = {
     ErrorCode.INVALID_ACL: (403, "Permission denied: this user cannot own znodes"),
     ErrorCode.THROTTLED_OP: (500, "the disk is nearly full: nothing can be registered"),
     ErrorCode.MARSHALLING_ERROR: (413, "the registration is too large for jute.maxbuffer"),
-    ErrorCode.QUOTA_EXCEEDED: (500, "the quota of the services' znodes is used up"),
+    ErrorCode.QUOTA_EXCEEDED: (500, "maxDataBytes or the quota of the services' znodes is used up"),
 }
 
 

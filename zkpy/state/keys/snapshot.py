@@ -115,6 +115,8 @@ class KeysReader:
         self.spaces: dict[int, Keyspace] = {}
         self._sizes: dict[int, tuple[int, int, int]] = {}
         """The numbers of rows, changes and leases that a keyspace has to have."""
+        self._changes: dict[int, list[Change]] = {}
+        """Keyspace -> the changes that were read so far, newest first."""
         self._then: dict[int, dict[bytes, bytes | None]] = {}
         """Keyspace -> key -> its row before the oldest change that has been read so far."""
 
@@ -130,6 +132,7 @@ class KeysReader:
     def finish(self) -> dict[int, Keyspace]:
         """All keyspaces; ValueError if one is incomplete."""
         for space, keys in self.spaces.items():
+            keys.load_history(self._changes.pop(space, [])[::-1])
             found = keys.table.count, len(keys.history), len(keys.leases)
             if found != self._sizes[space]:
                 raise ValueError(
@@ -148,7 +151,7 @@ class KeysReader:
     def _take_history(self, keys: Keyspace, chunk: bytes) -> None:
         _, space, count = _HEAD.unpack_from(chunk)
         at = _HEAD.size + count * _CHANGE.size
-        changes: list[Change] = []
+        changes = self._changes.setdefault(space, [])
         then = self._then.setdefault(space, {})
         for revision, length in _CHANGE.iter_unpack(chunk[_HEAD.size : at]):
             data = chunk[at : at + abs(length)]
@@ -160,8 +163,6 @@ class KeysReader:
             changes.append(Change(revision, before, after))
         if at != len(chunk):
             raise ValueError("a history of another length")
-        changes.reverse()
-        keys.load_history(changes)
 
 
 def _unpack_rows(chunk: bytes) -> list[bytes]:

@@ -1,0 +1,34 @@
+"""The memory that a process may use is found in both versions of cgroups."""
+
+import pytest
+
+from zkpy.offline.memory_limit import derive_bound, find_memory
+
+LIMIT = 200 << 20
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"": "0::/\n", "memory.max": LIMIT},
+        {"": "0::/a/b\n", "a/b/memory.max": "max", "a/memory.max": LIMIT},
+        {"": "0::/a\n", "a/memory.max": 2 * LIMIT, "a/memory.high": LIMIT},
+        {"": "5:cpu:/\n4:memory:/docker/1\n", "memory/memory.limit_in_bytes": LIMIT},
+    ],
+    ids=["container", "parent", "high", "version 1"],
+)
+def test_the_lowest_limit_counts(files, tmp_path):
+    for name, text in files.items():
+        path = tmp_path / (f"sys/fs/cgroup/{name}" if name else "proc/self/cgroup")
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(f"{text}\n")
+    assert find_memory(tmp_path) == LIMIT
+
+
+def test_without_cgroups_the_machine_counts(tmp_path):
+    assert find_memory(tmp_path) > LIMIT
+
+
+def test_readers_lower_the_bound_and_a_tiny_machine_still_has_one():
+    assert derive_bound(1 << 30, 0) == 320 << 20 > derive_bound(1 << 30, 2)
+    assert derive_bound(32 << 20, 0) > 0

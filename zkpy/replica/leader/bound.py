@@ -1,0 +1,192 @@
+"""The bound on stored data: when it is reached, the leader refuses writes that add data.
+
+Only the leader decides, before it proposes a write.  So the log holds nothing that a member could
+apply differently, whatever its memory or its release.  Writes that are under way when the bound is
+reached are still applied, which exceeds it by at most `outstanding_bytes_max` for each member.
+
+Every member holds all data, so the lowest bound of all members applies.  A learner tells its bound
+in its pings, as the id of a session that cannot exist.  Earlier releases ignore unknown sessions.
+
+An operator must be able to connect, log in and delete, and services must not fail because of the
+bound.  So new sessions, etcd's logins and changes of a service's health have a reserve above it.
+"""
+
+from collections.abc import Callable
+from typing import Final
+
+from zkpy.replica.backend import SESSION
+from zkpy.state import acl as acls
+from zkpy.state import znode as zn
+from zkpy.state.apply import ReplicatedState
+from zkpy.state.keys import consul_rules, keyspaces
+from zkpy.state.keys.keyspace import Keyspace
+from zkpy.state.registration_paths import is_of_service, is_record
+from zkpy.state.size import SESSION_BYTES, WARNING_SHARE, ZNODE_BYTES, show_bytes, stored_bytes
+from zkpy.state.tree import DataTree
+from zkpy.wire.consul import ConsulRequest, Entry, Operation, Verb
+from zkpy.wire.errors import RemoteProtocolError
+from zkpy.wire.etcd import needs_room
+from zkpy.wire.txn import (
+    CreateSessionTxn,
+    CreateTxn,
+    DeleteTxn,
+    KeysTxn,
+    MultiTxn,
+    SetACLTxn,
+    SetDataTxn,
+    Txn,
+)
+
+RESERVE_PARTS: Final = 10
+"""The reserve is the bound divided by this."""
+REPORT_MS: Final = 10_000
+"""The least time between two lines in the log, unless the state of affairs gets worse."""
+ROOM, NEAR, FULL = 0, 1, 2
+
+_NO_SERVER: Final = -1 << 56
+"""The ids of sessions have their server's id in the top byte, and no server has the id 255."""
+
+
+def pack_bound(bytes_max: int) -> bytes:
+    """What a learner's ping begins with."""
+    return SESSION.pack(_NO_SERVER + bytes_max) if bytes_max > 0 else b""
+
+
+def _unpack_bound(payload: bytes) -> int:
+    first: int = SESSION.unpack_from(payload)[0] if len(payload) >= SESSION.size else 0
+    return first - _NO_SERVER if _NO_SERVER < first < 0 else 0
+
+
+class DataBound:
+    """Compares the stored data with the bound, during one leadership."""
+
+    def __init__(
+        self,
+        state: ReplicatedState,
+        server_id: int,
+        own_bytes_max: int,
+        tell: Callable[[bool, str], None],
+    ) -> None:
+        """`tell(is_warning, line)` writes to the log."""
+        self._state = state
+        self._server_id = server_id
+        self._tell = tell
+        self._bounds: dict[int, int] = {server_id: max(own_bytes_max, 0)}
+        """Member -> its bound, or 0.  A member that is down must be able to hold the data later."""
+        self.bytes_max = max(own_bytes_max, 0)
+        """The bound in force; 0 if there is none."""
+        self.size = 0
+        self.is_full = False
+        self._reserve_ends = 0
+        self._reported = ROOM
+        self._worst = ROOM
+        """The worst level that was reported since `_reported_at`."""
+        self._reported_at = -REPORT_MS
+
+    def hear(self, sid: int, payload: bytes, members: list[int]) -> None:
+        """Take the bound in a learner's ping.  `members` are the ids of all other members."""
+        self._bounds[sid] = _unpack_bound(payload)
+        known = [self._server_id, *members]
+        self._bounds = {each: size for each, size in self._bounds.items() if each in known}
+        self.bytes_max = min([size for size in self._bounds.values() if size], default=0)
+
+    def measure(self, now: int) -> None:
+        """Call it in each pass, after entries were applied."""
+        bound = self.bytes_max
+        self.size = size = stored_bytes(self._state)
+        is_full = 0 < bound <= size
+        if is_full and not self.is_full:
+            self._reserve_ends = size + bound // RESERVE_PARTS
+        self.is_full = is_full
+        level = FULL if is_full else NEAR if 0 < bound * WARNING_SHARE <= size else ROOM
+        if level != self._reported and (
+            level > self._worst or now >= self._reported_at + REPORT_MS
+        ):
+            self._reported = self._worst = level
+            self._reported_at = now
+            self._tell(level != ROOM, self._describe(level))
+
+    def _describe(self, level: int) -> str:
+        size = f"the stored data takes {show_bytes(self.size)}"
+        if level == ROOM:
+            return f"{size}, which is well below its bound again"
+        member = next(sid for sid, each in self._bounds.items() if each == self.bytes_max)
+        when = "are refused now" if level == FULL else "will be refused at the bound"
+        return (
+            f"{size}, and the bound of server {member} is {show_bytes(self.bytes_max)}: writes "
+            f"that add data {when}. Delete data, or give that server more memory or a higher "
+            "maxDataBytes"
+        )
+
+    # --- what is refused while `is_full`
+
+    def refuses(self, txn: Txn) -> bool:
+        """Whether a transaction on znodes or sessions is refused."""
+        if isinstance(txn, CreateSessionTxn):
+            # Not from the common reserve: without a session, a client cannot even delete.
+            return len(self._state.sessions) * SESSION_BYTES >= self.bytes_max // RESERVE_PARTS
+        if isinstance(txn, MultiTxn) and self.size < self._reserve_ends and _changes_health(txn):
+            return False
+        return _growth_of(txn, self._state.tree) > 0
+
+    def refuses_keys(self, txn: KeysTxn) -> bool:
+        if (
+            txn.space in (keyspaces.ETCD_AUTH, keyspaces.ETCD_MEMBERS)
+            and self.size < self._reserve_ends
+        ):
+            return False
+        try:
+            request = keyspaces.request_of(txn)
+        except RemoteProtocolError:  # it changes nothing when it is applied
+            return False
+        if isinstance(request, ConsulRequest):
+            keys = self._state.keys.get(txn.space)
+            return any(_adds_to_consul(op, keys) for op in request.operations)
+        return needs_room(request)
+
+
+def _growth_of(txn: Txn, tree: DataTree) -> int:
+    """About how many bytes the transaction adds to the tree; negative if it frees some."""
+    if isinstance(txn, CreateTxn):
+        return ZNODE_BYTES + len(txn.path) + len(txn.data or b"") + len(acls.pack(txn.acl))
+    if isinstance(txn, SetDataTxn):
+        return len(txn.data or b"") - _data_bytes(tree, txn.path)
+    if isinstance(txn, SetACLTxn):
+        return len(acls.pack(txn.acl)) - len(acls.pack(tree.acl_of(txn.path)))
+    if isinstance(txn, DeleteTxn):
+        return -ZNODE_BYTES - len(txn.path) - _data_bytes(tree, txn.path)
+    if not isinstance(txn, MultiTxn):
+        return 0
+    # A znode frees its bytes only once, however often the multi names it.
+    growth, freed = 0, dict[str, int]()
+    for part in txn.txns:
+        change = _growth_of(part, tree)
+        if change < 0 and isinstance(part, SetDataTxn | SetACLTxn | DeleteTxn):
+            freed[part.path] = change
+        else:
+            growth += change
+    return growth + sum(freed.values())
+
+
+def _data_bytes(tree: DataTree, path: str) -> int:
+    znode = tree.nodes.get(path)
+    return 0 if znode is None else zn.data_length(znode)
+
+
+def _changes_health(multi: MultiTxn) -> bool:
+    """Whether a multi works on a service that is registered already.  A new service has a new
+    record."""
+    found = False
+    for part in multi.txns:
+        if isinstance(part, CreateTxn | SetDataTxn | DeleteTxn) and is_of_service(part.path):
+            if isinstance(part, CreateTxn) and is_record(part.path):
+                return False
+            found = True
+    return found
+
+
+def _adds_to_consul(op: Operation, keys: Keyspace) -> bool:
+    if op.verb not in (Verb.SET, Verb.CAS, Verb.LOCK, Verb.UNLOCK):
+        return op.verb == Verb.CREATE_SESSION
+    row = keys.table.get(consul_rules.stored_key(op.key))
+    return row is None or len(op.value) > len(consul_rules.unpacked(Entry(row=row)).value)
