@@ -68,7 +68,7 @@ def find_epoch(ensemble):
 def measure(directory, seconds, busy, throttled=""):
     """Returns the numbers of elections, of answered requests, and of lost connections."""
     generator = compile_generator(directory)
-    ensemble = RealEnsemble(directory)
+    ensemble = RealEnsemble(directory, keeps_clients=True)
     for server in ensemble.servers:
         server.more += SETTINGS
     requests = lost = 0

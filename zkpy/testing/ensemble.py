@@ -10,14 +10,12 @@ from typing import Final
 
 from zkpy.testing.base import ZooKeeper
 from zkpy.testing.proxy import LIMIT_S
-from zkpy.testing.realserver import HOST, POLL_S, free_ports, leader_of
+from zkpy.testing.realserver import AS_ZOOKEEPER, HOST, POLL_S, free_ports, leader_of
 from zkpy.testing.relays import Proxy, RelayThread
 from zkpy.testing.server import TICK_MS, Server
 
 LIMITS: Final = "initLimit=20\nsyncLimit=6\n"
 """A member that hears nothing for 3 s looks for another leader."""
-AS_ZOOKEEPER: Final = "failoverTimeout=0\nfailoverKeepsClients=false\n"
-"""Tests count on a disconnection when they kill a leader."""
 STEP_MS: Final = TICK_MS // 2
 """The members' clocks are moved in turn, by less than a member may be silent."""
 
@@ -42,7 +40,7 @@ class Ensemble(ZooKeeper):
         self._links = Proxy(list(numbers))
         self._thread = RelayThread()
         self._isolated: list[Server] = []
-        more = LIMITS + ("" if keeps_clients else AS_ZOOKEEPER) + settings
+        more = LIMITS + "\n".join([*(() if keeps_clients else AS_ZOOKEEPER), settings])
         self.servers = [Server(self._scratch, more, number) for number in numbers]
         for server in self.servers:
             server.litter = str(self._scratch)
@@ -91,7 +89,7 @@ class Ensemble(ZooKeeper):
         """Cut these servers off from the others until `heal`, or the end of a `with` block.
 
         They still reach each other, and their clients.  A leader that is isolated from a majority
-        gives up after 3 s.
+        gives up after 3 s; with `keeps_clients`, the majority replaces it after 1.5 s.
         """
         inside = [each.number for each in servers]
         outside = [each.number for each in self.servers if each not in servers]

@@ -11,7 +11,7 @@ import sys
 from pathlib import Path
 from typing import Final
 
-from zkpy.testing.realserver import free_ports
+from zkpy.testing.realserver import AS_ZOOKEEPER, free_ports
 
 VERSION: Final = "3.9.5"
 """ZooKeeper's release whose settings the suites may use."""
@@ -41,13 +41,15 @@ exec {python} -P -m zkpy serve {options} "$@" "$config" >>{log} 2>&1
 def stand_in(directory: Path, log: Path, options: tuple[str, ...] = ()) -> dict[str, str]:
     """Write the script into `directory`; returns the environment in which suites use it.
 
-    `options` are those of `zkpy serve`, such as `-Dreaders=2`.
+    `options` are those of `zkpy serve`, such as `-Dreaders=2`.  Unless they say otherwise, a change
+    of leader disconnects all clients, as the suites expect.
 
     Variables of kazoo.testing that are set already keep their values."""
     path = os.environ.get("PATH", os.defpath)
     words = {"path": path, "python": sys.executable, "log": str(log)}
     script = directory / "java"
     quoted = {key: shlex.quote(word) for key, word in words.items()}
+    options = (*(f"-D{setting}" for setting in AS_ZOOKEEPER), *options)
     script.write_text(SCRIPT.format(**quoted, options=shlex.join(options)))
     script.chmod(0o755)
     ours = {

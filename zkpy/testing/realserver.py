@@ -31,6 +31,8 @@ LAST_PORT: Final = 20_999
 """tests/conformance uses the ports from 21000 on."""
 PORTS_PER_BLOCK: Final = 50
 ZKPY: Final = (sys.executable, "-m", "zkpy", "serve")
+AS_ZOOKEEPER: Final = ("failoverTimeout=0", "failoverKeepsClients=false")
+"""Tests count on a disconnection when they kill a leader."""
 _ROOT: Final = Path(__file__).resolve().parents[2]
 _CONFIG: Final = """\
 tickTime={tick_ms}
@@ -172,7 +174,9 @@ def end(process: subprocess.Popen[bytes], how: int = signal.SIGTERM) -> None:
 
 
 class RealEnsemble:
-    """Voters 1 to `size` on loopback; a context manager that starts and stops all."""
+    """Voters 1 to `size` on loopback; a context manager that starts and stops all.
+
+    A change of leader disconnects all clients, unless `keeps_clients` is set."""
 
     def __init__(
         self,
@@ -180,12 +184,13 @@ class RealEnsemble:
         size: int = 3,
         command: Sequence[str] = ZKPY,
         tick_ms: int = 2000,
+        keeps_clients: bool = False,
     ) -> None:
         ports = free_ports(3 * size)
         lines = [
             f"server.{i + 1}={HOST}:{ports[size + i]}:{ports[2 * size + i]}" for i in range(size)
         ]
-        more = "\n".join([*lines, ""])
+        more = "\n".join([*lines, *(() if keeps_clients else AS_ZOOKEEPER), ""])
         self.servers = [
             RealServer(directory, command, i + 1, tick_ms, more=more, port=ports[i])
             for i in range(size)

@@ -60,6 +60,14 @@ def test_writes_through_a_follower_take_effect_once(ensemble, fault):
         assert "this server is stopping" in leader.log.read_text()
 
 
+def test_moving_the_clocks_causes_no_election(ensemble):
+    leader = ensemble.leader
+    client, states = ensemble.client(timeout=30), []
+    client.add_listener(states.append)
+    ensemble.advance(5)
+    assert client.sync("/") and not states and ensemble.leader is leader
+
+
 def test_move_leader_hands_over_to_the_chosen_member(ensemble):
     leader, (chosen, other) = ensemble.leader, ensemble.followers
     client, states = ensemble.client(leader.address, timeout=30), []
