@@ -247,6 +247,13 @@ def test_who_asks_for_a_leader_hears_that_there_is_none():
     assert patient.status == refused
 
 
+def test_calls_that_ask_for_a_leader_wait_while_the_leader_changes():
+    changing = Scene(voters=(1, 2, 3))
+    changing.api.keys.hold()
+    assert changing.start("Watch", needs_leader=True).status is None
+    assert changing.start("Range", RangeRequest(key=b"a"), needs_leader=True).status is None
+
+
 @pytest.mark.patches
 def test_the_events_of_a_revision_are_one_message_however_many_they_are(scene, stream, monkeypatch):
     monkeypatch.setattr("zkpy.replica.keys.watches.CHANGES_AT_ONCE", 3)

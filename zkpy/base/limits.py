@@ -41,7 +41,8 @@ class Limits:
     """The time, in milliseconds, after which the followers replace a silent leader, if a majority
     of the voters has not heard it. Raise it for a slow network: it should be at least ten round
     trips, and longer than the largest write takes to arrive. The longest value among the members
-    counts. With 0 on any member, only `syncLimit` counts, as in ZooKeeper."""
+    counts, and `syncLimit` ends a silent link earlier if it is shorter. With 0 on any member, only
+    `syncLimit` counts, as in ZooKeeper."""
     keeps_clients: bool = key("failoverKeepsClients", config_values.flag, "true")
     """If true, the clients of this server keep their connections and watches through a change of
     leader, and their requests wait for the new one. If false, they are disconnected, as in

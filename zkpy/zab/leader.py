@@ -757,6 +757,11 @@ class Leading(ActiveRole):
             self._pause()
         if silence.is_long != self._is_cut_off:
             self._is_cut_off = silence.is_long
+            if silence.is_long:
+                self.member.warning = (
+                    f"no quorum has answered for failoverTimeout ({self.failover_ms} ms): clients "
+                    "wait until one does"
+                )
             self._agree_on_terms(now)
 
     def _agree_on_terms(self, now: int) -> None:

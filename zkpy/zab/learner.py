@@ -235,7 +235,13 @@ class Learning(ActiveRole):
 
     def _judge_leader(self) -> None:
         """Clients get no answer while another member may be taking over (C13)."""
-        self.doubts = self._silence is not None and self._silence.is_long
+        doubts = self._silence is not None and self._silence.is_long
+        if doubts and not self.doubts:
+            self.member.warning = (
+                f"the leader, server {self.leader}, has been silent for failoverTimeout "
+                f"({self.failover_ms} ms): clients wait until a leader is heard"
+            )
+        self.doubts = doubts
         self.paused = self._is_stalled or self.doubts or self._is_leader_cut_off
 
     def _maybe_resume(self, now: int) -> None:
