@@ -26,7 +26,7 @@ from typing import Any, Final
 sys.path.append(str(Path(__file__).resolve().parents[2]))  # behind the installed zkpy
 
 import zkpy.base.compiled
-from tests.bench import etcd, figures, peers, readers
+from tests.bench import consul, etcd, figures, peers, readers
 from tests.bench.big import EMPTY, RANDOM, READS, SAME, measure_ephemerals, measure_million
 from tests.bench.figures import ZKPY, ZOOKEEPER, Fact, Pair
 from tests.bench.loads import (
@@ -60,6 +60,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
         if options.etcd:
             etcd.main(Path(scratch), options.servers, options.pairs, options.seconds)
             return 0
+        if options.consul:
+            consul.main(Path(scratch), options.pairs, options.seconds)
+            return 0
         try:
             bench = Bench(options, compile_generator(Path(scratch)), Path(scratch))
             bench.run()
@@ -92,6 +95,7 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     add("--ephemerals", const=200_000, **sized, help="instead: end a session with N (200,000)")
     add("--readers", type=positive, metavar="N", help="instead: zkpy with N readers, and without")
     add("--etcd", action="store_true", help="instead: beside etcd, with etcd's client; needs Go")
+    add("--consul", action="store_true", help="instead: one server beside Consul")
     add("--only", choices=(ZKPY, ZOOKEEPER), help="measure only this server")
     add("--jars", type=Path, help="directory with the jars of ZooKeeper")
     add("--heap", default="1000m", help=f"ZooKeeper's heap (1000m; --million: {MILLION_HEAP})")
@@ -102,6 +106,8 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
 def settled(parser: argparse.ArgumentParser, options: argparse.Namespace) -> argparse.Namespace:
     if options.million and (options.ephemerals or options.servers > 1 or options.observers):
         parser.error("--million goes with one server, and not with --ephemerals")
+    if options.consul and options.servers > 1:
+        parser.error("--consul goes with one server")
     if options.observers and options.servers == 1:
         parser.error("--observers needs --servers 3 or more")
     if options.quick:

@@ -8,7 +8,6 @@ import pytest
 
 from tests.consul.catalog.test_model import instance
 from tests.consul.trees import ENSEMBLE, Tree
-from zkpy.base.steps import finish
 from zkpy.consul.catalog.dns import UDP_BYTES_MAX, Zone, find_datacenter
 from zkpy.consul.catalog.model import Catalog
 from zkpy.consul.catalog.view import View
@@ -46,7 +45,7 @@ class Server:
             self.catalog.note(self.tree.data, path)
 
     def respond(self, message, over_udp):
-        return finish(self.zone.respond(message, over_udp))
+        return self.zone.respond(message, over_udp)
 
     def ask(self, name, kind="A", over_udp=True, **options):
         query = dns.message.make_query(name, kind, **options)

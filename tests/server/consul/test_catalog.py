@@ -16,6 +16,8 @@ from tests.server.fakes import until
 from tests.server.test_garbage import collect
 from zkpy.base.errors import ZkError
 from zkpy.config import option_setting, standalone
+from zkpy.config.sasl import with_users
+from zkpy.config.tokens import with_tokens
 from zkpy.consul.catalog import definitions, queries
 from zkpy.offline.data import open_storage
 from zkpy.replica.status import Tables, status_of
@@ -99,6 +101,10 @@ class Port:
 async def serving(directory, *options):
     settings = map(option_setting, ("catalogPort=0", "admin.enableServer=false", *options))
     config = standalone(str(directory / "data"), 0, settings)
+    if config.access.asks_for_sasl:
+        config = with_users(config)
+    if config.catalog.token_file:
+        config = with_tokens(config)
     storage, recovered = open_storage(config)
     replica = build_replica(config, recovered)
     sockets = bind_clients(config, config.client)

@@ -2,12 +2,13 @@
 
 import asyncio
 import base64
+import tracemalloc
 
 import pytest
 
 from tests.server.consul.test_catalog import CLOSE, serving
 from tests.server.fakes import until
-from zkpy.consul import sessions
+from zkpy.consul import kv, sessions
 from zkpy.consul.answers import PIECE_BYTES
 from zkpy.server.consul import key_store
 from zkpy.server.consul import sessions as session_handlers
@@ -236,3 +237,44 @@ async def test_long_values_are_not_copied_by_the_core_and_leave_in_pieces(tmp_pa
         assert (await get(port, "a"))[1] == found[:1]
         _, answer = await port.put("txn", [{"KV": {"Verb": "get", "Key": key}} for key in "abc"])
         assert [each["KV"] for each in answer["Results"]] == found
+
+
+async def test_doubled_slashes_name_the_same_key_unless_such_a_key_is_stored(tmp_path):
+    async with serving(tmp_path) as port:
+        assert await put(port, "/shop//colour", 1)
+        for path in ("//v1/kv/shop/colour", "/v1//kv/shop/./colour", "/v1/kv/%2Fshop/colour"):
+            assert (await port.ask("GET", f"{path}?raw"))[2] == "1"
+        assert (await get(port, "/shop/?keys"))[1] == ["shop/colour"]
+        await port.put("txn", [{"KV": {"Verb": "set", "Key": "/old/key"}}])
+        assert await put(port, "/old/key", 2)
+        assert (await get(port, "?keys"))[1] == ["/old/key", "shop/colour"]
+
+
+async def test_a_long_key_costs_memory_in_line_with_its_length(tmp_path):
+    async with serving(tmp_path) as port:
+        index, _ = await get(port, "k?keys")
+        poll = asyncio.create_task(port.get(f"kv/k?keys&index={index}&wait=60s"))
+        await get(port, "k?keys")  # the query waits by now
+        tracemalloc.start()
+        try:
+            await port.put("txn", [{"KV": {"Verb": "set", "Key": "k" * 20_000}}])
+            assert (await poll)[2] == ["k" * 20_000]
+            assert tracemalloc.get_traced_memory()[1] < 10_000_000
+        finally:
+            tracemalloc.stop()
+
+
+async def test_queries_that_wait_together_share_one_answer(tmp_path, monkeypatch):
+    def show_rows(*arguments, original=kv.show_rows, **more):
+        looks.append(True)
+        return original(*arguments, **more)
+
+    looks = []
+    async with serving(tmp_path) as port:
+        index, _ = await get(port, "a")
+        monkeypatch.setattr(kv, "show_rows", show_rows)
+        polls = [asyncio.create_task(port.get(f"kv/a?raw&index={index}")) for _ in range(20)]
+        await until(lambda: len(looks) == 20)
+        await put(port, "a", 1)
+        assert {each[2] for each in await asyncio.gather(*polls)} == {"1"}
+        assert len(looks) == 21

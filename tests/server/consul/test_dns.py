@@ -19,8 +19,6 @@ ASKED = dns.message.make_query("orders.service.consul.", "A")
 
 def echo(message, over_udp):
     """An answer without records."""
-    for _ in range(100):
-        yield
     if message == b"nothing":
         return None
     query = dns.message.from_wire(message)

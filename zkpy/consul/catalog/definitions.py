@@ -16,7 +16,7 @@ from typing import Any, Final, TypeVar, get_args, get_origin
 import attrs
 
 from zkpy.base.errors import ZkError
-from zkpy.base.hosts import is_any_address
+from zkpy.base.hosts import is_address, is_any_address
 from zkpy.consul.durations import parse_ms, show_ms
 from zkpy.consul.errors import Refusal, bad_request
 from zkpy.state import paths
@@ -236,7 +236,7 @@ def read_json(body: bytes) -> Any:
         raise bad_request(f"Request decode failed: {why}") from None
 
 
-def parse_service(plain: object, caller: str) -> Service:
+def parse_service(plain: object, caller: str, *, with_agent: bool = True) -> Service:
     """A body of `agent/service/register`.  `caller` is the address that counts without one: with
     Consul, it is that of the agent on the caller's machine."""
     fields = Fields(plain, "the service")
@@ -252,6 +252,11 @@ def parse_service(plain: object, caller: str) -> Service:
     address, port = _address(fields), fields.number("Port")
     if port > PORT_MAX:
         raise fields.wrong("Port", f"from 0 to {PORT_MAX}")
+    tagged = {key: _tagged(key, each) for key, each in fields.mapping("TaggedAddresses").items()}
+    if with_agent and is_address(address):
+        for network in ("lan", "wan"):
+            family = "ipv6" if ":" in address else "ipv4"
+            tagged.setdefault(f"{network}_{family}", {"Address": address, "Port": port})
     service = Service(
         name,
         id,
@@ -259,7 +264,7 @@ def parse_service(plain: object, caller: str) -> Service:
         port,
         fields.texts("Tags"),
         fields.named_texts("Meta"),
-        {key: _tagged(key, each) for key, each in fields.mapping("TaggedAddresses").items()},
+        tagged,
         _weights(fields),
         fields.flag("EnableTagOverride"),
     )
@@ -392,7 +397,7 @@ def parse_entity(fields: Fields, known_address: str) -> Entity:
     if inner.text("ID") and not inner.text("Service"):
         raise bad_request("Must provide service name with ID")
     body = {**inner.plain, "name": inner.text("Service"), "checks": None, "check": None}
-    service = attrs.evolve(parse_service(body, address), node=node)
+    service = attrs.evolve(parse_service(body, address, with_agent=False), node=node)
     return Entity(machine, service, checks, skips_node)
 
 

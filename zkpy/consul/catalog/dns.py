@@ -15,9 +15,9 @@ take NXDOMAIN for the end of all that is below.
 In: a query's bytes and a view of the catalog.  Out: the answer's bytes, with its records in random
 order.
 
-dnspython reads queries, and encodes answers and the data of records.  Only the few bytes before
-each record's data are written here: with dnspython, an answer with a hundred instances takes
-milliseconds.
+dnspython reads queries, and encodes answers and the data of records.  That takes ten times as long
+as the rest, so its results are kept: a resolver repeats a question with nothing but another id.
+Only the header and the few bytes before each record's data are written here.
 """
 
 import ipaddress
@@ -36,11 +36,9 @@ import dns.opcode
 import dns.rcode
 import dns.rdata
 import dns.rdataclass
-import dns.rrset
 from dns.rdatatype import RdataType
 
 from zkpy.base.hosts import check_host, is_address
-from zkpy.base.steps import Steps
 from zkpy.consul.catalog.definitions import CRITICAL, PASSING
 from zkpy.consul.catalog.entries import Entry
 from zkpy.consul.catalog.view import View
@@ -63,6 +61,8 @@ _NAME_ASKED: Final = b"\xc0\x0c"
 """Points to the name in the question."""
 _MESSAGE: Final = struct.Struct(">HHHHHH")
 """Id, flags, and the number of records in each section."""
+_AUTHORITATIVE: Final = int(dns.flags.AA)
+_TRUNCATED: Final = int(dns.flags.TC)
 _KINDS: Final = ("service", "node", "addr")
 
 
@@ -103,11 +103,8 @@ class Name:
 def find_datacenter(data: bytes) -> str:
     """The data centre that a message asks about; "" if it names none.  An address is the same in
     all."""
-    try:
-        (asked,) = dns.message.from_wire(data).question
-        name = Name.parse(asked.name) if asked.name.is_subdomain(CONSUL) else None
-    except (dns.exception.DNSException, ValueError, NoSuchNameError):
-        return ""
+    question = _question_in(data)
+    name = None if isinstance(question, bytes) or data[2] & 0x80 else question.name
     return name.datacenter if name is not None and name.kind != "addr" else ""
 
 
@@ -122,6 +119,53 @@ class Record:
     """A whole record: the address of the name in `data`, which the client will ask for next."""
 
 
+@attrs.frozen
+class Question:
+    """A question about a name below `consul.`"""
+
+    name: Name | None
+    """None for a name that cannot exist."""
+    kind: RdataType
+    empty: bytes
+    """An answer without records."""
+    end: int
+    """Where the question ends in that answer, and the options of EDNS may begin."""
+    udp_bytes: int
+    """The longest answer that the client takes over UDP."""
+
+
+def _read_question(behind_id: bytes) -> Question | bytes:
+    """The question in a message, or the answer that refuses the message."""
+    try:
+        query = dns.message.from_wire(b"\0\0" + behind_id)
+    except dns.exception.DNSException:
+        return _MESSAGE.pack(0, dns.flags.QR | dns.rcode.FORMERR, 0, 0, 0, 0)
+    response = dns.message.make_response(query, our_payload=UDP_BYTES_MAX)
+    if query.edns > 0:
+        response.set_rcode(dns.rcode.BADVERS)
+    elif query.opcode() != dns.opcode.QUERY or len(query.question) != 1:
+        response.set_rcode(dns.rcode.NOTIMP)
+    elif query.question[0].rdclass != _IN or not query.question[0].name.is_subdomain(CONSUL):
+        response.set_rcode(dns.rcode.REFUSED)
+    if response.rcode() != dns.rcode.NOERROR:
+        return response.to_wire()
+    asked = query.question[0]
+    try:
+        name = Name.parse(asked.name)
+    except NoSuchNameError:
+        name = None
+    end = _MESSAGE.size + len(asked.name.to_wire() or b"") + 4
+    udp_bytes = min(max(query.payload, UDP_BYTES_LEAST), UDP_BYTES_MAX)
+    return Question(name, asked.rdtype, response.to_wire(), end, udp_bytes)
+
+
+_read_known_question: Final = lru_cache(RECORDS_KEPT)(_read_question)
+
+
+def _question_in(data: bytes) -> Question | bytes:
+    return (_read_known_question if len(data) <= UDP_BYTES_LEAST else _read_question)(data[2:])
+
+
 class Zone:
     """The names below `consul.`"""
 
@@ -130,50 +174,35 @@ class Zone:
         self._view = view
         self._clock_s = clock_s
 
-    def respond(self, data: bytes, over_udp: bool) -> Steps[bytes | None]:
+    def respond(self, data: bytes, over_udp: bool) -> bytes | None:
         """The answer to a message; None if it gets none."""
-        try:
-            query = dns.message.from_wire(data)
-        except dns.exception.DNSException:
-            return _refuse_malformed(data)
-        if query.flags & dns.flags.QR:  # an answer: answering it could go on for ever
+        if len(data) < _MESSAGE.size or data[2] & 0x80:  # answering an answer could go on for ever
             return None
-        response = dns.message.make_response(query, our_payload=UDP_BYTES_MAX)
-        if query.edns > 0:
-            response.set_rcode(dns.rcode.BADVERS)
-            return response.to_wire()
-        if query.opcode() != dns.opcode.QUERY or len(query.question) != 1:
-            response.set_rcode(dns.rcode.NOTIMP)
-            return response.to_wire()
-        asked = query.question[0]
-        if asked.rdclass != _IN or not asked.name.is_subdomain(CONSUL):
-            response.set_rcode(dns.rcode.REFUSED)
-            return response.to_wire()
+        return data[:2] + self._answer(_question_in(data), over_udp)[2:]
+
+    def _answer(self, question: Question | bytes, over_udp: bool) -> bytes:
+        if isinstance(question, bytes):
+            return question
         view = self._view()
         if view is None:
-            response.set_rcode(dns.rcode.SERVFAIL)
-            return response.to_wire()
-        response.flags |= dns.flags.AA
+            return _with_code(question.empty, dns.rcode.SERVFAIL)
         found: Iterable[Record] = ()
+        code = dns.rcode.NOERROR
         try:
-            found = yield from self._find(view, Name.parse(asked.name), asked.rdtype)
+            if question.name is None:
+                raise NoSuchNameError
+            found = self._find(view, question.name, question.kind)
         except NoSuchNameError:
-            response.set_rcode(dns.rcode.NXDOMAIN)
-        payload = min(max(query.payload, UDP_BYTES_LEAST), UDP_BYTES_MAX)
-        bytes_max = payload if over_udp else TCP_BYTES_MAX
-        answer = yield from _encode(response, asked.name, found, bytes_max)
-        if answer is None:
-            zone = dns.rrset.from_text(CONSUL, TTL_S, _IN, RdataType.SOA, self._describe())
-            response.authority.append(zone)
-            answer = response.to_wire()
-        return answer
+            code = dns.rcode.NXDOMAIN
+        answer = _encode(question, found, question.udp_bytes if over_udp else TCP_BYTES_MAX)
+        return answer or _encode_none(question, code, self._describe())
 
     def _describe(self) -> str:
         """The zone's SOA record."""
         serial = int(self._clock_s()) & 0xFFFFFFFF
         return f"ns.consul. hostmaster.consul. {serial} 3600 600 86400 {TTL_S}"
 
-    def _find(self, view: View, name: Name, kind: RdataType) -> Steps[Iterable[Record]]:
+    def _find(self, view: View, name: Name, kind: RdataType) -> Iterable[Record]:
         """The records in random order.  Raises NoSuchNameError."""
         if not name.kind and not name.datacenter:
             return self._find_own(view, kind)
@@ -183,13 +212,13 @@ class Zone:
         if not name.labels or name.labels == ("_tcp",):
             return ()
         if name.kind == "service":
-            found = yield from _find_service(view, name.labels)
-            return (yield from _show(found, kind, view.ensemble.datacenter))
+            found = _find_service(view, name.labels)
+            return _show(found, kind, view.ensemble.datacenter)
         if name.kind == "node":
             host = _find_node(view, ".".join(name.labels))
         else:
             host = _read_hex(name.labels)
-        return (yield from _show_addresses([host], kind))
+        return _show_addresses([host], kind)
 
     def _find_own(self, view: View, kind: RdataType) -> list[Record]:
         """The records of `consul.` itself."""
@@ -203,35 +232,32 @@ class Zone:
         return []
 
 
-def _find_service(view: View, labels: Sequence[str]) -> Steps[list[Entry]]:
+def _find_service(view: View, labels: Sequence[str]) -> list[Entry]:
     """The instances that may be called.  Raises NoSuchNameError if there are none, unless longer
     names end with this one."""
     try:
         if len(labels) == 2 and labels[0][0] == labels[1][0] == "_":
             name, tag = labels[0][1:], labels[1][1:]
             found = view.instances(name)
-            return (yield from _healthy(found, tag if tag != "tcp" else ""))
+            return _healthy(found, tag if tag != "tcp" else "")
         *tags, name = labels
         if tags:  # names such as com.example.Orders are common in Java
             whole = view.instances(".".join(labels))
             if whole:
-                return (yield from _healthy(whole, ""))
+                return _healthy(whole, "")
         found = view.instances(name)
-        return (yield from _healthy(found, ".".join(tags)))
+        return _healthy(found, ".".join(tags))
     except NoSuchNameError:
         if not view.catalog.is_suffix(".".join(labels)):
             raise
         return []
 
 
-def _healthy(entries: Iterable[Entry], tag: str) -> Steps[list[Entry]]:
+def _healthy(entries: Iterable[Entry], tag: str) -> list[Entry]:
     """The instances that may be called and have the tag.  Raises NoSuchNameError if none does."""
-    found = []
-    for each in entries:
-        has_tag = not tag or tag in map(str.lower, each.service.tags)
-        if has_tag and each.status != CRITICAL:
-            found.append(each)
-        yield
+    found = [each for each in entries if each.status != CRITICAL]
+    if tag:
+        found = [each for each in found if tag in map(str.lower, each.service.tags)]
     if not found:
         raise NoSuchNameError
     return found
@@ -258,15 +284,14 @@ def _read_hex(labels: Sequence[str]) -> str:
 # --- records
 
 
-def _show(entries: Iterable[Entry], kind: RdataType, datacenter: str) -> Steps[Iterable[Record]]:
+def _show(entries: Iterable[Entry], kind: RdataType, datacenter: str) -> Iterable[Record]:
     """Records are made when they are taken: only a few of thousands may fit."""
     if kind != RdataType.SRV:
-        return (yield from _show_addresses((each.service.address for each in entries), kind))
+        return _show_addresses((each.service.address for each in entries), kind)
     found = {}
     for each in entries:
         if _name_of(each.service.address, datacenter):
             found[each.service.address, each.service.port] = each
-        yield
     return map(_point_to, _shuffle(found.values()))
 
 
@@ -277,23 +302,15 @@ def _point_to(entry: Entry) -> Record:
     return _with_address(RdataType.SRV, pattern, service.address, entry.node.datacenter)
 
 
-def _show_addresses(hosts: Iterable[str], kind: RdataType) -> Steps[Iterable[Record]]:
+def _show_addresses(hosts: Iterable[str], kind: RdataType) -> Iterable[Record]:
     """A host name is shown as an alias if there is no address: a name may have one alias, and
     nothing beside it."""
-    wanted: dict[str, None] = {}
-    names: dict[str, None] = {}
-    has_address = False
-    for each in hosts:
-        if is_address(each):
-            has_address = True
-            if kind in (RdataType.ANY, _kind_of(each)):
-                wanted[each] = None
-        elif _name_of(each):
-            names[_name_of(each)] = None
-        yield
-    if names and not has_address:
-        return [_record(RdataType.CNAME, random.choice([*names]))]
-    return map(_address, _shuffle(wanted))
+    distinct = dict.fromkeys(hosts)
+    addresses = [record for each in distinct if (record := _address(each)) is not None]
+    if addresses:
+        return _shuffle(each for each in addresses if kind in (each.kind, RdataType.ANY))
+    names = [name for each in distinct if (name := _name_of(each))]
+    return [_record(RdataType.CNAME, random.choice(names))] if names else []
 
 
 def _kind_of(address: str) -> RdataType:
@@ -304,7 +321,7 @@ def _shuffle(items: Iterable[_T]) -> Iterator[_T]:
     """Each is drawn when it is asked for."""
     left = [*items]
     while left:
-        yield left.pop(random.randrange(len(left)))
+        yield left.pop(int(random.random() * len(left)))
 
 
 @lru_cache(RECORDS_KEPT)
@@ -319,7 +336,10 @@ def _name_of(address: str, datacenter: str = "") -> str:
 
 
 @lru_cache(RECORDS_KEPT)
-def _address(text: str) -> Record:
+def _address(text: str) -> Record | None:
+    """None for a host name."""
+    if not is_address(text):
+        return None
     address = ipaddress.ip_address(text.partition("%")[0])
     return _record(_kind_of(text), str(address))
 
@@ -329,11 +349,12 @@ def _with_address(kind: RdataType, pattern: str, address: str, datacenter: str) 
     """A record that has the name of this address in place of `{}`."""
     name = _name_of(address, datacenter)
     record = _record(kind, pattern.format(name))
-    if not is_address(address):
+    own = _address(address)
+    if own is None:
         return record
     owner = dns.name.from_text(name).to_wire()
     assert owner is not None
-    return attrs.evolve(record, extra=owner + _address(address).data)
+    return attrs.evolve(record, extra=owner + own.data)
 
 
 def _record(kind: RdataType, text: str) -> Record:
@@ -346,9 +367,7 @@ def _record(kind: RdataType, text: str) -> Record:
 # --- bytes
 
 
-def _encode(
-    response: dns.message.Message, name: dns.name.Name, found: Iterable[Record], bytes_max: int
-) -> Steps[bytes | None]:
+def _encode(question: Question, found: Iterable[Record], bytes_max: int) -> bytes | None:
     """As many records as fit; None without any.
 
     TC says that there are more over TCP.  Only programs that read SRV records need them all.  For
@@ -356,24 +375,20 @@ def _encode(
     never asks over TCP.
 
     Addresses of targets that do not fit are left out: clients ask for them."""
-    whole = response.to_wire()
-    question = name.to_wire()
-    assert question is not None
-    end = _MESSAGE.size + len(question) + 4
+    whole, end = question.empty, question.end
     room = bytes_max - len(whole)
     answers: list[bytes] = []
     extras: dict[bytes, None] = {}
-    flags = response.flags
+    flags = int.from_bytes(whole[2:4]) | _AUTHORITATIVE
     for record in found:
         answer = _NAME_ASKED + record.data
         if len(answer) > room:
-            flags |= dns.flags.TC if record.kind == RdataType.SRV else 0
+            flags |= _TRUNCATED if record.kind == RdataType.SRV else 0
             break
         room -= len(answer)
         answers.append(answer)
         if record.extra:
             extras[record.extra] = None
-        yield
     if not answers:
         return None
     shown = []
@@ -382,19 +397,26 @@ def _encode(
         if room < 0:
             break
         shown.append(extra)
-    options = int(response.edns >= 0)
-    head = _MESSAGE.pack(response.id, flags, 1, len(answers), 0, options + len(shown))
+    options = int(len(whole) > end)
+    head = _MESSAGE.pack(0, flags, 1, len(answers), 0, options + len(shown))
     return b"".join([head, whole[_MESSAGE.size : end], *answers, whole[end:], *shown])
 
 
-def _refuse_malformed(data: bytes) -> bytes | None:
-    """FORMERR with the message's id; None if it has no whole header, or is an answer."""
-    if len(data) < _MESSAGE.size or data[2] & 0x80:
-        return None
-    response = dns.message.Message(id=int.from_bytes(data[:2], "big"))
-    response.flags = dns.flags.QR
-    response.set_rcode(dns.rcode.FORMERR)
-    return response.to_wire()
+def _encode_none(question: Question, code: int, zone: str) -> bytes:
+    """An answer without records, with the zone's SOA record, which says how long that holds."""
+    whole, end = question.empty, question.end
+    flags = int.from_bytes(whole[2:4]) | _AUTHORITATIVE | code
+    head = _MESSAGE.pack(0, flags, 1, 0, 1, int(len(whole) > end))
+    return b"".join([head, whole[_MESSAGE.size : end], _encode_zone(zone), whole[end:]])
+
+
+@lru_cache(1)
+def _encode_zone(text: str) -> bytes:
+    return (CONSUL.to_wire() or b"") + _record(RdataType.SOA, text).data
+
+
+def _with_code(answer: bytes, code: int) -> bytes:
+    return answer[:3] + bytes([answer[3] | code]) + answer[4:]
 
 
 def fail(data: bytes) -> bytes:

@@ -1,8 +1,8 @@
 """The catalog's DNS port (`catalogDnsPort`), over UDP and TCP.
 
-In: questions.  Out: the answers of `zkpy.consul.catalog.dns`, made by the runner that also makes
-HTTP's, so that questions leave the server's clients half of the event loop's time.  Those about
-another data centre come from there, and take no turn of the others.
+In: questions.  Out: the answers of `zkpy.consul.catalog.dns`, at once while this round of the event
+loop has time left, and otherwise in a turn of the step runner.  A question about another data
+centre is answered from there.
 
 Of a flood of datagrams, `WAITING_MAX` wait for their answers.  The others are dropped at once, and
 resolvers ask again.  Over TCP, questions of a connection are answered one at a time.
@@ -11,28 +11,23 @@ resolvers ask again.  Over TCP, questions of a connection are answered one at a 
 import asyncio
 import logging
 import socket
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
 from typing import Any, Final, cast
 
-import asyncio_dgram
-from asyncio_dgram.aio import DatagramServer
-
-from zkpy.base.steps import Steps
 from zkpy.consul.catalog.dns import fail, find_datacenter
+from zkpy.server.consul.catalog_watch import guarded
 from zkpy.server.consul.datacenters import Datacenters
 from zkpy.server.http.connections import Hub, Room
 from zkpy.server.http.step_runner import StepRunner
 
 log = logging.getLogger("zkpy.server")
 
-Respond = Callable[[bytes, bool], Steps[bytes | None]]
+Respond = Callable[[bytes, bool], bytes | None]
 """The answer to a message, which came over UDP or not; None if it gets none."""
 
 WAITING_MAX: Final = 1000
-AT_ONCE: Final = 32
-"""Answers that are made at the same time: each may have thousands of instances to look at."""
 CONNECTIONS_MAX: Final = 64
 PIPELINE_BYTES_MAX: Final = 64 * 1024
 """Questions that one connection may have waiting."""
@@ -45,23 +40,67 @@ class Resolver:
         self._respond = respond
         self._step_runner = step_runner
         self._datacenters = datacenters
-        self._turns = asyncio.Semaphore(AT_ONCE)
 
     async def answer(
         self, message: bytes, over_udp: bool, may_pass_on: bool = True
     ) -> bytes | None:
-        """The answer; None if there is to be none.  An exception concerns one question alone."""
+        """The answer; None if there is to be none."""
+        if may_pass_on and (far := self._find_far(message)):
+            found = await self._datacenters.ask_dns(far, message, over_udp)
+            return fail(message) if found is None else found
+        await self._step_runner.pace()
+        return self.answer_here(message, over_udp)
+
+    def can_answer_now(self, message: bytes) -> bool:
+        return self._step_runner.has_time() and not self._find_far(message)
+
+    def answer_here(self, message: bytes, over_udp: bool) -> bytes | None:
+        """An exception concerns one question alone."""
         try:
-            far = find_datacenter(message) if may_pass_on and self._datacenters.names else ""
-            if far in self._datacenters.names:
-                found = await self._datacenters.ask_dns(far, message, over_udp)
-                return fail(message) if found is None else found
-            async with self._turns:
-                await self._step_runner.turn()
-                return await self._step_runner.finish(self._respond(message, over_udp))
+            return self._respond(message, over_udp)
         except Exception:
             log.exception("cannot answer a DNS question")
             return None
+
+    def _find_far(self, message: bytes) -> str:
+        names = self._datacenters.names
+        return far if names and (far := find_datacenter(message)) in names else ""
+
+
+class Datagrams(asyncio.DatagramProtocol):
+    """Questions over UDP.  An answer that cannot be sent is lost, and the client asks again."""
+
+    def __init__(self, resolver: Resolver) -> None:
+        self._resolver = resolver
+        self._transport: asyncio.DatagramTransport | None = None
+        self._waiting: set[asyncio.Task[None]] = set()
+        self._is_choked = False
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast(asyncio.DatagramTransport, transport)
+
+    def pause_writing(self) -> None:
+        self._is_choked = True
+
+    def resume_writing(self) -> None:
+        self._is_choked = False
+
+    def datagram_received(self, data: bytes, addr: Any) -> None:
+        if self._resolver.can_answer_now(data):
+            self._send(self._resolver.answer_here(data, True), addr)
+        elif len(self._waiting) < WAITING_MAX:
+            task = asyncio.create_task(guarded(self._reply, data, addr))
+            self._waiting.add(task)
+            task.add_done_callback(self._waiting.discard)
+
+    async def _reply(self, message: bytes, sender: Any) -> None:
+        self._send(await self._resolver.answer(message, True), sender)
+
+    def _send(self, answer: bytes | None, sender: Any) -> None:
+        transport = self._transport
+        if answer and transport and not (transport.is_closing() or self._is_choked):
+            with suppress(OSError):
+                transport.sendto(answer, sender)
 
 
 class DnsServer:
@@ -71,11 +110,8 @@ class DnsServer:
         self._sockets = sockets
         self._hub = hub
         self._resolver = resolver
-        self._waiting = 0
         self._servers: list[asyncio.Server] = []
-        self._streams: list[DatagramServer] = []
-        self._tasks: set[asyncio.Task[None]] = set()
-        """The event loop itself holds tasks only weakly."""
+        self._streams: list[asyncio.BaseTransport] = []
 
     async def listen(self) -> None:
         """Take over the sockets."""
@@ -83,10 +119,9 @@ class DnsServer:
         make = partial(Connection, self._hub, room, self._resolver.answer)
         for each in self._sockets:
             if each.type == socket.SOCK_DGRAM:
-                stream = await asyncio_dgram.from_socket(each)
-                assert isinstance(stream, DatagramServer)  # which is not connected
+                protocol = partial(Datagrams, self._resolver)
+                stream, _ = await self._hub.loop.create_datagram_endpoint(protocol, sock=each)
                 self._streams.append(stream)
-                self._begin(self._read(stream))
             else:
                 self._servers.append(await self._hub.loop.create_server(make, sock=each))
 
@@ -96,31 +131,6 @@ class DnsServer:
             server.close()
         for stream in self._streams:
             stream.close()
-
-    def _begin(self, work: Coroutine[Any, Any, None]) -> None:
-        task = self._hub.loop.create_task(work)
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
-
-    async def _read(self, stream: DatagramServer) -> None:
-        with suppress(asyncio_dgram.TransportClosed):
-            while True:
-                with suppress(OSError):  # an error of an answer that was sent earlier
-                    message, sender = await stream.recv()
-                    if self._waiting < WAITING_MAX:
-                        self._waiting += 1
-                        self._begin(self._reply(stream, message, sender))
-
-    async def _reply(self, stream: DatagramServer, message: bytes, sender: Any) -> None:
-        """Without a route, the answer is lost, and the client asks again."""
-        answer = await self._resolver.answer(message, True)
-        self._waiting -= 1
-        if answer is None:
-            return
-        with suppress(OSError):
-            _ = stream.exception  # of an earlier answer: `send` would raise it in place of sending
-        with suppress(OSError, asyncio_dgram.TransportClosed):
-            await stream.send(answer, sender)
 
 
 class Connection(asyncio.Protocol):

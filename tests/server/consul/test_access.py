@@ -1,0 +1,116 @@
+"""Tokens, required logins, and what ZooKeeper's clients may do to the znodes of Consul's API."""
+
+import pytest
+
+from tests.server.consul.test_catalog import ANN, CLOSE, serving
+from tests.server.fakes import until
+from zkpy.base.errors import ConfigError, ZkError
+from zkpy.config.given import SASL_PROVIDER
+from zkpy.config.tokens import parse_tokens
+from zkpy.replica.zookeeper.identities import digest_id
+from zkpy.server.consul.check_runner import LOCK
+from zkpy.server.consul.short_connections import Login, send_requests
+from zkpy.wire.codes import ErrorCode, OpCode
+from zkpy.wire.operations import MultiRequest
+from zkpy.wire.records import ACL, OPEN_ACL, CreateRequest, DeleteRequest
+
+LOOPS = ["uvloop"]
+UUID = "00000000-1111-4222-8333-444444444444"
+ANNS = (("digest", digest_id(b"ann:secret")),)
+BOBS = (("digest", digest_id(b"bob:secret")),)
+REGISTER = "agent/service/register"
+
+
+async def send(port, who, opcode, body):
+    """Send one request of ZooKeeper's protocol, and return its error."""
+    try:
+        await send_requests(port.driver, Login(who, timeout_ms=10_000), [(opcode, body), CLOSE])
+    except ZkError as why:
+        return why.code
+    return ErrorCode.OK
+
+
+async def keep_keys_for_ann(port):
+    await until(lambda: port.has(LOCK))
+    rules = CreateRequest("/zkpy/kv", b"", [ACL(31, *ANNS[0])], 0)
+    assert await send(port, ANNS, OpCode.CREATE, rules) == ErrorCode.OK
+
+
+async def test_a_token_of_consuls_is_anonymous_unless_it_is_tied_to_a_user(tmp_path):
+    (tmp_path / "tokens").write_text(f"\ufeff# shop\r\n\r\n{UUID}\tann:secret\r\n")
+    tied, other = {"X_Consul_Token": UUID}, {"Authorization": f"Bearer {UUID[::-1]}"}
+    async with serving(tmp_path, f"catalogTokenFile={tmp_path}/tokens") as port:
+        assert (await port.put("kv/a", 1, **other))[0] == 200
+        assert (await port.put(REGISTER, {"Name": "web"}, **other))[0] == 200
+        assert (await port.put("agent/service/deregister/web"))[0] == 200
+        await keep_keys_for_ann(port)
+        status, text = await port.put("kv/a", 2, **other)
+        assert (status, text.startswith("Permission denied")) == (403, True)
+        assert (await port.put("kv/a", 2, **tied))[0] == 200
+
+
+@pytest.mark.parametrize("line", ["lonely", "token secret", "token :secret", "a b:c\na d:e"])
+def test_a_wrong_line_of_the_token_file_is_named_and_not_shown(line):
+    with pytest.raises(ConfigError, match=r"^tokens:[23]: ") as error:
+        parse_tokens(f"# first\n{line}", "tokens")
+    assert "secret" not in str(error.value)
+
+
+@pytest.mark.parametrize("scheme", ["digest", "sasl"])
+async def test_a_required_login_holds_and_a_valid_user_gets_in(tmp_path, scheme):
+    jaas = tmp_path / "jaas.conf"
+    module = "org.apache.zookeeper.server.auth.DigestLoginModule"
+    jaas.write_text(f'Server {{ {module} required user_ann="secret"; }};')
+    options = ["enforce.auth.enabled=true", f"enforce.auth.schemes={scheme}"]
+    refused = [{}, {"X_Consul_Token": UUID}]
+    if scheme == "sasl":
+        options += [f"authProvider.1={SASL_PROVIDER}", f"java.security.auth.login.config={jaas}"]
+        refused += [{"X_Consul_Token": "ann:wrong"}, {"X_Consul_Token": "bob:"}]
+    async with serving(tmp_path, *options) as port:
+        for headers, status in [*((each, 403) for each in refused), (ANN, 200)]:
+            assert (await port.put("kv/a", 1, **headers))[0] == status
+            assert (await port.put(REGISTER, {"Name": "web"}, **headers))[0] == status
+            for path in ("kv/a", "catalog/services", "status/leader", "session/list"):
+                assert (await port.get(path, **headers))[0] == status
+        assert (await port.get("kv/a?dc=elsewhere"))[0] == 403
+
+
+@pytest.mark.parametrize("name", ["pay", "shop/pay day"])
+async def test_zookeepers_clients_cannot_undo_what_the_port_protects(tmp_path, name):
+    async with serving(tmp_path, "catalogPath=/discovery/all") as port:
+        await keep_keys_for_ann(port)
+        check = {"CheckID": "beat", "TTL": "1h", "Status": "passing"}
+        body = {"Name": name, "ID": "a/1", "Check": check}
+        assert (await port.put(REGISTER, body, **ANN))[0] == 200
+        tree = port.replica.state.tree
+        lease, record = sorted(
+            (each for each in tree.walk("/zkpy") if "a%2F1" in each), reverse=True
+        )
+        for path in ("/zkpy/kv", LOCK, lease, record, f"/discovery/all/{name}/a%2F1"):
+            delete = DeleteRequest(path, -1)
+            multi = MultiRequest([(OpCode.DELETE, delete)])
+            assert await send(port, (), OpCode.DELETE, delete) == ErrorCode.NO_AUTH, path
+            assert await send(port, BOBS, OpCode.MULTI, multi) == ErrorCode.NO_AUTH, path
+        assert await send(port, ANNS, OpCode.DELETE, DeleteRequest(lease, -1)) == ErrorCode.OK
+        heartbeat = CreateRequest(lease, b"", [*OPEN_ACL], 0)
+        assert await send(port, BOBS, OpCode.CREATE, heartbeat) == ErrorCode.NO_AUTH
+        assert await send(port, ANNS, OpCode.DELETE, DeleteRequest("/zkpy/kv", -1)) == ErrorCode.OK
+
+
+async def test_other_znodes_are_deleted_by_the_acl_of_their_parent(tmp_path):
+    async with serving(tmp_path) as port:
+        await port.register(ID="a")
+        for path in ("/a", "/services/web/b"):
+            create = CreateRequest(path, b"", [ACL(31, *ANNS[0])], 0)
+            assert await send(port, ANNS, OpCode.CREATE, create) == ErrorCode.OK
+            assert await send(port, (), OpCode.DELETE, DeleteRequest(path, -1)) == ErrorCode.OK
+
+
+async def test_a_stranger_takes_no_service_away_by_its_node(tmp_path):
+    async with serving(tmp_path) as port:
+        assert (await port.put(REGISTER, {"Name": "web", "ID": "a"}, **ANN))[0] == 200
+        node = {"Node": "127.0.0.1", "Address": "127.0.0.1"}
+        assert (await port.put("agent/maintenance?enable=true"))[0] == 403
+        assert (await port.put("catalog/deregister", node))[0] == 403
+        await port.put("catalog/register", {**node, "Check": {"Name": "x", "Status": "critical"}})
+        assert await port.ids("?passing") == ["a"] and port.has("/services/web/a")
