@@ -129,6 +129,7 @@ def test_consuls_trees_and_sessions_are_limited_too(keys):
     assert not consul(keys, Verb.LOCK, b"0").errors
     assert is_too_much(consul(keys, Verb.GET_TREE, *[b""] * 20))
     assert is_too_much(consul(keys, Verb.DELETE_TREE, *[b""] * 20))
+    assert is_too_much(consul(keys, Verb.DESTROY_SESSION, b"", b""))
     assert not consul(keys, Verb.DESTROY_SESSION, b"").errors
 
 

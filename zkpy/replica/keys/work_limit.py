@@ -47,6 +47,7 @@ ENCODED: Final = 4
 times when it is encoded."""
 FEW_OPERATIONS: Final = 16
 """The size of a single value matters only beyond this many operations."""
+_NO_KEYS: Final = Keyspace()
 
 
 def check_work(request: object, keys: Keyspace, limit: int) -> None:
@@ -67,7 +68,14 @@ def check_work(request: object, keys: Keyspace, limit: int) -> None:
         estimate.add_delete(request)
     elif type(request) is ConsulRequest:
         for operation in request.operations:
-            estimate.add_consul(operation)
+            estimate.add_consul(operation, len(request.operations) == 1)
+
+
+def check_length(request: object, limit: int) -> None:
+    """Raise a Refusal if a transaction is too much work even without any keys.  This comes before
+    the rights of its operations are checked, which would take a second for the longest ones."""
+    if type(request) is TxnRequest:
+        _Estimate(_NO_KEYS, limit).add_txn(request)
 
 
 def _check_room(keys: Keyspace, lease: int, key: bytes, keys_max: int) -> None:
@@ -176,7 +184,7 @@ class _Estimate:
             before = self._keys.table.get(request.key) or b""
             self._add((ENCODED if request.prev_kv else 1) * len(before) // BYTES_A_UNIT)
 
-    def add_consul(self, operation: Operation) -> None:
+    def add_consul(self, operation: Operation, is_alone: bool) -> None:
         verb = operation.verb
         if verb in (Verb.GET_TREE, Verb.DELETE_TREE):
             start, end = consul_rules.watched(operation.key, True)
@@ -188,3 +196,8 @@ class _Estimate:
             lease = consul_rules.lease_of(operation.session)
             key = consul_rules.stored_key(operation.key)
             _check_room(self._keys, lease, key, self._limit // RELEASED)
+        elif verb == Verb.LIST_SESSIONS:
+            self._add(CONSUL_LISTED * len(self._keys.leases))
+        elif verb == Verb.DESTROY_SESSION and not is_alone:  # one session can always be ended
+            held = self._keys.leases.get(consul_rules.lease_of(operation.session))
+            self._add(0 if held is None else RELEASED * held.rows.count)

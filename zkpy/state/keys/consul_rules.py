@@ -75,10 +75,14 @@ def end_session(keys: Keyspace, lease: int, time_ms: int) -> ConsulResponse:
 
 
 def read(keys: Keyspace, request: ConsulRequest) -> ConsulResponse:
-    """Answer reads alone.  The index is that of the last change of what they read."""
-    work = _Work(keys, 0)
-    work.do(request.operations)
-    return work.response(max([0, *[_last_change(keys, op) for op in request.operations]]))
+    """Answer a request without writes.
+
+    The index of a single read is that of the last change of what it reads, for blocking queries.
+    Finding that may take a look at the whole history, so several reads get the present index."""
+    work, operations = _Work(keys, 0), request.operations
+    work.do(operations)
+    is_single = len(operations) == 1
+    return work.response(_last_change(keys, operations[0]) if is_single else keys.revision)
 
 
 def _release(keys: Keyspace, key: bytes, time_ms: int, delay_ms: int, deletes: bool) -> None:
