@@ -31,7 +31,7 @@ from zkpy.wire.etcd import (
 LISTED: Final = 1
 EXAMINED: Final = 2
 """The work for a key that is compared, or listed without its value."""
-SORTED: Final = 4
+SORTED: Final = 8
 """The work for a key that is sorted or filtered."""
 DELETED: Final = 4
 CONSUL_LISTED: Final = 10
