@@ -82,6 +82,11 @@ def test_each_operation_of_a_long_transaction_needs_permission(scene, anna, last
     assert scene.start("Txn", request, token="").status == EMPTY
 
 
+def test_too_long_a_transaction_is_refused_before_its_rights_are_checked(scene, anna):
+    request = nested([put(b"r")] * 25_000)
+    assert "maxRequestWork" in scene.start("Txn", request, token=anna).status[1]
+
+
 def test_keys_need_permission(scene, anna):
     def ask(name, request):
         answer = scene.ask(name, request, token=anna)
