@@ -29,6 +29,7 @@ IMPORTS = """
 .base: .wire.codes
 .base.crc: zlib_ng
 .config: .base .wire.codes
+.config.etcd_flags: .base .config yaml
 .state: .base .wire
 .zab: .base .wire.errors .wire.peer
 .storage: .base
@@ -45,6 +46,7 @@ IMPORTS = """
 .server: LAYERS .offline asyncio_dgram h11 httptools uvloop
 .consul.catalog.dns: .base .consul dns
 .consul.filters: .consul re2
+.server.etcd.websocket: LAYERS .server websockets
 .server.kerberos: .base .config .replica gssapi
 .server.certificates.stores: LAYERS .server cryptography
 .server.certificates.facts: cryptography

@@ -13,7 +13,10 @@ import yaml
 
 from tests import debian
 from tests.pages import ROOT, example
+from zkpy.cli.serve import load_config
 from zkpy.config import parse, read_properties
+from zkpy.config.etcd_flags import read_flags
+from zkpy.config.etcd_settings import load_flags
 from zkpy.testing.realserver import HOST, free_ports
 
 CERTIFICATES = Path("/etc/ssl/certs/ca-certificates.crt")
@@ -93,6 +96,8 @@ def test_the_steps_of_the_containerfile_make_a_server(tmp_path):
     finally:
         server.terminate()
         server.wait(30)
+    assert (system.root / "data/identity").exists()
+    system.run("etcd --version")
     # The commands for a service need the same system.  It lacks /proc, and so /dev/stdin.
     system.environment["PATH"] = PATH
     settle = {
@@ -105,23 +110,35 @@ def test_the_steps_of_the_containerfile_make_a_server(tmp_path):
     assert (system.root / "var/lib/zkpy/myid").read_text() == "1\n"
 
 
-def test_a_member_of_each_platform_knows_its_number(tmp_path):
-    compose = read_compose()["services"]["zk3"]["command"][2].replace("$$", "$")
+def test_the_variables_for_compose_make_an_ensemble(tmp_path, monkeypatch):
+    variables = read_compose()["services"]["zk3"]["environment"]
+    monkeypatch.setattr(os, "environ", {name: str(value) for name, value in variables.items()})
+    config = load_config(None, None, str(tmp_path), ("clientPortAddress=0.0.0.0",))
+    assert (config.server_id, config.membership.voters, config.warnings) == (3, [1, 2, 3], ())
+
+
+def test_a_pod_knows_its_number(tmp_path):
     pod = read_kubernetes()["StatefulSet"]["spec"]["template"]["spec"]
-    for name, script in {"zk3": compose, "zk-2": pod["containers"][0]["command"][2]}.items():
-        write, _, serve = script.replace("/data", str(tmp_path)).partition(" && exec ")
-        subprocess.run(["bash", "-ec", write], env={"HOSTNAME": name}, check=True)
-        assert (tmp_path / "myid").read_text() == "3\n"
-        assert serve == "zkpy serve /etc/zkpy/zoo.cfg"
+    script = pod["containers"][0]["command"][2]
+    write, _, serve = script.replace("/data", str(tmp_path)).partition(" && exec ")
+    subprocess.run(["bash", "-ec", write], env={"HOSTNAME": "zk-2"}, check=True)
+    assert (tmp_path / "myid").read_text() == "3\n"
+    assert serve == "zkpy serve /etc/zkpy/zoo.cfg"
 
 
-def test_settings_of_each_platform_are_accepted():
-    settings = read_kubernetes()["ConfigMap"]["data"]["zoo.cfg"]
-    for text in (read_compose()["configs"]["zoo.cfg"]["content"], settings):
-        config = parse(read_properties(text, "zoo.cfg"), "zoo.cfg", 3)
-        assert config.data_dir == "/data"
-        # Probes need this address: the page says how to restrict access.
-        assert [each for each in config.warnings if "admin.serverAddress" not in each] == []
+def test_the_settings_for_kubernetes_are_accepted():
+    text = read_kubernetes()["ConfigMap"]["data"]["zoo.cfg"]
+    config = parse(read_properties(text, "zoo.cfg"), "zoo.cfg", 3)
+    assert config.data_dir == "/data"
+    # Probes need this address: the page says how to restrict access.
+    assert [each for each in config.warnings if "admin.serverAddress" not in each] == []
+
+
+def test_the_flags_of_the_static_pod_are_accepted():
+    pod = yaml.safe_load(example("docs/guides/programs/kubernetes.md", "kind: Pod"))
+    config = load_flags(read_flags(pod["spec"]["containers"][0]["command"][1:], {}))
+    assert (config.server_id, config.membership.voters) == (1, [1, 2, 3])
+    assert config.warnings == ("these have no effect on zkpy: --feature-gates, --snapshot-count",)
 
 
 def test_kubernetes_knows_the_fields():

@@ -21,7 +21,7 @@ from tests import debian
 from tests.pages import PAGES, ROOT, example, examples
 from tests.waiting import until
 from zkpy.cli.main import COMMANDS, zkpy
-from zkpy.config import parse, read_properties
+from zkpy.config import etcd_flags, parse, read_properties
 from zkpy.testing.realserver import HOST, RealServer, free_ports, opens_session
 
 RUN_ELSEWHERE = {
@@ -107,6 +107,7 @@ def test_options_that_pages_name_exist(name):
     """In examples, and within sentences."""
     command = zkpy.get_command(click.Context(zkpy), name)
     there = {option for each in command.params for option in (*each.opts, *each.secondary_opts)}
+    there |= {f"--{flag}" for flag in etcd_flags.KNOWN if name == "etcd"}
     called = re.compile(rf"\bzkpy {name}\b([^`\n]*(?:\\\n[^`\n]*)*)")
     for page, text in TEXTS.items():
         for words in called.findall(text):

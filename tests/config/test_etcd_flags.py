@@ -45,6 +45,15 @@ def test_each_flag_with_a_key_names_a_known_one():
     assert set(etcd_flags.SWITCHES) <= etcd_flags.KNOWN
 
 
+def test_limits_take_etcds_values():
+    config = load(
+        "--quota-backend-bytes=8589934592 --auto-compaction-mode=revision --auth-token-ttl=60 "
+        "--auto-compaction-retention=1000 --election-timeout=5000 --log-level=warn"
+    )
+    assert (config.limits.failover_ms, config.limits.etcd_token_s) == (5000, 60)
+    assert config.given.value("maxDataBytes") == 8 << 30 and not config.warnings
+
+
 def test_one_warning_names_all_that_has_no_effect():
     flags = "--snapshot-count 10000 --experimental-initial-corrupt-check --auto-tls=false"
     links = {"ETCD_PORT": "tcp://10.0.0.1:2379", "ETCD_SERVICE_HOST": "10.0.0.1"}

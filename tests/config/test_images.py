@@ -106,3 +106,12 @@ def test_an_id_that_contradicts_myid_is_refused(load, tmp_path):
     (tmp_path / "myid").write_text("1\n")
     with pytest.raises(ConfigError, match="ZOO_MY_ID: serverId=2: the file myid .* says 1"):
         load(ZOO_DATA_DIR=str(tmp_path), ZOO_MY_ID="2", ZOO_SERVERS=LINES)
+
+
+def test_confluents_secure_port_is_the_only_one(load):
+    config = load(
+        ZOOKEEPER_SECURE_CLIENT_PORT="2182",
+        ZOOKEEPER_SSL_KEYSTORE_LOCATION="keys.jks",
+        ZOOKEEPER_SSL_CLIENT_AUTH="none",
+    )
+    assert (config.client, config.secure.port) == (None, 2182)

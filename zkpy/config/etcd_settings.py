@@ -12,7 +12,6 @@ from typing import Final
 
 import attrs
 
-from zkpy.base.config_keys import KEYS
 from zkpy.base.errors import ConfigError
 from zkpy.base.hosts import ANY_IPV4, join_address
 from zkpy.config.config import Config
@@ -100,7 +99,7 @@ class _Translation:
         yield from self._serve_clients()
         yield from self._join_members(member)
         for name, key in KEYS_OF_FLAGS.items():
-            if name in self._left and key in KEYS:
+            if name in self._left:
                 yield self._left.pop(name).to_setting(key)
 
     def find_unused(self) -> list[str]:

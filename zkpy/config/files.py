@@ -2,7 +2,7 @@
 
 import os
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Final
 
 from zkpy.base.errors import ConfigError
@@ -55,7 +55,7 @@ def standalone(data_dir: str, port: int = CLIENT_PORT, options: Iterable[Setting
         Setting("4lw.commands.whitelist", CHEAP_WORDS, "default"),
     ]
     given = {option.key: option for option in options}
-    if port == CLIENT_PORT and _name_client_ports(given.values()):
+    if port == CLIENT_PORT and _replace_client_port(given):
         settings = [each for each in settings if not each.key.startswith("clientPort")]
     merged = {setting.key: setting for setting in settings} | given
     return from_settings(merged.values(), "the command line")
@@ -77,10 +77,13 @@ def has_data(data_dir: str) -> bool:
     return os.path.exists(os.path.join(data_dir, "identity"))
 
 
-def _name_client_ports(settings: Iterable[Setting]) -> bool:
-    """Whether there are lines `server.N`, and each ends with the address for clients."""
-    lines = [setting.value for setting in settings if _SERVER.fullmatch(setting.key)]
-    return bool(lines) and all(";" in line for line in lines)
+def _replace_client_port(options: Mapping[str, Setting]) -> bool:
+    """Whether the options say where clients connect: at the end of each line `server.N`, or as
+    Confluent's image does, which has no plain port unless a variable names one."""
+    lines = [setting.value for key, setting in options.items() if _SERVER.fullmatch(key)]
+    secure = options.get("secureClientPort")
+    is_confluents = secure is not None and secure.where.startswith("ZOOKEEPER_")
+    return is_confluents or (bool(lines) and all(";" in line for line in lines))
 
 
 def _has_members(settings: Iterable[Setting]) -> bool:

@@ -81,9 +81,9 @@ class Member:
             "--watch-progress-notify-interval=5s",
         ]
 
-    def start(self, *more, program=ZKPY):
+    def spawn(self, command):
         with self.log.open("ab") as log:
-            self.process = subprocess.Popen([*program, *self.flags, *more], stdout=log, stderr=log)
+            self.process = subprocess.Popen(command, stdout=log, stderr=log)
 
     def wait(self):
         until(lambda: self.process.poll() is not None or self.probe("/readyz")[0] == 200)
@@ -120,15 +120,17 @@ class Cluster:
         names = ("north", "east", "west")[:count]
         self.members = [Member(self, name, ports[n::count]) for n, name in enumerate(names)]
 
-    def start(self, *more, program=ZKPY):
+    def start(self, *more):
         for each in self.members:
-            each.start(*more, program=program)
+            each.spawn([*ZKPY, *each.flags, *more])
         for each in self.members:
             each.wait()
 
     def find_leader(self):
-        states = [(each, each.call("maintenance/status")) for each in self.members]
-        return next(each for each, now in states if now["leader"] == now["header"]["member_id"])
+        def leads(member):
+            return "etcd_server_is_leader 1" in member.probe("/metrics")[1]
+
+        return until(lambda: next(filter(leads, self.members), None))
 
     def stop(self):
         for each in self.members:

@@ -156,3 +156,23 @@ def test_three_members_are_one_cluster_and_the_last_stays_alive(tmp_path):
         assert status == 503 and "[-]linearizable_read failed" in text
         for path in ("/livez", "/health?serializable=true", "/readyz?exclude=linearizable_read"):
             assert first.probe(path)[0] == 200
+
+
+@pytest.mark.slow
+def test_one_member_grows_to_three_when_all_have_the_same_list(tmp_path):
+    """kubeadm gives each member a list that ends with itself."""
+    with Cluster(tmp_path, 3) as cluster:
+        first, *others = cluster.members
+        first.spawn([*ZKPY, *first.flags, f"--initial-cluster=north={first.peer_url}"])
+        for each in others:
+            each.spawn([*ZKPY, *each.flags, "--initial-cluster-state=existing"])
+        first.wait()
+        first.call("kv/put", key=A, value=B)
+        for each in others:
+            until(lambda each=each: each.probe("/livez")[0] == 200)
+            assert each.probe("/readyz")[0] == 503
+        first.stop()
+        first.spawn([*ZKPY, *first.flags])
+        for each in others:
+            each.wait()
+            assert each.call("kv/range", key=A)["kvs"][0]["value"] == B
