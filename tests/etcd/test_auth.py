@@ -1,12 +1,16 @@
 """zkpy/etcd/users.py, auth.py, permissions.py: users, roles, tokens."""
 
 import random
+from base64 import b64encode
 
+import bcrypt
 import pytest
 
+from tests.etcd.scene import BY_NAME, Caller
 from tests.etcd.test_long_txns import nested, put
 from zkpy.etcd import auth, users
 from zkpy.etcd.leases import LISTED_AT_ONCE
+from zkpy.etcd.permissions import LOGIN_REQUIRED, WOULD_LOCK_OUT
 from zkpy.etcd.users import Ranges
 from zkpy.state.keys.keyspaces import ETCD, ETCD_AUTH
 from zkpy.state.keys.row import pack
@@ -36,6 +40,7 @@ from zkpy.wire.etcd_admin import (
     AuthUserDeleteRequest,
     AuthUserGetRequest,
     AuthUserGrantRoleRequest,
+    AuthUserRevokeRoleRequest,
     CampaignRequest,
     LeaderRequest,
     LockRequest,
@@ -43,6 +48,7 @@ from zkpy.wire.etcd_admin import (
     ProclaimRequest,
     ResignRequest,
     UnlockRequest,
+    UserAddOptions,
 )
 
 DENIED = (7, "etcdserver: permission denied")
@@ -281,3 +287,106 @@ def test_many_keys_are_covered_as_each_one_is(seed):
         keys, rows = rng.sample(names, rng.randrange(5)), SortedRows()
         rows.extend([pack(key, 1, 1, 1, b"", 1) for key in sorted(keys)])
         assert ranges.cover_keys(rows) == all(ranges.cover(key, b"") for key in keys)
+
+
+def in_one_batch(scene, *calls):
+    """The statuses of calls that each begin before the ones in front of them are applied."""
+    scene.solo.disk_works = False
+    begun = [scene.start(*call) for call in calls]
+    scene.solo.save()
+    scene.solo.disk_works = True
+    scene.run()
+    return [call.status for call in begun]
+
+
+def test_a_write_behind_a_revocation_in_the_log_is_refused(scene, anna):
+    revoke = "UserRevokeRole", AuthUserRevokeRoleRequest(name="anna", role="anna")
+    assert in_one_batch(scene, revoke, ("Put", PutRequest(key=b"w"), anna)) == [(0, ""), DENIED]
+    assert not scene.api.keys.count()
+
+
+def test_a_write_behind_another_change_of_rights_is_stored_once(scene, anna):
+    change = "RoleAdd", AuthRoleAddRequest(name="other")
+    assert in_one_batch(scene, change, ("Put", PutRequest(key=b"w"), anna)) == [(0, "")] * 2
+    assert scene.api.keys.revision(ETCD) == 2
+
+
+def test_a_lease_is_not_revoked_behind_a_foreign_key_in_the_log(scene, anna):
+    scene.ask("LeaseGrant", LeaseGrantRequest(ID=5, TTL=100))
+    attach = "Put", PutRequest(key=b"secret", lease=5)
+    revoke = "LeaseRevoke", LeaseRevokeRequest(ID=5), anna
+    assert in_one_batch(scene, attach, revoke) == [(0, ""), DENIED]
+
+
+@pytest.mark.parametrize("token", ["", "x.1.2.3", None])
+def test_a_refused_candidate_leaves_no_lease(scene, anna, token):
+    token = anna if token is None else token
+    assert scene.ask("Lock", LockRequest(name=b"r"), token=token)[0] in (2, 16)
+    assert scene.ask("Campaign", CampaignRequest(name=b"r"), token=token)[0] in (2, 16)
+    assert not scene.api.keys.leases()
+
+
+def test_a_watch_ends_with_its_right(scene, anna):
+    stream = scene.start("Watch", token=anna)
+    stream.request(WatchRequest(create_request=WatchCreateRequest(key=b"r")))
+    scene.ask("RoleAdd", AuthRoleAddRequest(name="other"))
+    scene.ask("Put", PutRequest(key=b"r"))
+    scene.ask("UserRevokeRole", AuthUserRevokeRoleRequest(name="anna", role="anna"))
+    scene.ask("Put", PutRequest(key=b"r"))
+    told, ended = stream.news()
+    assert told.events and not ended.events
+    assert ended.canceled and ended.cancel_reason.endswith(DENIED[1])
+
+
+def test_requests_behind_a_refused_watch_keep_their_order(scene, anna):
+    stream = scene.start("Watch", token=anna)
+    for key in (b"w", b"r", b"w", b"b"):
+        stream.running.receive(WatchRequest(create_request=WatchCreateRequest(key=key)))
+    assert [each.watch_id for each in stream.news()] == [-1, 0, -1, 1]
+
+
+def test_the_list_of_members_needs_a_user(scene, anna):
+    assert scene.ask("MemberList", token="") == EMPTY
+    assert scene.ask("MemberList", token=anna).header
+
+
+def test_a_password_may_come_as_a_hash(scene, anna):
+    hashed = b64encode(bcrypt.hashpw(b"new", bcrypt.gensalt(4))).decode()
+    scene.ask("UserAdd", AuthUserAddRequest(name="ben", hashedPassword=hashed))
+    change = AuthUserChangePasswordRequest(name="anna", hashedPassword=hashed)
+    assert scene.ask("UserChangePassword", change).header
+    for name in ("anna", "ben"):
+        assert login(scene, name, "") == login(scene, name, "pw") == auth.FAILED
+        assert isinstance(login(scene, name, "new"), str)
+    for wrong in ("!", b64encode(b"$2a$31$" + b"a" * 53).decode()):
+        change = AuthUserChangePasswordRequest(name="anna", hashedPassword=wrong)
+        assert scene.ask("UserChangePassword", change) == auth.NO_BCRYPT
+
+
+def test_no_password_is_right_after_a_change_to_the_empty_one(scene, anna):
+    scene.ask("UserAdd", AuthUserAddRequest(name="ben", options=UserAddOptions(no_password=True)))
+    for name in ("anna", "ben"):
+        scene.ask("UserChangePassword", AuthUserChangePasswordRequest(name=name))
+        assert login(scene, name, "") == login(scene, name, "pw") == auth.FAILED
+        scene.ask("UserChangePassword", AuthUserChangePasswordRequest(name=name, password="new"))
+    assert isinstance(login(scene, "anna", "new"), str)
+    assert login(scene, "ben", "new") == auth.FAILED
+
+
+def test_a_required_login_closes_the_port_while_users_are_off(scene):
+    scene.api.requires_login = True
+    for name, request in (("Put", PutRequest(key=b"a")), ("UserAdd", AuthUserAddRequest(name="a"))):
+        assert scene.ask(name, request) == LOGIN_REQUIRED
+    stream = scene.start("Watch")
+    (refused,) = stream.request(WatchRequest(create_request=WatchCreateRequest(key=b"a")))
+    assert refused.canceled and scene.ask("Check").status
+    certified = Caller(scene, BY_NAME["Put"])
+    certified.subject = "kube-apiserver"
+    scene.api.start(certified, certified.method.handler, PutRequest(key=b"a"))
+    assert certified.news()[0].header.revision == 2
+
+
+def test_a_required_login_is_met_by_users_who_then_stay_on(scene, anna):
+    scene.api.requires_login = True
+    assert scene.ask("Put", PutRequest(key=b"w"), token=login(scene, "anna")).header
+    assert scene.ask("AuthDisable") == WOULD_LOCK_OUT

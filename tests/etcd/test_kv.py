@@ -113,3 +113,7 @@ def test_status(scene):
     status = scene.ask("Status")
     assert status.leader == status.header.member_id and status.dbSizeInUse == status.dbSize
     assert status.version.startswith("3.6.") and status.errors == ()
+
+
+def test_the_hash_of_no_keys_is_not_0(scene):
+    assert scene.ask("Hash").hash == scene.ask("HashKV").hash != 0

@@ -1,5 +1,7 @@
 """zkpy/etcd/watches.py: watches on one stream."""
 
+from itertools import pairwise
+
 import pytest
 
 from tests.etcd.scene import Scene
@@ -314,3 +316,34 @@ def test_the_size_of_an_event_is_known_without_packing_it(scene, with_previous):
     for change in scene.api.keys.keyspace(ETCD).history:
         packed = b"".join(scene.api.pack_changes(1, [change], with_previous))
         assert size_of_event(change, with_previous) == len(packed) - len(header)
+
+
+def test_no_previous_value_comes_from_below_the_compaction(scene, stream):
+    for value in (b"1", b"2", b"3"):
+        put(scene, b"a", value)
+    scene.ask("Compact", CompactionRequest(revision=3))
+    told = events(stream.request(create(key=b"a", start_revision=3, prev_kv=True)))
+    assert [(each[3], each[5]) for each in told] == [(b"2", b""), (b"3", b"2")]
+
+
+def test_fragments_of_a_long_revision_stay_together(scene, stream):
+    """Go's client drops the message of another watch that comes between fragments."""
+    for number in range(2 * CHANGES_AT_ONCE):
+        scene.api.keys.write(PutRequest(key=b"%d" % number), scene.solo.now)
+    scene.run()
+    scene.api.fragment_bytes = 1000
+    for key, end in ((b"1", b"2"), (b"\0", b"\0")):
+        stream.request(create(key=key, range_end=end, fragment=True))
+    scene.ask("DeleteRange", DeleteRangeRequest(key=b"\0", range_end=b"\0"))
+    told = [(each.watch_id, each.fragment) for each in stream.news()]
+    for (watch, is_fragment), (following, _) in pairwise(told):
+        assert (watch == following) == is_fragment
+    assert len(told) > 10 and not told[-1][1]
+
+
+def test_progress_is_not_behind_the_events_before_it(scene, stream):
+    stream.request(create(key=b"a"))
+    scene.api.keys.write(PutRequest(key=b"a"), scene.solo.now)
+    scene.solo.run()  # the pass is over, but the API has not heard of it
+    event, progress = stream.request(PROGRESS)
+    assert event.events and progress.header.revision == 2

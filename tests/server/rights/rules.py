@@ -139,6 +139,8 @@ CONSUL = {
         "",
         b"\0\1\1\0\0\1\0\0\0\0\0\0\5vault\7service\6consul\0\0\x10\0\1",
     ),
+    "port.send_backup": (May.ROOT, "", None),
+    "port.refuse_restore": (May.ANYONE, "", b""),
     "port.greet": (May.ANYONE, "", None),
 }
 """The name of a route -> its rule, the rest of the path, and the body."""

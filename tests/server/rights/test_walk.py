@@ -133,7 +133,8 @@ class Owner:
     def znodes(self, paths=(PATH, "/services", "/zkpy/kv", "/zkpy/catalog")):
         for path in paths:
             yield path
-            yield from self.znodes([f"{path}/{each}" for each in self.zk.get_children(path)])
+            names = set(self.zk.get_children(path)) - {":keeper"}  # it moves between members
+            yield from self.znodes([f"{path}/{name}" for name in sorted(names)])
 
     def trust(self, is_trusted):
         """Give the revoked user all rights, or take them."""
@@ -151,8 +152,12 @@ class Owner:
         return {
             "etcd": (revisions, self.etcd("lease/leases")["leases"]),
             "consul": (self.consul("GET", "kv/?recurse"), self.consul("GET", "session/list")),
-            **{path: self.zk.get(path) for path in [*self.znodes(), "/zookeeper/config"]},
+            **{path: self.show(path) for path in [*self.znodes(), "/zookeeper/config"]},
         }
+
+    def show(self, path):
+        data, stat = self.zk.get(path)
+        return data, stat.mzxid, stat.aversion
 
 
 class Intruder:
@@ -195,6 +200,11 @@ class Intruder:
             yield name, May.ANYONE, partial(read_http, wait)
         for port in (self.admin_port, self.member.etcd_port):
             yield "/metrics", May.ANYONE, partial(read_http, send(port, "GET", "/metrics"))
+
+    def ask_backup(self):
+        login = {"Authorization": f"digest {self.login}"} if self.login else {}
+        wait = send(self.admin_port, "GET", "/commands/snapshot?streaming=true", **login)
+        yield "snapshot", May.ROOT, partial(read_http, wait)
 
     def ask_console(self):
         for name, may in rules.CONSOLE.items():
@@ -257,14 +267,15 @@ def read_call(method, call):
 
 
 def read_etcd(wait):
-    _, body = wait()
-    return any(text.encode() in body for text in REFUSALS), body
+    """As in etcd, the stream of watches goes on after it has refused one."""
+    status, body = wait()
+    has_status = status != 200 or b"cancel_reason" in body
+    return has_status and any(text.encode() in body for text in REFUSALS), body
 
 
 def read_http(wait):
-    """Consul's port may also say that there is no such thing, if the client may not see it."""
     status, body = wait()
-    return status in (401, 403, 404), b"%d %b" % (status, body)
+    return status in (401, 403), b"%d %b" % (status, body)
 
 
 @pytest.fixture(scope="module")
@@ -315,7 +326,7 @@ def test_no_client_gets_more_than_its_rights(scene, condition):
         first = STRANGER if condition == "empty" else REVOKED
         held = walk(first, Intruder.ask_console)
         for name in names:
-            held += walk(name, Intruder.ask_etcd, Intruder.ask_consul)
+            held += walk(name, Intruder.ask_etcd, Intruder.ask_consul, Intruder.ask_backup)
             held += walk(name, Intruder.ask_zookeeper) if condition != "empty" else []
         assert ask(member.etcd_port, "/version")[0] == 200  # all requests before it have arrived
         ensemble.heal()
