@@ -16,7 +16,7 @@ from tests.reference.markdown import (
     find_definition,
     join_blocks,
 )
-from zkpy.base import limits
+from zkpy.base import data_limits, limits
 from zkpy.base.config_keys import KEYS
 from zkpy.config import files, ignored
 
@@ -54,7 +54,8 @@ TOPICS = {
     OTHER: r"$",
     "Members": r"(server|group|weight)\.N|(init|sync)Limit|peerType|quorumListen|db\.|reconfig"
     r"|standalone|dynamicConfig|leader|electionAlg",
-    "Storage": r"datadir\.|snap|preAlloc|fsync|autopurge|znode\.|extendedTypes|enforceQuota",
+    "Storage": r"maxData|datadir\.|snap|preAlloc|fsync|autopurge|znode\.|extendedTypes"
+    r"|enforceQuota",
     "etcd": r"etcd",
     "Consul and DNS": r"catalog|consul",
     "Authentication and ACLs": r"skipACL|enforce\.|.*AuthenticationProvider|.*(?i:sasl)|superUser"
@@ -82,7 +83,7 @@ NUMBERED = {
 
 def find_sections():
     names = [each.name for each in pkgutil.walk_packages(zkpy.config.__path__, "zkpy.config.")]
-    for module in (limits, *map(importlib.import_module, names)):
+    for module in (limits, data_limits, *map(importlib.import_module, names)):
         for each in vars(module).values():
             if inspect.isclass(each) and attrs.has(each) and each.__module__ == module.__name__:
                 yield each
