@@ -193,6 +193,14 @@ def test_certificates_and_quotas_are_named():
     assert full[-1].what == "4 more quotas are used up."
 
 
+@pytest.mark.parametrize(("size", "levels"), [(79, []), (80, ["care"]), (99, ["bad"])])
+def test_data_near_their_bound_need_attention(size, levels):
+    view = view_of()
+    status = attrs.evolve(view.status, stored_bytes=size, stored_bytes_max=100)
+    found = notices(attrs.evolve(view, status=status))
+    assert [each.level for each in found if "maxDataBytes" in each.what] == levels
+
+
 def test_rates_are_those_between_two_samples():
     history, view = History(), view_of()
     history.take(view)

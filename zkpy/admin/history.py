@@ -59,7 +59,7 @@ class History:
             view.wall_ms / 1000,
             _rate(changes, seconds),
             _mean_ms(now.sync_s - before.sync_s, now.syncs - before.syncs),
-            view.status.data_bytes,
+            view.status.stored_bytes,
             measure_memory()[1],
         ]
         for protocol in PROTOCOLS:

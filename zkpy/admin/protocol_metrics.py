@@ -56,6 +56,8 @@ def _etcd_families(view: ServerView) -> Iterator[Family]:
     yield from _grpc_families(metrics.etcd)
     yield histogram("etcd_disk_wal_fsync_duration_seconds", [((), metrics.sync_buckets)])
     yield one("etcd_server_proposals_pending", "gauge", pending)
+    if view.status.stored_bytes_max:
+        yield one("etcd_server_quota_backend_bytes", "gauge", view.status.stored_bytes_max)
     for name, value in {
         "etcd_server_leader_changes_seen_total": view.status.counts.leader_changes,
         "etcd_server_proposals_committed_total": entries,

@@ -12,6 +12,7 @@ import attrs
 from zkpy.admin.view import NS_PER_MS, ServerView
 from zkpy.console.members import BAD, CARE, NOTE, Member
 from zkpy.state.quota import Excess
+from zkpy.state.size import WARNING_SHARE, show_bytes
 
 SLOW_SYNC_MS: Final = 100
 """A disk that needs longer for one sync in a hundred makes clients wait."""
@@ -19,6 +20,8 @@ SYNCS_MIN: Final = 500
 """Fewer say little about one in a hundred."""
 NEARLY: Final = 0.9
 """A limit is near from this share on."""
+NEARLY_FULL: Final = 0.98
+"""From this share of maxDataBytes on, the next large write may be refused."""
 LITTLE_SPACE: Final = 0.1
 LITTLE_SPACE_BYTES: Final = 10_000_000_000
 """A tenth of a large disk is much."""
@@ -175,13 +178,24 @@ def _limits(facts: Facts) -> Iterator[Notice]:
             CARE,
             f"{status.connections:,} of {most:,} connections are in use.",
             "Further clients will be refused: raise maxCnxns, or find the programs that open "
-            "too many under Sessions.",
+            "too many under Locks and sessions.",
         )
     if facts.files_max > 0 and facts.files >= facts.files_max * NEARLY:
         yield Notice(
             CARE,
             f"{facts.files:,} of {facts.files_max:,} files are open.",
             "Each client needs one: raise LimitNOFILE= of the service, and restart it.",
+        )
+
+
+def _bound(facts: Facts) -> Iterator[Notice]:
+    size, bound = facts.view.status.stored_bytes, facts.view.status.stored_bytes_max
+    if bound and size >= bound * WARNING_SHARE:
+        yield Notice(
+            BAD if size >= bound * NEARLY_FULL else CARE,
+            f"The data take {size / bound:.0%} of maxDataBytes ({show_bytes(bound)}).",
+            "At the bound, writes that add data are refused. Delete data, or raise maxDataBytes "
+            "and the memory: see docs/guides/operations/sizing.md.",
         )
 
 
@@ -258,6 +272,7 @@ RULES: Final[tuple[Rule, ...]] = (
     _data,
     _limits,
     _certificates,
+    _bound,
     _quotas,
     _protection,
     _settings,

@@ -131,9 +131,8 @@ def _figures(facts: Facts) -> dict[str, Any]:
     count = syncs.summary().count
     median, slow = syncs.percentiles((500, 990))
     return {
-        "znodes": status.znodes,
-        "data_bytes": status.data_bytes,
-        "sessions": status.sessions + status.local_sessions,
+        "stored_bytes": status.stored_bytes,
+        "stored_bytes_max": status.stored_bytes_max,
         "ephemerals": status.ephemerals,
         "watches": status.watches,
         "outstanding": status.outstanding,

@@ -111,11 +111,11 @@ function drawCharts(state) {
 function facts(figures) {
   const { disk_free: free, disk_total: total, files, files_max: most, snapshot_at: at } = figures;
   const rows = [
-    ["Tree", `${count(figures.znodes, "znode")}, ${bytes(figures.data_bytes)}`],
+    ["Stored data", bytes(figures.stored_bytes) + (figures.stored_bytes_max ? ` of at most ${bytes(figures.stored_bytes_max)}` : "")],
     ["Ephemerals", number(figures.ephemerals)],
     ["Watches of znodes", number(figures.watches)],
     ["Waiting requests", number(figures.outstanding)],
-    ["Disk", total ? `${bytes(free)} free of ${bytes(total)}; data ${bytes(figures.data_dir_bytes)}` : bytes(figures.data_dir_bytes)],
+    ["Disk", total ? `${bytes(free)} free of ${bytes(total)}; files ${bytes(figures.data_dir_bytes)}` : bytes(figures.data_dir_bytes)],
     ["Last snapshot", at > 0 ? ago(at) : "none yet"],
     ["Sync of the log", figures.sync_ms === null ? "none yet" : `${figures.sync_ms.toFixed(1)} ms, slowest 1 % above ${figures.sync_slow_ms.toFixed(1)} ms`],
     ["Memory", bytes(figures.memory_bytes)],

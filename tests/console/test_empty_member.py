@@ -1,0 +1,73 @@
+"""A member that has lost its disk knows no users and no ACLs.  Its console must not go by that."""
+
+import shutil
+import signal
+from concurrent.futures import ThreadPoolExecutor, wait
+
+import pytest
+from kazoo.client import KazooClient
+from kazoo.security import make_digest_acl
+
+from tests.console.ensemble import Consoles
+from tests.programs.processes import read
+from tests.programs.processes import wait as until
+from tests.server.all_ports import send
+from zkpy.testing.realserver import free_ports
+
+pytestmark = [pytest.mark.slow, pytest.mark.served]
+JSON = {"Content-Type": "application/json"}
+REQUESTS = [
+    (f"{store}{verb}", {"path": path, "below": top, "text": "e", "size": 9, "data": ""})
+    for store, top in (("", "/own"), ("etcd/", ""), ("consul/", ""))
+    for verb, path in (("node", top or "secret"), ("children", top), ("search", ""))
+] + [(f"{store}/create", {"path": "new", "data": ""}) for store in ("etcd", "consul")]
+
+
+def protect(ensemble, etcd, consul):
+    assert send(consul, "PUT", "/v1/kv/secret", b"1")[0] == 200
+    for route, request in (
+        ("kv/put", {"key": b"secret"}),
+        ("auth/user/add", {"name": "root", "password": "pw"}),
+        ("auth/user/grant", {"user": "root", "role": "root"}),
+        ("auth/enable", {}),
+    ):
+        assert send(etcd, "POST", f"/v3/{route}", request)[0] == 200
+    client = KazooClient(ensemble.hosts, auth_data=[("digest", "ann:pw")])
+    client.start(timeout=30)
+    for path in ("/own", "/zkpy/kv"):
+        client.create(path, acl=[make_digest_acl("ann", "pw", all=True)])
+    client.stop()
+    client.close()
+
+
+def test_a_stranger_gets_nothing_from_a_member_that_is_catching_up(tmp_path):
+    ensemble, ports = Consoles(tmp_path), [free_ports(2) for _ in range(3)]
+    for server, (etcd, consul) in zip(ensemble.servers, ports, strict=True):
+        server.more += f"etcdPort={etcd}\ncatalogPort={consul}\n"
+    with ensemble, ThreadPoolExecutor(len(REQUESTS)) as pool:
+        protect(ensemble, *ports[0])
+        empty = ensemble.follower
+        others = [server.process for server in ensemble.servers if server is not empty]
+        empty.kill()
+        shutil.rmtree(tmp_path / f"data-{empty.number}")
+        try:
+            for process in others:
+                process.send_signal(signal.SIGSTOP)
+            empty.start(wait=False)
+            until(lambda: read(empty.console_port, "/"))
+            asked = [
+                pool.submit(send, empty.console_port, "POST", f"/console/api/{name}", body, JSON)
+                for name, body in REQUESTS
+            ]
+            assert not wait(asked, timeout=0.5).done, "the requests wait for a leader"
+        finally:
+            for process in others:
+                process.send_signal(signal.SIGCONT)
+        for (name, _), answer in zip(REQUESTS, asked, strict=True):
+            status, said = answer.result()
+            has_no_leader = status >= 500  # on a busy machine, the election may take too long
+            assert status in (401, 403) or has_no_leader, (name, said)
+        empty.wait()
+        for name, body in REQUESTS:
+            status, said = send(empty.console_port, "POST", f"/console/api/{name}", body, JSON)
+            assert status in (401, 403), (name, said)
