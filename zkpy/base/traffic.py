@@ -3,7 +3,7 @@
 No behaviour depends on the counts.  A result is a status of gRPC or of HTTP.
 """
 
-from typing import Final
+from typing import Any, Final
 
 BOUNDS_US: Final[tuple[int, ...]] = tuple(
     [1000 * ms for ms in [1, 2, 5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000, 10_000]]
@@ -59,8 +59,9 @@ class MethodCounts:
             self.durations.add(took_us)
 
 
-Report = list[tuple[str, int, list[tuple[int, int]], list[int], int]]
-"""For each method: its name, the started requests, the results, the buckets and their sum."""
+Report = list[list[Any]]
+"""For each method: its name, the started requests, the results, the buckets and their sum.
+A report travels as JSON, which has no tuples."""
 
 
 class Traffic:
@@ -91,7 +92,7 @@ class Traffic:
         for name, each in self.methods.items():
             times = each.durations
             report.append(
-                (name, each.started, [*each.results.items()], times.buckets, times.total_us)
+                [name, each.started, [*each.results.items()], times.buckets, times.total_us]
             )
             each.started, each.results = 0, {}
             times.reset()

@@ -105,7 +105,7 @@ def _http_rows(config: Config) -> Iterator[Row]:
             for protocol in _POWERS
             if not reach.why_out_of_reach(config, protocol, on_loopback=entrance.is_local)
         ]
-        can = "read settings and metrics"
+        can = "read settings and metrics" + "; back up unprotected data" * admin.backups
         if admin.console and shown:
             can += f"; use the console for {', '.join(shown)}"
         remedies = "set admin.needClientAuth=true", "set admin.forceHttps=true"
