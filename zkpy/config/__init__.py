@@ -24,6 +24,7 @@ Warnings contain no values, and errors none of secrets.
     log.py             the level and the form of the log
     urls.py            lists of URLs
     one_certificate.py the keys `tls.*`, which secure all ports
+    tokens.py          the file that ties Consul's tokens to users
     member_lines.py    server, group and weight lines
     ports.py           whether two uses have one port
     reach.py           whether a client of the admin server could connect to the other ports

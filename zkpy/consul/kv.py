@@ -17,8 +17,8 @@ from typing import Any, Final
 
 import attrs
 
-from zkpy.base.steps import Steps
-from zkpy.base.web import TEXT, Response
+from zkpy.base.steps import Steps, finish
+from zkpy.base.web import JSON, TEXT, Response
 from zkpy.consul import answers
 from zkpy.consul.answers import Answer
 from zkpy.consul.catalog.definitions import Fields
@@ -163,6 +163,20 @@ def _whole(query: Query, name: str) -> int:
     return parse_whole(text, f"{name} must be a whole number, not {text!r:.50}")
 
 
+def show_row(query: Query, row: bytes | None, index: int, *, has_leader: bool) -> Answer:
+    """The answer to a read of one key."""
+    headers = answers.headers_of(index, has_leader)
+    if row is None:
+        return Answer(Response(404, TEXT, b"", headers=headers), index)
+    if "raw" in query.parameters:
+        value = consul_rules.entry_of(row).value
+        return Answer(Response(200, "text/plain", value, headers=headers), index)
+    body = b"[%b]" % encode_row(row)
+    if "pretty" in query.parameters:
+        return finish(answers.show(query, [body], index, has_leader=has_leader))
+    return Answer(Response(200, JSON, body, headers=headers), index)
+
+
 def show_rows(
     query: Query,
     operation: Operation,
@@ -171,18 +185,13 @@ def show_rows(
     *,
     has_leader: bool,
 ) -> Steps[Answer]:
-    """The answer to a read.  `rows` has None for each row that the client may not see."""
-    headers = answers.headers_of(index, has_leader)
-    if operation.verb == Verb.GET and "raw" in query.parameters:
-        for row in filter(None, rows):
-            value = consul_rules.entry_of(row).value
-            return Answer(Response(200, "text/plain", value, headers=headers), index)
+    """The answer to a read of a prefix.  `rows` has None for each row that is hidden."""
     if "keys" in query.parameters:
         pieces = yield from answers.join(_encode_keys(rows, query, operation.key.decode()))
     else:
         pieces = yield from answers.join(map(encode_row, rows))
     if pieces == [b"[]"]:
-        return Answer(Response(404, TEXT, b"", headers=headers), index)
+        return show_row(query, None, index, has_leader=has_leader)
     return (yield from answers.show(query, pieces, index, has_leader=has_leader))
 
 

@@ -204,7 +204,7 @@ class KeysPort:
         if self._life != self.member.life:  # no client has come to this process yet
             return
         api = self.api
-        for number, answer in self.keys.take_consuls_answers():
+        for number, answer in self.keys.take_answers(CONSUL):
             api.waiting.pop(number).answered(answer)
         api.deliver(self.member.clock.now_ms())
         if api.has_more:

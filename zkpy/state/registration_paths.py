@@ -13,6 +13,7 @@ Below /zkpy/catalog, names are percent-encoded, so that each is one znode's name
 each service is what keeps an answer's index apart from changes of other services.
 """
 
+import re
 from typing import Final
 from urllib.parse import quote, unquote
 
@@ -21,6 +22,12 @@ _BELOW: Final = RECORDS + "/"
 NODES: Final = ":nodes"
 NAME_MAX: Final = 512
 """The characters of a name or an id."""
+_PLAIN: Final = re.compile(r"[A-Za-z0-9_.~:-]*")
+
+
+def _escape(name: str) -> str:
+    """Percent-encode a name.  `quote` is slow, and most names have a colon to encode at most."""
+    return name.replace(":", "%3A") if _PLAIN.fullmatch(name) else quote(name, safe="")
 
 
 def instance_path(base: str, service: str, id: str) -> str:
@@ -39,11 +46,11 @@ def departures_path(base: str, service: str) -> str:
 
 def records_path(service: str) -> str:
     """Machines are registered like instances of a service without a name."""
-    return f"{RECORDS}/{quote(service, safe='') or NODES}"
+    return f"{RECORDS}/{_escape(service) or NODES}"
 
 
 def record_path(service: str, id: str) -> str:
-    return f"{records_path(service)}/{quote(id, safe='')}"
+    return f"{records_path(service)}/{_escape(id)}"
 
 
 def machine_path(node: str) -> str:
@@ -51,7 +58,7 @@ def machine_path(node: str) -> str:
 
 
 def lease_path(service: str, id: str, check: str) -> str:
-    return f"{record_path(service, id)}:{quote(check, safe='')}"
+    return f"{record_path(service, id)}:{_escape(check)}"
 
 
 def is_record(path: str) -> bool:

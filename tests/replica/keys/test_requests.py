@@ -24,7 +24,7 @@ class KeysClient:
 
     def wait(self, number):
         self.world.run()
-        self.answers.update(self.keys.take_answers() + self.keys.take_consuls_answers())
+        self.answers.update(self.keys.take_answers() + self.keys.take_answers(CONSUL))
         return self.answers.pop(number)
 
     def write(self, request, **options):

@@ -265,14 +265,14 @@ async def test_a_long_key_costs_memory_in_line_with_its_length(tmp_path):
 
 
 async def test_queries_that_wait_together_share_one_answer(tmp_path, monkeypatch):
-    def show_rows(*arguments, original=kv.show_rows, **more):
+    def show_row(*arguments, original=kv.show_row, **more):
         looks.append(True)
         return original(*arguments, **more)
 
     looks = []
     async with serving(tmp_path) as port:
         index, _ = await get(port, "a")
-        monkeypatch.setattr(kv, "show_rows", show_rows)
+        monkeypatch.setattr(kv, "show_row", show_row)
         polls = [asyncio.create_task(port.get(f"kv/a?raw&index={index}")) for _ in range(20)]
         await until(lambda: len(looks) == 20)
         await put(port, "a", 1)

@@ -338,8 +338,7 @@ class Catalog:
     def _find(self, tree: DataTree, kind: str, machines: Sequence[str], id: str) -> Service | None:
         """A machine may have several addresses: it registers from one, and names another as that of
         the service.  What a release without owners has stored belongs to all machines."""
-        owners = [f"owner {each}" for each in machines]
-        for where in (*owners, *_addresses_of(machines), _OWNERLESS):
+        for where in _scopes_of(machines):
             path = self._places.get((kind, where), {}).get(id)
             if path is not None:
                 return self.record(tree, path)
@@ -430,9 +429,11 @@ def _discard(groups: dict[_K, dict[str, _V]], group: _K, key: str) -> None:
             del groups[group]
 
 
-def _addresses_of(machines: Sequence[str]) -> Iterator[str]:
-    """A loopback address names no machine: all have it."""
-    return (f"address {each}" for each in machines if not is_loopback(each))
+def _scopes_of(machines: Sequence[str]) -> Iterator[str]:
+    """Where to look for a machine's id.  A loopback address names no machine: all have it."""
+    yield from (f"owner {each}" for each in machines)
+    yield from (f"address {each}" for each in machines if not is_loopback(each))
+    yield _OWNERLESS
 
 
 def _keys_of(service: Service) -> list[tuple[_Scope, str]]:

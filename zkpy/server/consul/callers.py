@@ -73,7 +73,7 @@ class Machines:
             return Caller(shown, (host,), is_direct=is_direct)
         member = self._describe().me.host
         names = tuple(dict.fromkeys(filter(None, (self._address, member, host, *HERE))))
-        return Caller(member if is_loopback(host) else host, names, True, is_direct)
+        return Caller(member if host in HERE or is_loopback(host) else host, names, True, is_direct)
 
 
 @attrs.define

@@ -170,7 +170,7 @@ class KeyStore:
 
     def _deliver(self) -> None:
         self._catching_up = 0
-        for number, answer in self._core.take_consuls_answers():
+        for number, answer in self._core.take_answers(CONSUL):
             for waiting in self._waiting.pop(number, ()):
                 if not waiting.done():
                     waiting.set_result(answer)

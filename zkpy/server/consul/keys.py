@@ -36,7 +36,9 @@ class Keys:
         access.check(operation)
         is_prefix = operation.verb == Verb.GET_TREE
         index, rows = consul_rules.look_up(store.keyspace, key, is_prefix)
-        readable = access.readable(rows) if is_prefix else rows
+        if not is_prefix:
+            return kv.show_row(query, rows[0] if rows else None, index, has_leader=store.has_leader)
+        readable = access.readable(rows)
         showing = kv.show_rows(query, operation, readable, index, has_leader=store.has_leader)
         return await self._step_runner.finish(showing)
 
