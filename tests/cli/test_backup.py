@@ -15,7 +15,9 @@ from tests.server.processes import Members, is_told
 from tests.waiting import until
 from zkpy.cli.main import zkpy
 from zkpy.offline.backups import archive
+from zkpy.offline.backups.sources import read_backup
 from zkpy.recipes.locks import HoldState, Lock
+from zkpy.state.keys.keyspaces import ETCD
 from zkpy.testing.realserver import HOST, free_ports
 
 SETTINGS = """tickTime=500
@@ -82,6 +84,8 @@ def test_the_same_clients_go_on_after_the_loss_of_all_disks(members, tmp_path):
     etcd.put(b"kept", b"2")
     consul.put("kv/kept", b"3")
     consul.put("agent/service/register", {"Name": "web", "Port": 80})
+    consul.put("agent/service/register", {"Name": "job", "Check": {"TTL": "5m"}})
+    consul.put("agent/check/pass/service:job")
     etcd = etcd.enable_users("pw")
 
     early_lease, _ = lock_in_etcd(etcd)
@@ -142,6 +146,9 @@ def test_the_same_clients_go_on_after_the_loss_of_all_disks(members, tmp_path):
     assert consul.get("kv/kept")[1][0]["Value"] == "Mw=="
     assert [each["ServiceID"] for each in consul.get("catalog/service/web")[1]] == ["web"]
     assert [consul.put(f"session/renew/{id}") for id in (early_session, late_session)] == [404, 404]
+    assert consul.get("health/checks/job")[1][0]["Status"] == "critical"
+    consul.put("agent/check/pass/service:job")
+    assert consul.get("health/checks/job")[1][0]["Status"] == "passing"
     _, entry = consul.lock("leader")
     assert all(entry[token] > late_entry[token] for token in ("LockIndex", "ModifyIndex"))
 
@@ -216,6 +223,18 @@ def test_a_copy_of_a_data_directory_and_an_export_are_restored(restored, tmp_pat
     for name in ("data", "export"):
         done = run("restore", "--data-dir", tmp_path / f"from-{name}", tmp_path / name)
         assert done.exit_code == 0 and "etcd: 2 keys, 1 leases, 1 users" in done.output
+
+
+def test_an_import_of_a_backup_or_an_export_does_not_turn_time_back(restored, tmp_path):
+    assert run("export", "--data-dir", restored, "--to", tmp_path / "export").exit_code == 0
+    before = read_backup(str(restored)).state
+    for name in ("backup", "export"):
+        config, data = tmp_path / f"{name}.cfg", tmp_path / f"from-{name}"
+        config.write_text(f"dataDir={data}\nclientPort=2181\n")
+        assert run("import", config, "--from", tmp_path / name, "--without-logs").exit_code == 0
+        after = read_backup(str(data)).state
+        assert after.keys.get(ETCD).revision > before.keys.get(ETCD).revision
+        assert after.zxid >> 32 >= (before.zxid >> 32) + (name == "export")
 
 
 def test_an_export_that_has_lost_its_keys_is_refused(restored, tmp_path):

@@ -14,6 +14,7 @@ from zkpy.wire.etcd import (
     RequestOp,
     TxnRequest,
 )
+from zkpy.wire.etcd_admin import AlarmAction, AlarmRequest, AlarmType, AuthUserAddRequest
 
 PAGE = 4096
 LEAF = 2
@@ -112,3 +113,9 @@ def test_a_client_that_does_not_read_gets_no_more(scene):
     scene.api.resume(call)
     scene.run()
     assert len(call.messages) > 10 and call.status == (0, "")
+
+
+def test_users_are_there_for_zkpy_to_restore(scene):
+    scene.ask("UserAdd", AuthUserAddRequest(name="ann", password="pw"))
+    scene.ask("Alarm", AlarmRequest(action=AlarmAction.ACTIVATE, alarm=AlarmType.NOSPACE))
+    assert [key for key, _ in save(scene)[b"zkpyAuth"]] == [b"users/ann"]

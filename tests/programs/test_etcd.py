@@ -93,7 +93,9 @@ def test_make_mirror_copies_keys_and_changes_from_etcd(etcdctl, tmp_path):
         old = start_etcd(stack, tmp_path, 1, program).endpoints
         new = stack.enter_context(Server()).etcd
         etcdctl("put", "before", "1", "--dial-timeout=60s", "--command-timeout=60s", at=old)
-        line = example("docs/reference/etcd.md", "make-mirror", {"OLD:2379": old, "NEW:2379": new})
+        line = example(
+            "docs/guides/moving/etcd.md", "make-mirror", {"OLD:2379": old, "NEW:2379": new}
+        )
         mirror = stack.enter_context(subprocess.Popen(line.split()))
         stack.callback(mirror.terminate)
 

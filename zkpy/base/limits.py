@@ -152,7 +152,8 @@ class Limits:
     same time. The minimum is 2."""
     snap_bytes: int = key("snapSizeLimitInKb", config_values.snapshot_size, "262144")
     """The server also takes a snapshot when the log has grown by this number of kilobytes, which
-    bounds the time of a restart. 0 means no limit. ZooKeeper's default is 4 GB."""
+    bounds the time of a restart. ZooKeeper's default is 4 GB. The limit is at most a sixteenth of
+    the log's volume and of the memory, and 0 asks for that."""
     snapshot_slice_nodes: int = 400
     """Znodes encoded in one pass while a snapshot is made."""
     batch_ms: int = 4

@@ -94,7 +94,8 @@ class Config:
     refuses to start without them, which protects against a wrong path or a disk that is not
     mounted."""
     segment_bytes: int = key("preAllocSize", config_values.raised(64, "kilobytes", 1024), "65536")
-    """The size of each file of the transaction log, in kilobytes. The minimum is 64."""
+    """The size of each file of the transaction log, in kilobytes. The minimum is 64. A file
+    takes at most a sixteenth of its volume, and of the memory."""
     sync_warning_ms: int = key(
         "fsync.warningthresholdms", config_values.at_least(1, "milliseconds"), "1000"
     )

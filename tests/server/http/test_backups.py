@@ -10,11 +10,13 @@ import pytest
 from tests.json_clients import ask
 from tests.offline.backups.states import NOW_MS, create, write
 from tests.server.all_ports import serving
+from zkpy.base.web import Request
 from zkpy.config import option_setting, standalone
 from zkpy.consul.catalog.check_signatures import find_key
 from zkpy.offline.backups import archive
 from zkpy.server.http.admin_ports import ADMIN, CATALOG
 from zkpy.server.http.backup_rights import find_protection
+from zkpy.server.http.backups import Backups
 from zkpy.state.apply import ReplicatedState
 from zkpy.state.keys.keyspaces import ETCD
 from zkpy.wire.codes import OpCode
@@ -92,6 +94,17 @@ async def test_consuls_archive_has_the_checksums_that_its_command_verifies(tmp_p
 async def test_a_web_page_gets_no_backup_by_a_name_of_its_own(tmp_path):
     async with serving(tmp_path) as clients:
         assert (await fetch(clients, Host="page.example", Referer="http://page.example/"))[0] == 403
+
+
+async def test_only_two_backups_are_under_way_at_a_time(tmp_path):
+    async with serving(tmp_path) as clients:
+        await clients.consul("GET", "catalog/services")
+        backups = Backups(config_with(), clients.server.driver, clients.server.driver._core)
+        request = Request("GET", "/commands/snapshot", {}, on_loopback=True)
+        answers = [await backups.answer_admin(request) for _ in range(3)]
+        assert [each.status for each in answers] == [200, 200, 429]
+        answers.clear()  # as when their clients leave
+        assert (await backups.answer_admin(request)).status == 200
 
 
 async def test_backups_can_be_switched_off(tmp_path):
