@@ -23,6 +23,8 @@ OURS = {
     "connection_dropped": "counter",
     "current_epoch": "gauge",
     "compiled": "gauge",
+    "stored_bytes": "gauge",
+    "stored_bytes_max": "gauge",
     "disk_low": "gauge",
     "disk_slow": "gauge",
     "leader_changes_count": "counter",

@@ -5,6 +5,7 @@ compiled.py       whether the compiled core runs
 config_keys.py    declares a key of zoo.cfg at the field that it sets
 config_values.py  parsers for the values of zoo.cfg
 crc.py            the checksum of files and digests
+data_limits.py    the settings for the bound on stored data, and for history
 effects.py        the records by which the core asks for I/O
 errors.py         errors, by what must happen next
 hosts.py          host names and addresses

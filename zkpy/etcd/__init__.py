@@ -15,6 +15,7 @@ locks.py        locks and elections that the server waits for
 cluster.py      members, status and hashes
 alarms.py       the alarm about space
 backup.py       all keys as a database file of etcd
+bolt_format.py  the records in such a file
 auth.py         the methods that manage users and roles
 users.py        users and roles as they are stored
 tokens.py       what a client gets for its password

@@ -11,6 +11,7 @@ x500.py       names in ACLs of the scheme x509
 lifetimes.py  ephemerals, containers and TTL znodes
 sessions.py   open sessions
 quota.py      limits on branches, and their usage
+size.py       an estimate of the memory that the data takes
 digest.py     a number that is equal on all members at the same zxid
 snapshot.py   the whole state as bytes, and back
 

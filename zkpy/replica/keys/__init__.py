@@ -11,4 +11,5 @@ leader_role.py   what the leader does with such a request
 lease_expiry.py  the leader ends the leases whose clients are silent
 audit.py         the audit log's lines for such leases
 compaction.py    the leader keeps histories short
+space_alarm.py   the leader raises etcd's alarm at the bound on stored data
 """

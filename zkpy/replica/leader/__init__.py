@@ -5,6 +5,7 @@ prepare.py       a write -> transaction, against tree and pending changes
 pending.py       what is prepared but not yet applied
 consul_znodes.py the znodes of Consul's API, which the ACL of their parent does not give away
 quotas.py        writes that exceed a quota
+bound.py         writes that exceed the bound on stored data
 session_ends.py  the end of a session with many ephemerals, in steps
 expiry.py        which sessions are due
 """

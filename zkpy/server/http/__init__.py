@@ -6,6 +6,8 @@ connections.py  HTTP connections of all ports
 messages.py     the bytes of requests and answers
 long_polls.py   requests that wait for a change
 https.py        the same connections over TLS
+backups.py      sends backups
+backup_rights.py  whether a backup needs the superuser
 console.py      the web console at `/`
 inner_requests.py  requests of the console to the ports of etcd and Consul
 member_poll.py  asks the other members how they are, for the console
