@@ -14,11 +14,9 @@ pytestmark = [pytest.mark.slow, pytest.mark.served]
 FILES = ("agent", "catalog", "health", "kv", "session", "txn")
 NOT_THERE = {
     "agents of machines": (
-        "test_agent_checks",
         "test_agent_leave",
         "test_agent_metrics",
         "test_agent_monitor_rejects_invalid_loglevel",
-        "test_agent_node_maintenance",
         "test_agent_reload",
     ),
     "the service mesh": (
@@ -27,7 +25,10 @@ NOT_THERE = {
         "test_catalog_gateway_services",
     ),
     "Consul's ACLs": ("test_agent_token_permission_denied", "test_agent_token_set"),
-    "port 8500 of this machine, where another program may be": ("test_service_multi_check",),
+    "port 8500 of this machine, where another program may be": (
+        "test_agent_checks",
+        "test_service_multi_check",
+    ),
 }
 # py-consul's own conftest.py starts Consul in a container for each test.
 CONFTEST = """\
