@@ -59,7 +59,7 @@ def agent(query: Query, ensemble: Servers, machine: str) -> dict[str, Any]:
         },
         "DebugConfig": {},
         "Coord": None,
-        "Member": _show_member(Server(machine, machine, ensemble.me.port), ensemble),
+        "Member": _show_agent(machine, ensemble),
         "Meta": {"zkpy": ensemble.version},
         "Stats": {
             "consul": {
@@ -73,15 +73,22 @@ def agent(query: Query, ensemble: Servers, machine: str) -> dict[str, Any]:
 
 
 def members(query: Query, ensemble: Servers, machine: str) -> list[dict[str, Any]]:
+    """The servers, and the client's own agent, which is no member between data centres."""
     shown = [_show_member(server, ensemble) for server in ensemble.servers]
     if query.flag("wan"):
         shown = [{**each, "Name": f"{each['Name']}.{ensemble.datacenter}"} for each in shown]
+    else:
+        shown.append(_show_agent(machine, ensemble))
     test = filter_of(query)
     return [each for each in shown if test is None or test(each)]
 
 
-def _show_member(server: Server, ensemble: Servers) -> dict[str, Any]:
-    about = {"dc": ensemble.datacenter, "role": "consul", "build": VERSION}
+def _show_agent(machine: str, ensemble: Servers) -> dict[str, Any]:
+    return _show_member(Server(machine, machine, ensemble.me.port), ensemble, "node")
+
+
+def _show_member(server: Server, ensemble: Servers, role: str = "consul") -> dict[str, Any]:
+    about = {"dc": ensemble.datacenter, "role": role, "build": VERSION}
     return {
         "Name": server.name,
         "Addr": server.host,

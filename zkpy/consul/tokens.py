@@ -5,7 +5,8 @@
     any other token     the user that `catalogTokenFile` ties it to; otherwise an anonymous client
 
 Programs come from Consul with a UUID as their token.  Like Consul without ACLs, a server that
-restricts nothing serves them.
+restricts nothing serves them.  The operator vouches for a listed token, so it also passes where the
+server requires Kerberos or a certificate, which this port does not take.
 """
 
 import base64
@@ -33,16 +34,16 @@ class Tokens:
     def anonymous(self) -> Identities | None:
         """The identities of a client without a token; None if the server requires a login."""
         identities = self._authenticator.welcome()
-        return None if self._authenticator.must_authenticate(identities) else identities
+        return identities if self._admits(identities) else None
 
     def identify(self, request: Request, query: Query) -> Identities:
         """The identities that ACLs are matched against.  Raises Refusal."""
         identities = self._authenticator.welcome()
         token = token_of(request, query)
-        login = token and self._logins.get(_hash(token), token)
-        if ":" in login:
-            identities += self.log_in(login)
-        if not self._authenticator.must_authenticate(identities):
+        tied = self._logins.get(_hash(token), "") if token else ""
+        if ":" in (login := tied or token):
+            identities += self._log_in(login)
+        if tied or self._admits(identities):
             return identities
         schemes = " or ".join(self._authenticator.required)
         raise Refusal(

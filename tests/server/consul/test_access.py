@@ -5,9 +5,13 @@ import pytest
 from tests.server.consul.test_catalog import ANN, CLOSE, serving
 from tests.server.fakes import until
 from zkpy.base.errors import ConfigError, ZkError
+from zkpy.base.web import Request
 from zkpy.config.given import SASL_PROVIDER
 from zkpy.config.tokens import parse_tokens
-from zkpy.replica.zookeeper.identities import digest_id
+from zkpy.consul.errors import Refusal
+from zkpy.consul.query import parse_query
+from zkpy.consul.tokens import Tokens
+from zkpy.replica.zookeeper.identities import Authenticator, digest_id
 from zkpy.server.consul.check_runner import LOCK
 from zkpy.server.consul.short_connections import Login, send_requests
 from zkpy.wire.codes import ErrorCode, OpCode
@@ -73,6 +77,14 @@ async def test_a_required_login_holds_and_a_valid_user_gets_in(tmp_path, scheme)
             for path in ("kv/a", "catalog/services", "status/leader", "session/list"):
                 assert (await port.get(path, **headers))[0] == status
         assert (await port.get("kv/a?dc=elsewhere"))[0] == 403
+
+
+def test_a_listed_token_is_the_way_in_where_certificates_are_required():
+    tokens = Tokens(Authenticator(required=("x509",)), {UUID: "ann:secret"})
+    request = Request("GET", "/", {}, True)
+    assert tokens.identify(request, parse_query(f"token={UUID}")) == ANNS
+    with pytest.raises(Refusal):
+        tokens.identify(request, parse_query("token=ann:secret"))
 
 
 @pytest.mark.parametrize("name", ["pay", "shop/pay day"])
