@@ -42,7 +42,7 @@ class Tokens:
         token = token_of(request, query)
         tied = self._logins.get(_hash(token), "") if token else ""
         if ":" in (login := tied or token):
-            identities += self._log_in(login)
+            identities += self.log_in(login)
         if tied or self._admits(identities):
             return identities
         schemes = " or ".join(self._authenticator.required)
@@ -51,6 +51,10 @@ class Tokens:
             f"{'ACL not found' if token else 'Permission denied'}: this server requires a login by "
             f"{schemes}: send user:password as the token, or list the token in catalogTokenFile",
         )
+
+    def _admits(self, identities: Identities) -> bool:
+        """Every client has an address, but ACLs do not see it here: it is often a proxy's."""
+        return not self._authenticator.must_authenticate((*identities, ("ip", "")))
 
     def log_in(self, login: str) -> Identities:
         """The identities that `user:password` proves.  Raises Refusal."""
