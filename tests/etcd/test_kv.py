@@ -1,5 +1,7 @@
 """zkpy/etcd/kv.py, cluster.py: what the protocol's side adds to the core's answers."""
 
+import gc
+
 import pytest
 
 from zkpy.wire.etcd import (
@@ -117,3 +119,14 @@ def test_status(scene):
 
 def test_the_hash_of_no_keys_is_not_0(scene):
     assert scene.ask("Hash").hash == scene.ask("HashKV").hash != 0
+
+
+def test_a_refusal_within_several_steps_leaves_no_garbage(scene):
+    """The server's garbage collector is off."""
+    gc.collect()
+    gc.disable()
+    try:
+        assert scene.ask("RangeStream", RangeRequest(key=b"a", revision=99))[0] == 11
+        assert gc.collect() == 0
+    finally:
+        gc.enable()

@@ -17,6 +17,7 @@ etcd's rules.  So each answer is known:
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable
 from functools import partial
+from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Final
 
 import attrs
@@ -286,11 +287,12 @@ class KeysClient:
         """Resume the watches elsewhere, stop reading for a while, or ask for progress."""
         stream, port, chance = self._stream, self._stream_port, self._rng.random()
         is_alive = port.member.alive and port.member.life == self._stream_life
-        if stream is None or not is_alive or not stream.is_whole or chance < 0.05:
+        moves = self._rng.random() < (0.05 if self.asks else 0.3)
+        if stream is None or not is_alive or not stream.is_whole or moves:
             other = self._rng.choice(self._ports)
             if other.member.alive:
                 other.give(partial(self._resume_at, other))
-        elif chance < 0.2:
+        elif chance < 0.15:
             stream.reads = False
         elif chance < 0.5:
             port.give(stream.read_on)
@@ -304,8 +306,9 @@ class KeysClient:
             if before.member.alive and before.member.life == self._stream_life:
                 before.give(self._stream.finish)
         user = draw_user(self._rng) if self.asks else ROOT
-        # A stream gets no progress while one of its watches begins behind the present revision.
-        watches = self._rng.sample(self.watches, self._rng.choice((1, 2, 2)))
+        # A stream gets no progress while one of its watches begins after the present revision.
+        # So at the end of a run, the watches take turns.
+        watches = self.watches if self.asks else [min(self.watches, key=attrgetter("next"))]
         self._stream = GoStream(port.api, user, watches, lambda: self._world.now)
         self._stream_port, self._stream_life = port, port.member.life
 
