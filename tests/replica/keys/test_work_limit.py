@@ -49,7 +49,7 @@ def is_too_much(answer):
     "request_",
     [
         pb.RangeRequest(**EVERY),
-        pb.RangeRequest(**EVERY, keys_only=True),
+        pb.RangeRequest(**EVERY, keys_only=True, limit=COUNT // 4),
         txn(*[pb.RangeRequest(**EVERY, limit=10)] * 10),
         txn(*[pb.RangeRequest(**EVERY, count_only=True)] * 10),
     ],
@@ -127,8 +127,8 @@ def test_consuls_trees_and_sessions_are_limited_too(keys):
     consul(keys, Verb.LOCK, *[b"%d" % number for number in range(LIMIT // RELEASED)])
     assert is_too_much(consul(keys, Verb.LOCK, b"more"))
     assert not consul(keys, Verb.LOCK, b"0").errors
-    assert is_too_much(consul(keys, Verb.GET_TREE, *[b""] * 20))
-    assert is_too_much(consul(keys, Verb.DELETE_TREE, *[b""] * 20))
+    assert is_too_much(consul(keys, Verb.GET_TREE, *[b""] * 50))
+    assert is_too_much(consul(keys, Verb.DELETE_TREE, *[b""] * 50))
     assert is_too_much(consul(keys, Verb.DESTROY_SESSION, b"", b""))
     assert not consul(keys, Verb.DESTROY_SESSION, b"").errors
 

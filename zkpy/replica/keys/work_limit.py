@@ -5,12 +5,14 @@ If that took seconds, the leader would lose its role.  So the member that takes 
 its work from the keys as they are, and refuses it above `maxRequestWork`.  Nothing is checked when
 an entry is applied: every member has to apply it alike, also from the log of an earlier release.
 
-The unit of work is one key that a range returns.  Other work counts as a multiple of that.
+The unit of work is one key that a range returns.  Other work counts as a multiple of that, and some
+of it counts more in plain Python.  `tests/bench/steps.py --largest` shows whether the weights fit.
 """
 
 from collections.abc import Sequence
 from typing import Final
 
+from zkpy.base.compiled import COMPILED
 from zkpy.state.keys import consul_rules
 from zkpy.state.keys.etcd_rules import end_of, is_sorted, rows_needed
 from zkpy.state.keys.keyspace import Keyspace
@@ -29,13 +31,13 @@ from zkpy.wire.etcd import (
 )
 
 LISTED: Final = 1
-EXAMINED: Final = 2
+EXAMINED: Final = 2 if COMPILED else 6
 """The work for a key that is compared, or listed without its value."""
 SORTED: Final = 8
 """The work for a key that is sorted or filtered."""
 DELETED: Final = 4
-CONSUL_LISTED: Final = 10
-RELEASED: Final = 80
+CONSUL_LISTED: Final = 10 if COMPILED else 20
+RELEASED: Final = 80 if COMPILED else 160
 """The work for a lock that the end of a Consul session releases."""
 OPERATION: Final = 100
 """The work for an operation or a compare of a transaction, which is decoded, checked and

@@ -3,6 +3,7 @@
 from collections import deque
 from typing import Final
 
+from zkpy.base.compiled import COMPILED
 from zkpy.replica.zookeeper.counts import FRAME_HEAD
 from zkpy.replica.zookeeper.links import ClientLink, LinkTable
 from zkpy.replica.zookeeper.watches import Firing, WatchTable
@@ -13,7 +14,7 @@ from zkpy.wire.codes import EventType, Perm
 
 WATCHES_AT_ONCE: Final = 1000
 """Watched paths that one pass adds for a client, or removes for closed ones: some 2 ms."""
-EVENT_WORK: Final = 2
+EVENT_WORK: Final = 2 if COMPILED else 4
 """What an event counts for, in the units of `maxRequestWork`."""
 
 
