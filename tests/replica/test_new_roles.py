@@ -169,7 +169,7 @@ def test_a_new_leader_ends_the_leases_of_all_parts(world):
         keys.grant(lease, 5)
     give_up(world)
     world.run()
-    assert keys.time_to_live(count).ttl == 5
+    assert keys.time_to_live(count).ttl == 4  # rounded down, as in etcd
     world.advance(4999)
     assert len(keys.keys.leases()) == count
     world.advance(1000)

@@ -278,3 +278,12 @@ async def test_queries_that_wait_together_share_one_answer(tmp_path, monkeypatch
         await put(port, "a", 1)
         assert {each[2] for each in await asyncio.gather(*polls)} == {"1"}
         assert len(looks) == 21
+
+
+async def test_a_request_that_is_too_much_work_gets_413_and_names_the_setting(tmp_path):
+    async with serving(tmp_path, "maxRequestWork=100000") as port:
+        for start in range(0, 300, 50):
+            sets = [{"KV": {"Verb": "set", "Key": f"a/{n}"}} for n in range(start, start + 50)]
+            assert (await port.put("txn", sets))[0] == 200
+        status, answer = await port.put("txn", [{"KV": {"Verb": "get-tree", "Key": "a"}}] * 50)
+        assert status == 413 and "maxRequestWork" in answer

@@ -210,5 +210,7 @@ def _unless_refused(answer: object) -> Any:
     known = _WORDS.get((answer.code, answer.message))
     if known is not None:
         raise Refusal(*known)
+    if answer.code == refusals.RESOURCE_EXHAUSTED:  # beyond `maxRequestWork`: a retry cannot help
+        raise Refusal(413, answer.reason)
     is_leaderless = answer.code == refusals.UNAVAILABLE
     raise Refusal(500, f"No cluster leader: {answer.reason}" if is_leaderless else answer.reason)
