@@ -8,6 +8,7 @@ import attrs
 
 ROOT = Path(__file__).resolve().parents[1]
 PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
+FENCE = re.compile(r"(?P<indent> *)```(?P<language>.*)")
 SETTING = re.compile(r"[\w.]+=")
 
 
@@ -33,9 +34,10 @@ def examples(page):
     while at < len(lines):
         first = at
         at += 1
-        if lines[first].startswith("```"):
-            at = lines.index("```\n", at) + 1
-            yield Example(name, first + 1, lines[first][3:-1], "".join(lines[first + 1 : at - 1]))
+        if fence := FENCE.match(lines[first]):
+            at = lines.index(f"{fence['indent']}```\n", at) + 1
+            block = dedent("".join(lines[first + 1 : at - 1]))
+            yield Example(name, first + 1, fence["language"], block)
         elif lines[first].startswith("    ") and lines[first - 1] == "\n":
             while at < len(lines) and lines[at].startswith("    "):
                 at += 1

@@ -47,6 +47,8 @@ RUN_ELSEWHERE = {
     "README.md: zkpy run": "tests/cli/test_run.py",
     "docs/guides/programs/testing.md: zkpy run": "tests/cli/test_run.py",
     "docs/guides/programs/testing.md: ": "tests/test_packaging.py",
+    "docs/reference/etcd-flags.md: zkpy etcd": "tests/server/etcd/test_in_place_of_etcd.py",
+    "docs/guides/operations/monitoring.md: rule_files": "tests/programs/test_monitoring.py",
     ": zkpy serve -D": "tests/test_examples.py",
 }
 """Page and part of an example -> the test that runs it, or does the same."""
@@ -55,6 +57,8 @@ NOT_RUN = {
     "docs/guides/programs/integrations.md: {{- range": "no registry of CI has consul-template",
     "integrations.md: etcd3:": "tests/programs/test_patroni.py has the whole file",
     "docs/guides/operations/containers.md: docker": "CI has no engine for containers",
+    "docs/guides/moving/consul.md: consul kv export": "it needs a running Consul",
+    "docs/explanations/failover.md: tests/bench/failover.py": "it measures for minutes",
     "docs/guides/operations/service.md: [Unit]": "CI has no systemd",
     "docs/guides/programs/services.md: [Service]": "CI has no systemd",
     "docs/explanations/performance.md: scripts/bench": "it measures for minutes",
@@ -200,7 +204,7 @@ def machine(tmp_path_factory):
         "etcdPort=2379\ncatalogPort=8500\ncatalogDnsPort=8600\n",
         example("docs/guides/operations/tls.md", "secureClientPort=2281"),
         example("docs/guides/operations/authentication.md", "authProvider.1"),
-        example("docs/guides/operations/health.md", "metricsProvider"),
+        example("docs/guides/operations/monitoring.md", "metricsProvider"),
         example("docs/guides/operations/members.md", "superDigest"),
     )
     more = put_in_place("".join(settings))
