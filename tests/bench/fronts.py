@@ -12,16 +12,17 @@ from pathlib import Path
 from zkpy.testing.realserver import HOST, free_ports
 
 
-def owns(pid, port):
-    """Whether that process has the TCP socket with this local port."""
+def find_owner(pids, port):
+    """The member whose process has the TCP socket with this local port, or 0.  It takes long."""
     tables = Path("/proc/net/tcp").read_text(), Path("/proc/net/tcp6").read_text()
     rows = [line.split() for table in tables for line in table.splitlines()[1:]]
     sockets = {f"socket:[{row[9]}]" for row in rows if row[1].endswith(f":{port:04X}")}
-    for descriptor in Path(f"/proc/{pid}/fd").glob("*"):
-        with contextlib.suppress(OSError):  # it was closed meanwhile
-            if str(descriptor.readlink()) in sockets:
-                return True
-    return False
+    for member, pid in pids.items():
+        for descriptor in Path(f"/proc/{pid}/fd").glob("*"):
+            with contextlib.suppress(OSError):  # it was closed meanwhile
+                if str(descriptor.readlink()) in sockets:
+                    return member
+    return 0
 
 
 class Fronts:
@@ -68,10 +69,10 @@ class Fronts:
         return self._cut not in (member, self._fronts[sender_port][0])
 
     async def _carry(self, member, port, reader, writer):
-        source = writer.get_extra_info("peername")[1]
-        ends = [member, *(each for each, pid in self.pids.items() if owns(pid, source))]
         far_reader, far_writer = await asyncio.open_connection(HOST, port)
         with contextlib.closing(far_writer):
+            source = writer.get_extra_info("peername")[1]
+            ends = member, await asyncio.to_thread(find_owner, dict(self.pids), source)
             await asyncio.gather(
                 self._pump(ends, reader, far_writer), self._pump(ends, far_reader, writer)
             )
