@@ -115,3 +115,8 @@ def test_confluents_secure_port_is_the_only_one(load):
         ZOOKEEPER_SSL_CLIENT_AUTH="none",
     )
     assert (config.client, config.secure.port) == (None, 2182)
+
+
+def test_the_variables_of_clients_are_no_settings(load):
+    config = load(ZOOKEEPER_SERVERS="zk1:2181,[fd00::1:2]:2181", ZOOKEEPER_HOSTS="zk1:2181")
+    assert (config.servers, config.warnings) == ((), ())

@@ -161,15 +161,13 @@ def load_config(
     variables = images.read_variables(os.environ)
     variables = variables if zoo_cfg is None else variables.beside_a_file()
     options = [*read_log_variables(os.environ), *map(configs.option_setting, properties)]
-    if port is not None:
-        options.append(Setting("clientPort", str(port), "--port"))
-    if data_dir is not None:
-        options.append(Setting("dataDir", data_dir, "--data-dir"))
-    options = [*variables.settings, *options]
+    flags = [] if port is None else [Setting("clientPort", str(port), "--port")]
+    flags += [] if data_dir is None else [Setting("dataDir", data_dir, "--data-dir")]
     if zoo_cfg is None:
-        config = configs.standalone(images.find_data_dir(os.environ) or DATA_DIR, options=options)
+        usual = images.find_data_dir(os.environ) or DATA_DIR
+        config = configs.standalone(usual, options=[*variables.settings, *flags, *options])
     else:
-        config = configs.load(zoo_cfg, options)
+        config = configs.load(zoo_cfg, [*variables.settings, *options, *flags])
     if not variables.unused:
         return config
     beside = "" if zoo_cfg is None else f" beside {zoo_cfg}"

@@ -21,7 +21,7 @@ from zkpy.config.properties import Setting
 from zkpy.config.tls import CLIENTS, MEMBERS, PROTOCOLS, SUITES_1_3
 from zkpy.config.urls import Url, parse_urls
 
-SOURCE: Final = "etcd's flags"
+SOURCE: Final = "the command line"
 NAME: Final = Flag("default", "--name")
 CLIENT_URLS: Final = Flag("http://localhost:2379", "--listen-client-urls")
 IDS: Final = 250

@@ -55,7 +55,7 @@ REFUSED: Final = {
     "ENABLE_QUORUM_AUTH": "use a JAAS file and the keys quorum.auth.*",
 }
 """Bitnami's switches that protect something and cannot be honoured, and what to do instead."""
-NO_SETTINGS: Final = ("CONF_DIR", "HOME", "VERSION", "PATH", "CLASSPATH")
+NO_SETTINGS: Final = ("CONF_DIR", "HOME", "VERSION", "PATH", "CLASSPATH", "HOSTS", "CONNECT")
 JVM_OPTIONS: Final = ("JVMFLAGS", "SERVER_JVMFLAGS", "KAFKA_OPTS")
 VOLUMES: Final = {
     "/bitnami/zookeeper": "/bitnami/zookeeper/data",
@@ -89,7 +89,7 @@ def read_variables(environment: Mapping[str, str]) -> Variables:
         value, match = text.strip(), _VARIABLE.fullmatch(name)
         if not (match and value) or match[1] in NO_SETTINGS:
             continue
-        if not etcd_flags.is_service_link(name, value):
+        if not (etcd_flags.is_service_link(name, value) or _is_for_clients(name, environment)):
             settings = _translate(match[1], Setting(match[1], value, name), keys)
             found.settings += settings or []
             found.unused += [name] if settings is None else []
@@ -115,6 +115,15 @@ def find_data_dir(environment: Mapping[str, str]) -> str | None:
         return None
     mounted = (directory for point, directory in VOLUMES.items() if os.path.ismount(point))
     return next(mounted, environment["ZKPY_DATA_DIR"])
+
+
+def _is_for_clients(name: str, environment: Mapping[str, str]) -> bool:
+    """Clients keep their list of servers, host:2181, under one of Confluent's names."""
+    return (
+        name == "ZOOKEEPER_SERVERS"
+        and "ZOOKEEPER_SERVER_ID" not in environment
+        and not re.search(":[0-9]+:[0-9]+", re.sub(r"\[.*?\]", "", environment[name]))
+    )
 
 
 def _squeeze(name: str) -> str:

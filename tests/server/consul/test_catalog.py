@@ -234,9 +234,8 @@ async def test_an_acl_on_the_services_says_which_users_may_register(tmp_path):
 
 async def test_foreign_web_pages_can_neither_read_nor_write(tmp_path):
     async with serving(tmp_path) as port:
-        assert (await port.get("catalog/services", Host="evil.test", Accept_Language="en"))[
-            0
-        ] == 403
+        browser = {"Host": "evil.test", "Accept_Language": "en"}
+        assert (await port.get("catalog/services", **browser))[0] == 403
         assert (await port.get("catalog/services", Host="proxy.test"))[0] == 200
         body = {"Name": "web"}
         for sent in ({"Origin": "http://evil.test"}, {"Sec_Fetch_Site": "cross-site"}):

@@ -128,7 +128,7 @@ class Cluster:
 
     def find_leader(self):
         def leads(member):
-            return "etcd_server_is_leader 1" in member.probe("/metrics")[1]
+            return "\netcd_server_is_leader 1" in member.probe("/metrics")[1]
 
         return until(lambda: next(filter(leads, self.members), None))
 

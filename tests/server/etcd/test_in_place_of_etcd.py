@@ -46,7 +46,7 @@ def test_a_client_without_a_certificate_gets_probes_alone(member):
     stranger = member.cluster.authority.client()
     assert ask(member.port, "/health", tls=stranger) == (0, "")
     assert ask(member.metrics_port, "/v3/kv/range", {"key": A})[0] != 200
-    assert "etcd_server_has_leader 1" in member.probe("/metrics")[1]
+    assert "\netcd_server_has_leader 1" in member.probe("/metrics")[1]
 
 
 @pytest.mark.parametrize(

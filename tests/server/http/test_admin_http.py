@@ -351,7 +351,7 @@ async def test_a_rebound_host_name_is_refused():
         reader, writer = await site.connect()
         writer.write(b"GET /metrics HTTP/1.1\r\nHost: evil.example\r\nAccept-Language: en\r\n\r\n")
         status, text = await read_answer(reader)
-        assert status == 403 and "admin.serverAddress" in text
+        assert status == 403 and "httpHostNames" in text
 
 
 async def test_refused_changes_are_logged_in_limited_number(caplog):
