@@ -30,5 +30,7 @@ def puts(count):
 )
 def test_the_limits_can_be_raised(name, request_, status):
     lines = ["dataDir=/d", "etcdPort=2379", "etcdMaxTxnOps=256", "etcdMaxRequestBytes=3000000"]
-    scene = Scene(**attrs.asdict(parse(map(option_setting, lines), "zoo.cfg").limits))
+    scene = Scene(
+        **attrs.asdict(parse(map(option_setting, lines), "zoo.cfg").limits, recurse=False)
+    )
     assert scene.start(name, request_).status == status

@@ -13,6 +13,7 @@ watches.py      the stream of watches
 leases.py       the methods on leases
 locks.py        locks and elections that the server waits for
 cluster.py      members, status and hashes
+leadership.py   the handover of the lead to another member
 alarms.py       the alarm about space
 backup.py       all keys as a database file of etcd
 bolt_format.py  the records in such a file
