@@ -7,5 +7,6 @@ consul_znodes.py the znodes of Consul's API, which the ACL of their parent does 
 quotas.py        writes that exceed a quota
 bound.py         writes that exceed the bound on stored data
 session_ends.py  the end of a session with many ephemerals, in steps
+moves.py         records in the log that a session has moved to another server
 expiry.py        which sessions are due
 """
