@@ -31,6 +31,8 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 from scripts.run_tox import count_junit
 from tests.faults import calm
 from tests.faults.figures import percentile
+from tests.programs.control_plane import find_missing
+from tests.programs.kubernetes_trial import OBJECT_BYTES, Size, run_trial
 from tests.wire.test_peer import CASES, HELLO
 from zkpy.cli.simulate import Limits, Total, hunt_once, replay_line, run_parts
 from zkpy.simulator.malformed_input import assault
@@ -371,6 +373,28 @@ def _beside_row(tests: Path, report: Path) -> Row:
     return Row(f"with {tests.stem}", "all pass", shown, not status)
 
 
+# --- Kubernetes
+
+
+def run_kubernetes(task: Task) -> list[Row]:
+    """The whole trial, whatever time it takes."""
+    if missing := find_missing():
+        return [Row("Kubernetes", "", f"skipped: {missing}", None)]
+    size = Size()
+    found = run_trial(task.scratch, size)
+    print(*found.failures, sep="\n", flush=True)
+    whole = size.objects * OBJECT_BYTES
+    failed, listed = len(found.failures), found.listed_bytes
+    parts = "; ".join(f"{name} {n}, {slow} s" for name, (n, slow) in found.requests.items())
+    return [
+        Row("Kubernetes: failed requests", "0", str(failed), not failed),
+        Row("programs that exited", "none", ", ".join(found.exited) or "none", not found.exited),
+        Row("pods kept in the move from etcd", "True", str(found.kept_pods), found.kept_pods),
+        Row("MB in one list", f"{whole // 10**6}", f"{listed // 10**6}", listed > whole),
+        Row("small requests in each part, and the slowest", "", parts, None),
+    ]
+
+
 SECTIONS: Final[dict[str, tuple[Section, float, str]]] = {
     "simulation": (simulate, 0.35, "seeds under faults, with elections and with an oracle"),
     "starts": (start_in_any_order, 0.05, "empty and old servers in every order: one ensemble"),
@@ -381,6 +405,7 @@ SECTIONS: Final[dict[str, tuple[Section, float, str]]] = {
     "failover": (measure_failover, 0.05, "kill -9 of leaders, first sessions; beside ZooKeeper"),
     "rolling": (restart_rolling, 0.03, "members restarted one by one, under load"),
     "calm": (keep_calm, 0.05, "full load on a busy machine: no election"),
+    "kubernetes": (run_kubernetes, 0.0, "its control plane moves from etcd; leaders freeze"),
     "beside": (run_beside, 0.0, "Kafka, Solr and other Java programs, with recipes; needs mvn"),
 }
 """Name -> function, share of the time, description."""
