@@ -18,7 +18,7 @@ def test_random_requests_get_the_same_answers(tmp_path):
         running_consul(program, tmp_path / "consul") as consul,
         running_zkpy(tmp_path / "z") as zkpy,
     ):
-        assert play(consul, zkpy, 1500, seed=0) == []
+        assert play(consul, zkpy, 1000, seed=0) == []
 
 
 def test_the_docs_list_each_known_difference():

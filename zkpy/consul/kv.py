@@ -171,7 +171,7 @@ def show_row(query: Query, row: bytes | None, index: int, *, has_leader: bool) -
     if "raw" in query.parameters:
         value = consul_rules.entry_of(row).value
         return Answer(Response(200, "text/plain", value, headers=headers), index)
-    body = b"[%b]" % encode_row(row)
+    body = b"[%b]" % _encode_row(row)
     if "pretty" in query.parameters:
         return finish(answers.show(query, [body], index, has_leader=has_leader))
     return Answer(Response(200, JSON, body, headers=headers), index)
@@ -209,16 +209,18 @@ def _encode_keys(rows: Iterable[bytes | None], query: Query, prefix: str) -> Ite
 
 def encode_row(row: bytes | None) -> bytes | None:
     """The JSON of a key.  A row includes its index, so equal rows have equal JSON."""
-    if row is None:
-        return None
-    return _encode_short_row(row) if len(row) <= KEPT_ROW_BYTES else _encode_row(row)
+    return row and _encode_row(row)
 
 
 def _encode_row(row: bytes) -> bytes:
+    return _encode_short_row(row) if len(row) <= KEPT_ROW_BYTES else _encode_anew(row)
+
+
+def _encode_anew(row: bytes) -> bytes:
     return answers.encode(show_entry(consul_rules.entry_of(row)))
 
 
-_encode_short_row: Final = lru_cache(ROWS_KEPT)(_encode_row)
+_encode_short_row: Final = lru_cache(ROWS_KEPT)(_encode_anew)
 
 
 def show_entry(entry: Entry) -> dict[str, Any]:

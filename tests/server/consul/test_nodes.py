@@ -82,6 +82,18 @@ async def test_an_expired_check_of_a_node_takes_its_services_and_sessions(tmp_pa
         assert await port.ids("?passing") == ["a"] and port.has("/services/web/a")
 
 
+async def test_a_check_that_is_registered_again_keeps_its_status(tmp_path):
+    async with serving(tmp_path) as port:
+        await port.register(ID="a")
+        check = {"Name": "disk", "TTL": "1h"}
+        await port.put("agent/check/register", check)
+        await port.put("agent/check/pass/disk")
+        await port.put("agent/check/register", check)
+        assert await port.ids("?passing") == ["a"]
+        await port.put("agent/check/register", {**check, "Status": "critical"})
+        assert await port.ids("?passing") == []
+
+
 async def test_a_removed_node_ends_its_sessions_and_no_others(tmp_path):
     async with serving(tmp_path) as port:
         await port.put(REGISTER, BEATING, **FAR)

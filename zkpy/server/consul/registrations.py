@@ -169,13 +169,19 @@ class Registrations:
         if not id:  # as in Consul, no check removes a node
             asked = attrs.evolve(asked, deregister_ms=0)
         (check,) = await self._admit(caller, id, (asked,))
+        is_begun = check.kind == TTL and check.status != CRITICAL
+        known = self._catalog.find_check(self._tree, caller.machines, check.id)
+        before = known and known.check(check.id)
+        if before and before.kind == check.kind and "Status" not in Fields(plain, "the check"):
+            # As in Consul, a check that is registered again keeps its status.
+            is_begun = self._begins_anew(known, check)
+            check = attrs.evolve(check, status=before.status, output=before.output)
 
         def edit(before: Service | None) -> Service | None:
             if not id:
                 before = attrs.evolve(before or holder, owner=holder.owner)
             return before and edits.with_agents_check(before, check)
 
-        is_begun = check.kind == TTL and check.status != CRITICAL
         await self._records.change(call.identities, holder, edit, check.id if is_begun else "")
         await self._mark_shared_ids(call, holder.with_check(check))
         return DONE
