@@ -22,7 +22,7 @@ class ConsoleServer(RealServer):
 
 class Consoles(RealEnsemble):
     def __init__(self, directory, size=3):
-        super().__init__(directory, size, tick_ms=500)
+        super().__init__(directory, size, tick_ms=500, keeps_clients=True)
         lines = zip(self.servers[0].more.split(), self.servers, strict=True)
         more = "".join(f"{line};{server.hosts}\n" for line, server in lines)
         self.servers = [

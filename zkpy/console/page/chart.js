@@ -16,7 +16,7 @@ function colourOf(name) {
 }
 
 /** `lines` are {column, name, colour}, and `format` writes a value with its unit.  With `sparse`,
- *  0 means that nothing was measured. */
+ *  0 means that nothing was measured, and each sample is a dot, so that a lone one shows. */
 export function chart(title, format, lines, sparse = false) {
   const home = h("div", { role: "img" });
   const axis = { stroke: colourOf("quiet"), grid: { stroke: colourOf("rule"), width: 1 }, ticks: { show: false }, font: "11px system-ui, sans-serif" };
@@ -35,7 +35,7 @@ export function chart(title, format, lines, sparse = false) {
       { ...axis, size: 24, space: 75, values: (_, ticks, __, ___, step) => ticks.map((s) => time(s, step)) },
       { ...axis, size: 62, space: 28, values: (_, ticks) => ticks.map(format) },
     ],
-    series: [{}, ...lines.map(({ name, colour }) => ({ label: name, stroke: colourOf(colour), width: 1.6, value: legend, points: { show: false } }))],
+    series: [{}, ...lines.map(({ name, colour }) => ({ label: name, stroke: colourOf(colour), width: 1.6, value: legend, points: { show: sparse, size: 2.5, width: 0, fill: colourOf(colour) } }))],
   }, [[], ...lines.map(() => [])], home);
   const sizes = new ResizeObserver(() => home.clientWidth && plot.setSize({ width: home.clientWidth, height: HEIGHT }));
   sizes.observe(home);
