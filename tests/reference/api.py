@@ -132,7 +132,8 @@ def describe_class(described, page):
             items.append(format_item(f"{name}: {ast.unparse(function.returns)}", docstring, page))
         else:
             calls += [f"### `{described.__name__}.{name}`", format_function(name, function)]
-            calls.append(convert(docstring, page))
+            is_alias = name in fields  # such as `start = RealServer.start`
+            calls.append(convert(getattr(described, name).__doc__ if is_alias else docstring, page))
     yield "\n".join(items)
     yield from calls
 

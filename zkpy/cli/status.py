@@ -67,7 +67,7 @@ class Found:
     type=click.FloatRange(0),
     default=0,
     metavar="SECONDS",
-    help="Wait so long until all of them serve; default 0.",
+    help="Wait up to this time for all servers to serve; default 0.",
 )
 @tls_options
 def status(where: str, patience_s: float, ca: str | None, cert: str | None) -> None:

@@ -77,6 +77,7 @@ class RealServer:
 
     @property
     def log(self) -> Path:
+        """The file with the server's log."""
         return self.directory / f"server-{self.number}.log"
 
     def start(self, wait: bool = True) -> None:
@@ -114,6 +115,7 @@ class RealServer:
         return config
 
     def wait(self) -> None:
+        """Wait until the server opens sessions."""
         deadline = time.monotonic() + START_S
         while not self.serves():
             ended = self.process is None or self.process.poll() is not None
@@ -122,6 +124,7 @@ class RealServer:
             time.sleep(POLL_S)
 
     def serves(self) -> bool:
+        """Whether the server opens sessions."""
         return opens_session(self.port)
 
     def ask(self, word: str) -> str:
@@ -138,6 +141,7 @@ class RealServer:
         end(process, how)
 
     def kill(self) -> None:
+        """End the process with SIGKILL, as in a crash.  Its data stays for the next `start`."""
         self.stop(signal.SIGKILL)
 
     def restart(self) -> None:
