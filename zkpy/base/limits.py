@@ -136,11 +136,11 @@ class Limits:
     """The age, in milliseconds, at which the leader deletes a container znode that has never had a
     child. With 0, such a znode stays."""
     request_work_max: int = key("maxRequestWork", config_values.whole(100_000), "2000000")
-    """The most work that one request may cause.  A key that a range returns counts as 1, a deleted key
-    as 4, a sorted key as 8, and 128 bytes of data as 1 more.  A larger request on etcd's or
-    Consul's keys is refused.  An event of a ZooKeeper watch counts as 2, and the watchers beyond
-    the limit lose their connections.  A member does nothing else during a request, so raise
-    `failoverTimeout` in proportion."""
+    """The most work that one request may cause.  A key that a range returns counts as 1, a deleted
+    key as 4, a sorted key as 8, and each 128 bytes of data as 1 more.  A larger request on etcd's
+    or Consul's keys is refused.  An event of a ZooKeeper watch counts as 2, and the watchers beyond
+    the limit lose their connections.  A member does nothing else during a request, so if you raise
+    this limit, raise `failoverTimeout` in proportion."""
     ephemerals_at_once: int = 500
     """A session with more of them ends in several transactions (`replica.leader.session_ends`)."""
     changes_per_pass: int = 2000
