@@ -138,3 +138,18 @@ def test_a_log_from_a_higher_limit_is_replayed(world):
     fill(before, COUNT)
     before.write(pb.DeleteRangeRequest(**EVERY))
     assert limited(world).world.replica.digest == world.replica.digest
+
+
+def test_puts_add_no_work_to_operations_on_other_keys(world):
+    """The longest transaction that etcd admits by default: 128 operations, and a megabyte."""
+    puts = [pb.PutRequest(key=b"new/%d" % number, value=bytes(16384)) for number in range(64)]
+    deletes = [pb.DeleteRangeRequest(key=b"old/%d" % number) for number in range(64)]
+    fails = pb.Compare(key=b"none", version=1)
+    answer = KeysClient(world).write(txn(*puts, *deletes, compare=[fails]))
+    assert not is_too_much(answer) and len(answer.responses) == 128
+
+
+def test_a_page_in_the_order_of_keys_is_not_counted_as_a_sort(keys):
+    answer = keys.read(pb.RangeRequest(**EVERY, sort_order=pb.SortOrder.ASCEND, limit=10))
+    assert answer == keys.read(pb.RangeRequest(**EVERY, limit=10))
+    assert (len(answer.kvs), answer.more, answer.count) == (10, True, COUNT)

@@ -9,6 +9,7 @@ The unit of work is one key that a range returns.  Other work counts as a multip
 of it counts more in plain Python.  `tests/bench/steps.py --largest` shows whether the weights fit.
 """
 
+from bisect import bisect_left
 from collections.abc import Sequence
 from typing import Final
 
@@ -43,7 +44,7 @@ OPERATION: Final = 100
 """The work for an operation or a compare of a transaction, which is decoded, checked and
 answered."""
 BYTES_A_UNIT: Final = 128
-"""This many bytes of keys and values count as one more unit."""
+"""The number of bytes of keys and values that count as one more unit."""
 ENCODED: Final = 4
 """Bytes count this many times in the answer to a transaction or a delete, which is copied several
 times when it is encoded."""
@@ -99,8 +100,10 @@ class _Estimate:
         self._limit = limit
         self._work = 0
         self._operations = 0
-        self._put = 0
-        """The work to list what the request has put so far: each later range may contain that."""
+        self._put_keys: list[bytes] = []
+        """The keys that the request has put so far, in order.  A later range may contain them."""
+        self._put_sizes: list[int] = []
+        """The bytes of each of those puts."""
 
     def _add(self, work: int) -> None:
         self._work += work
@@ -117,9 +120,16 @@ class _Estimate:
         """Add `weight` for each of the first rows of a range, and `copies` times their bytes."""
         table = self._keys.table
         count = table.number(start, end)
-        self._add(count // BLOCK + (min(count, most) + self._put) * weight)
+        new = self._sizes_put(start, end)
+        self._add(count // BLOCK + (min(count, most) + len(new)) * weight)
         if copies:
-            self._add(copies * sum(map(len, table.between(start, end, most))) // BYTES_A_UNIT)
+            size = sum(map(len, table.between(start, end, most))) + sum(new)
+            self._add(copies * size // BYTES_A_UNIT)
+
+    def _sizes_put(self, start: bytes, end: bytes | None) -> list[int]:
+        """The bytes of each put that the request has made into a range so far."""
+        behind = len(self._put_keys) if end is None else bisect_left(self._put_keys, end)
+        return self._put_sizes[bisect_left(self._put_keys, start) : behind]
 
     def _is_cheap(self, range_end: bytes) -> bool:
         """Whether an operation is on a single key, as in most requests, and needs no estimate."""
@@ -179,7 +189,9 @@ class _Estimate:
                 self.add_txn(inner)
 
     def _add_put(self, request: PutRequest) -> None:
-        self._put += 1 + len(request.value) // BYTES_A_UNIT
+        place = bisect_left(self._put_keys, request.key)
+        self._put_keys.insert(place, request.key)
+        self._put_sizes.insert(place, len(request.key) + len(request.value))
         if request.lease:
             _check_room(self._keys, request.lease, request.key, self._limit // DELETED)
         if not self._is_cheap(b""):

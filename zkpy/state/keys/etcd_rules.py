@@ -144,18 +144,21 @@ def _range(keys: Keyspace, request: RangeRequest) -> RangeResponse:
 
 
 def is_sorted(request: RangeRequest) -> bool:
-    """Whether the rows of a range are filtered or sorted."""
-    return _has_filter(request) or bool(request.sort_order or request.sort_target)
+    """Whether the rows of a range are filtered, or sorted otherwise than they are stored."""
+    is_as_stored = not request.sort_target and request.sort_order <= SortOrder.ASCEND
+    return _has_filter(request) or not is_as_stored
 
 
 def rows_needed(request: RangeRequest) -> int:
     """How many rows from the start of its range a request needs for its answer."""
     if request.count_only:
         return 0
-    if request.limit <= 0 or request.sort_order or _has_filter(request):
+    if request.limit <= 0:
         return ALL
+    if not is_sorted(request):
+        return request.limit
     # With a target but without an order, etcd sorts only the first rows.
-    return request.limit + 1 if request.sort_target else request.limit
+    return ALL if request.sort_order or _has_filter(request) else request.limit + 1
 
 
 def _check_revision(keys: Keyspace, request: RangeRequest) -> None:
