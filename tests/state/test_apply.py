@@ -257,7 +257,6 @@ def test_walk_and_counts_of_descendants() -> None:
     tree = driver.state.tree
     assert sorted(tree.walk("/a")) == ["/a", "/a/b", "/a/b/c"]
     assert [tree.count_descendants(path) for path in ("/a", "/ab", "/none")] == [2, 0, 0]
-    assert tree.has_more_below("/a", 1) and not tree.has_more_below("/a", 2)
     assert tree.count_descendants("/") == len(list(tree.walk("/"))) - 1 == 7
 
 

@@ -18,7 +18,7 @@ from zkpy.replica.membership import configuration_of, text_of, version_of
 from zkpy.replica.zookeeper.counts import ResponseSizes, ServingCounts
 from zkpy.replica.zookeeper.links import ClientLink
 from zkpy.replica.zookeeper.watches import WatchTable
-from zkpy.state.acl import Identity, allowed
+from zkpy.state.acl import allowed
 from zkpy.state.keys.keyspace import Keyspace
 from zkpy.state.listing import Listing
 from zkpy.state.quota import Excess, Quota
@@ -204,11 +204,6 @@ class Tables:
 
     def keyspace(self, space: int) -> Keyspace:
         return self._replica.keys.keyspace(space)
-
-    def identities_of(self, session: int) -> tuple[Identity, ...]:
-        """Those of the session's client; none if it is not connected here."""
-        link = self._replica.clients.links.by_session.get(session)
-        return () if link is None else tuple(link.identities)
 
     def may_read(self, session: int, path: str) -> bool:
         """Whether the ACL of the znode lets the session's client read it."""

@@ -123,10 +123,6 @@ class DataTree:
         """How many znodes lie below `path`."""
         return list(self.count_in_parts(path))[-1][1]
 
-    def has_more_below(self, path: str, most: int) -> bool:
-        """Whether more than `most` znodes lie below `path`; it stops counting there."""
-        return any(count > most for _, count in self.count_in_parts(path))
-
     def count_in_parts(self, path: str) -> Iterator[tuple[int, int]]:
         """Count the znodes below `path`, while the tree must not change.  After each part: how many
         visits of znodes take its time, and the sum so far.

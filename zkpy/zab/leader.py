@@ -521,10 +521,6 @@ class Leading(ActiveRole):
         voters = member.history.at(window.applied).encode()
         member.send(sid, SnapBegin(window.applied, chain, window.last, voters))
 
-    @property
-    def begins_snapshot(self) -> bool:
-        return bool(self._snapshots)
-
     def snapshot_room(self, sid: int) -> int | None:
         progress = self.progress.get(sid)
         if progress is None or progress.stage is not Stage.SNAPSHOT or not progress.snapshot_begun:
@@ -876,9 +872,7 @@ class Leading(ActiveRole):
         """Send frames to all learners; returns those that need a snapshot, to be begun now."""
         if self._wanted_round > self.round:
             self._begin_round()
-        snapshots: list[int] = []
-        if self._snapshots and not 0 < digest_zxid < self.window.applied:  # no entry is in parts
-            snapshots, self._snapshots = self._snapshots, []
+        snapshots, self._snapshots = self._snapshots, []
         for sid in snapshots:
             self._begin_snapshot(sid)
         is_last = self.voted_out or self.resigns is not None

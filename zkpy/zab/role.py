@@ -134,11 +134,6 @@ class ActiveRole:
         """Whether a leader can propose these voters now."""
         return False
 
-    @property
-    def begins_snapshot(self) -> bool:
-        """Whether a learner waits for `flush` to begin its snapshot."""
-        return False
-
     def snapshot_room(self, sid: int) -> int | None:
         """Number of chunks that a learner's snapshot has room for; None: drop that snapshot."""
         return None
