@@ -69,9 +69,17 @@ def test_numbers_that_are_ahead_of_the_clock_get_a_wide_margin():
     assert epoch_of(restored(state).zxid) > 1_001_000_000
 
 
-def test_a_clock_that_was_never_set_is_refused():
+@pytest.mark.parametrize("behind_ms", [0, 300_000, 599_000])
+def test_a_clock_that_is_behind_the_one_of_the_previous_restore_leaves_a_margin(behind_ms):
+    first = restored(filled())
+    second = restored(first, NOW_MS - behind_ms)
+    assert all(new > old + 500 for new, old in zip(numbers(second), numbers(first), strict=True))
+
+
+@pytest.mark.parametrize("year", [1970, 2099])
+def test_a_clock_that_cannot_be_right_is_refused(year):
     with pytest.raises(ConfigError, match="clock"):
-        advance(filled(), 5000)
+        advance(filled(), (year - 1970) * 365 * 86_400_000)
 
 
 def test_znodes_keep_their_stats_and_acls_and_ephemerals_end():

@@ -53,6 +53,8 @@ def advance(
     `keep_sessions`, the sessions of ZooKeeper's clients stay."""
     if now_ms < ORIGIN_S * 1000:
         raise ConfigError("this machine's clock shows a time before 2025: set it, and try again")
+    if now_ms > (ORIGIN_S + EPOCH_MAX) * 1000:  # later restores could not get above this one
+        raise ConfigError("this machine's clock shows a time after 2091: set it, and try again")
     epoch = max(zxids.epoch_of(state.zxid), promised_epoch)
     state.zxid = zxids.make(max(min(_ahead_of(epoch, 1, now_ms), EPOCH_MAX), epoch + 1), 0)
     if not keep_sessions:
@@ -75,9 +77,12 @@ def advance(
 def _ahead_of(number: int, per_second: int, now_ms: int) -> int:
     """Return a number above all that a counter can have reached since it showed `number`."""
     by_clock = (now_ms - ORIGIN_S * 1000) * per_second // 1000
-    if number > by_clock + CLOCK_SLACK_S * per_second:  # it did not come from this rule
+    slack = CLOCK_SLACK_S * per_second
+    if number > by_clock + slack:  # it did not come from this rule
         return number + by_clock
-    return max(by_clock, number + 1)
+    if number >= by_clock:  # this clock is behind the one of the previous restore
+        return by_clock + 2 * slack
+    return by_clock
 
 
 def _next_revision(keys: Keyspace, now_ms: int) -> int:
@@ -126,7 +131,8 @@ def _advance_etcd(keys: Keyspace, now_ms: int) -> None:
 
 
 def _holds_lock(keys: Keyspace, lease: int) -> bool:
-    """The key of a lock or an election ends with the id of its lease, in all of etcd's clients."""
+    """The key of a lock or an election ends with the id of its lease, if etcd's server or its Go
+    client has made it."""
     ending = b"/%x" % lease
     return any(key.endswith(ending) for key in keys.leases[lease].keys)
 
