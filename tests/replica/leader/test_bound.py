@@ -186,6 +186,13 @@ def test_the_lowest_bound_of_all_members_applies():
     assert bound.bytes_max == 700
 
 
+def test_a_session_of_server_255_is_no_bound():
+    bound = DataBound(ReplicatedState.founded(), 1, 0, lambda *line: None)
+    session = 0xFF << 56 | states.NOW_MS % 2**40 << 16
+    bound.hear(255, session.to_bytes(8, "big"), [255])
+    assert bound.bytes_max == 0
+
+
 def test_the_size_follows_from_the_data_alone():
     state = states.filled()
     states.create(state, "/gone", b"data", (ACL(1, "ip", "10.0.0.1"),))

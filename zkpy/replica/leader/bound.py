@@ -14,6 +14,7 @@ bound.  So new sessions, etcd's logins and changes of a service's health have a 
 from collections.abc import Callable
 from typing import Final
 
+from zkpy.base.data_limits import BYTES_MAX
 from zkpy.replica.backend import SESSION
 from zkpy.state import acl as acls
 from zkpy.state import znode as zn
@@ -44,7 +45,8 @@ REPORT_MS: Final = 10_000
 ROOM, NEAR, FULL = 0, 1, 2
 
 _NO_SERVER: Final = -1 << 56
-"""The ids of sessions have their server's id in the top byte, and no server has the id 255."""
+"""A bound has 255 in its top byte, as the id of a session of server 255 has.  The other bytes of
+such an id come from the clock, and make a number above `BYTES_MAX`."""
 
 
 def pack_bound(bytes_max: int) -> bytes:
@@ -54,7 +56,7 @@ def pack_bound(bytes_max: int) -> bytes:
 
 def _unpack_bound(payload: bytes) -> int:
     first: int = SESSION.unpack_from(payload)[0] if len(payload) >= SESSION.size else 0
-    return first - _NO_SERVER if _NO_SERVER < first < 0 else 0
+    return first - _NO_SERVER if _NO_SERVER < first <= _NO_SERVER + BYTES_MAX else 0
 
 
 class DataBound:
