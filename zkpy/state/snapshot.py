@@ -74,13 +74,14 @@ _KIND_NODES: Final = 4
 class SnapshotWriter:
     """The snapshot of a state as it was when this was made.
 
-    Ask for chunks until there are no more, or `give_up`.  A backup is made without the sessions.
+    Ask for chunks until there are no more, or `give_up`.  A backup is made without the sessions,
+    and without the histories that no client can read.
     """
 
     def __init__(
         self,
         state: ReplicatedState,
-        with_sessions: bool = True,
+        is_backup: bool = False,
         replaced: dict[str, bytes] | None = None,
     ) -> None:
         """The snapshot has the znodes in `replaced` in place of those with the same paths."""
@@ -89,7 +90,7 @@ class SnapshotWriter:
         self.digest: int = state.digest
         self.nodes: int = len(tree.nodes)
         sessions = state.sessions.copy()
-        if not with_sessions:
+        if is_backup:
             for number, session in sessions.items():
                 self.digest -= term_of_session(number, session.timeout_ms, session.password)
             sessions = SessionTable()
@@ -108,7 +109,7 @@ class SnapshotWriter:
                 (_KIND_NODES, _replacing(nodes.rows(), replaced) if replaced else nodes.rows()),
             ]
         )
-        self._keys = KeysWriter(state.keys.spaces)
+        self._keys = KeysWriter(state.keys.spaces, all_histories=not is_backup)
         self._begun = False
 
     @property

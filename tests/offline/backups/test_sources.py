@@ -7,12 +7,14 @@ import tarfile
 
 import pytest
 
-from tests.offline.backups.states import NOW_MS, PASSWORD, create, filled
+from tests.offline.backups.states import NOW_MS, PASSWORD, consul, create, filled, write
 from zkpy.base.errors import StorageError
 from zkpy.etcd.backup import DatabaseFile
 from zkpy.offline.backups import archive
 from zkpy.offline.backups.sources import read_backup
-from zkpy.state.keys.keyspaces import ETCD
+from zkpy.state.keys.keyspaces import ETCD, ETCD_AUTH
+from zkpy.wire.consul import Verb
+from zkpy.wire.etcd import DeleteRangeRequest, PutRequest
 
 
 def own(state):
@@ -85,6 +87,17 @@ def test_a_backup_is_of_one_moment_and_has_no_passwords_of_sessions(read):
     data = b"".join(pieces)
     assert dict(read(data).state.tree.nodes.items()) == nodes
     assert PASSWORD not in data
+
+
+def test_a_backup_has_no_deleted_data_that_clients_cannot_read(read):
+    state = filled()
+    write(state, ETCD_AUTH, PutRequest(key=b"users/ann", value=b"hash of a password"))
+    write(state, ETCD_AUTH, DeleteRangeRequest(key=b"users/ann"))
+    consul(state, Verb.SET, key=b"setting", value=b"stored by mistake")
+    consul(state, Verb.DELETE, key=b"setting")
+    data = own(state)
+    assert b"hash of a password" not in data and b"stored by mistake" not in data
+    assert read(data).state.keys.count == state.keys.count
 
 
 def tar_of(name, data):

@@ -5,7 +5,8 @@
 
 The description is JSON, and the chunks are those of `zkpy.state.snapshot`.  The checksum covers all
 bytes before it.  A backup has no sessions of ZooKeeper's clients: a restore ends them anyway, and
-their passwords would let the reader of a backup take them over.
+their passwords would let the reader of a backup take them over.  It has no history of
+Consul's keys and etcd's users either, which would show deleted values and hashes of passwords.
 
 `consul snapshot save` checks that it got a compressed tar archive with certain names and checksums.
 `pack_for_consul` makes such an archive, in which `state.bin` is the backup file.
@@ -52,7 +53,7 @@ def pack(
 
     The backup has the znodes in `replaced` in place of those with the same paths."""
     description: dict[str, object] = {"time_ms": now_ms}
-    writer = SnapshotWriter(state, with_sessions=False, replaced=replaced)
+    writer = SnapshotWriter(state, is_backup=True, replaced=replaced)
     pieces = _with_checksum(_frames(description, writer))
     # Only a generator that has begun cleans up when it is dropped.
     return chain([next(pieces)], pieces)

@@ -20,6 +20,7 @@ from librt.strings import BytesWriter, write_i64_be
 
 from zkpy.state.keys.history import Change
 from zkpy.state.keys.keyspace import Keyspace
+from zkpy.state.keys.keyspaces import ETCD
 from zkpy.state.keys.row import key_of
 
 KIND_KEYSPACE: Final = 5
@@ -35,13 +36,15 @@ CHUNK_BYTES_MAX: Final = 1 << 20
 class KeysWriter:
     """The chunks of all keyspaces, as they were when this was made."""
 
-    def __init__(self, spaces: dict[int, Keyspace]) -> None:
+    def __init__(self, spaces: dict[int, Keyspace], all_histories: bool = True) -> None:
+        """Without `all_histories`, only etcd's keys have their history."""
         self._parts: deque[Iterator[bytes]] = deque()
         self._limit = 1
         for space, keys in spaces.items():
-            self._parts.append(iter([_pack_keyspace(space, keys)]))
+            history: list[Change] = keys.history.copy() if all_histories or space == ETCD else []
+            self._parts.append(iter([_pack_keyspace(space, keys, len(history))]))
             self._parts.append(self._pack_rows(space, keys.table.copy()))
-            self._parts.append(self._pack_history(space, keys.history.copy()))
+            self._parts.append(self._pack_history(space, history))
 
     def next_chunk(self, limit: int) -> bytes | None:
         """The next chunk, of at most `limit` rows or changes; None behind the last one."""
@@ -79,9 +82,9 @@ class KeysWriter:
             yield _pack_history_chunk(space, changes)
 
 
-def _pack_keyspace(space: int, keys: Keyspace) -> bytes:
+def _pack_keyspace(space: int, keys: Keyspace, changes: int) -> bytes:
     out = BytesWriter()
-    sizes = keys.table.count, len(keys.history), len(keys.leases)
+    sizes = keys.table.count, changes, len(keys.leases)
     out.write(_KEYSPACE.pack(KIND_KEYSPACE, space, keys.revision, keys.compacted, *sizes))
     for lease, held in keys.leases.items():
         write_i64_be(out, lease)
