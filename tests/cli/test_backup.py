@@ -245,3 +245,11 @@ def test_an_export_that_has_lost_its_keys_is_refused(restored, tmp_path):
     for words in (["restore", config], ["import", config, "--without-logs", "--from"]):
         done = run(*words, tmp_path / "export")
         assert done.exit_code == 1 and "the export is incomplete" in done.output
+
+
+@pytest.mark.parametrize("options", [(), ("--bump-epoch", 1000)])
+def test_zxids_stay_exact_in_floating_point_numbers_on_request(options, tmp_path):
+    (tmp_path / "file").write_bytes(b"".join(archive.pack(states.filled(), states.NOW_MS)))
+    result = run("restore", tmp_path / "file", "--data-dir", tmp_path / "data", *options)
+    epoch = read_backup(str(tmp_path / "data")).state.zxid >> 32
+    assert (epoch == 1003) == bool(options) == ("exceed 2^53" not in result.output)

@@ -4,7 +4,7 @@ import gc
 import time
 from collections.abc import Callable
 from functools import wraps
-from typing import Any
+from typing import Any, Final
 
 import click
 
@@ -13,6 +13,11 @@ from zkpy.cli.snapshot import describe_backup
 from zkpy.config import Config
 
 Command = Callable[..., None]
+
+LARGE_INDEXES: Final = (
+    "The indexes of services now exceed 2^53. If clients in JavaScript or Lua watch services, "
+    "empty the data directory before you start the server, and restore with --bump-epoch 1000."
+)
 
 
 def without_collector(command: Command) -> Command:
@@ -43,6 +48,14 @@ def without_collector(command: Command) -> Command:
     "only if nothing was written after the backup.",
 )
 @click.option(
+    "--bump-epoch",
+    type=click.IntRange(1, 1_000_000),
+    metavar="N",
+    help="Raise the epoch by N instead of taking it from the clock. Zxids and the indexes of "
+    "services then stay small enough for clients in JavaScript and Lua. N must exceed the number "
+    "of epochs since the backup, those of earlier restores included.",
+)
+@click.option(
     "--skip-hash-check",
     is_flag=True,
     help="Accept a database of etcd without a checksum, such as member/snap/db of a stopped etcd.",
@@ -52,6 +65,7 @@ def restore(
     paths: tuple[str, ...],
     data_dir: str | None,
     keep_revision: bool,
+    bump_epoch: int | None,
     skip_hash_check: bool,
     logs_from: str | None,
 ) -> None:
@@ -67,7 +81,9 @@ def restore(
     if len(paths) > 2:
         raise click.UsageError("name one backup, and at most one zoo.cfg before it")
     config = load_config(paths[0] if len(paths) == 2 else None, None, data_dir, ())
-    restore_backup(config, paths[-1], keep_revision, skip_hash_check, logs_from)
+    restore_backup(
+        config, paths[-1], keep_revision, skip_hash_check, logs_from, bump_epoch=bump_epoch or 0
+    )
 
 
 @without_collector
@@ -78,19 +94,23 @@ def restore_backup(
     skip_hash_check: bool = False,
     logs_from: str | None = None,
     dry_run: bool = False,
+    bump_epoch: int = 0,
 ) -> None:
     from zkpy.base.zxid import show
     from zkpy.offline.backups.sources import read_backup
     from zkpy.offline.bootstrap import tell_next
     from zkpy.offline.restore import restore
     from zkpy.state.keys.keyspaces import ETCD
+    from zkpy.state.registration_paths import RECORDS
 
     backup = read_backup(path, keep_revision, skip_hash_check, logs_from)
     click.echo(describe_backup(path, backup))
     if dry_run:
         return
-    restore(config, backup, time.time_ns() // 1_000_000, keep_revision)
+    restore(config, backup, time.time_ns() // 1_000_000, keep_revision, bump_epoch)
     state = backup.state
+    if not bump_epoch and state.tree.children_of(RECORDS):
+        click.echo(LARGE_INDEXES)
     click.echo(
         f"Restored into {config.data_dir}. Zxids continue from {show(state.zxid)}, and etcd's "
         f"revisions from {state.keys.get(ETCD).revision}.\n{tell_next(config)}"

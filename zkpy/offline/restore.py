@@ -18,7 +18,9 @@ from zkpy.offline.backups.sources import Backup
 from zkpy.offline.takeover import Takeover
 
 
-def restore(config: Config, backup: Backup, now_ms: int, keep_revision: bool = False) -> None:
+def restore(
+    config: Config, backup: Backup, now_ms: int, keep_revision: bool = False, bump_epoch: int = 0
+) -> None:
     """Change the backup's state as `advance` says, and write it.
 
     Raises StorageError if the directory has data already."""
@@ -29,7 +31,7 @@ def restore(config: Config, backup: Backup, now_ms: int, keep_revision: bool = F
             "takes its zxids and revisions from the clock: set the clock, and try again"
         )
     state = backup.state
-    advance(state, now_ms, keep_revision=keep_revision)
+    advance(state, now_ms, bump_epoch=bump_epoch, keep_revision=keep_revision)
     target = Takeover.begin(config)
     with closing(target.storage):
         target.write_state(state)

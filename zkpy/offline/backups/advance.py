@@ -44,19 +44,22 @@ def advance(
     now_ms: int,
     *,
     promised_epoch: int = 0,
+    bump_epoch: int = 0,
     keep_revision: bool = False,
     keep_sessions: bool = False,
 ) -> None:
     """Change the state of a backup in place.
 
     With `keep_revision`, etcd's keys, history and leases stay exactly as they are.  With
-    `keep_sessions`, the sessions of ZooKeeper's clients stay."""
+    `keep_sessions`, the sessions of ZooKeeper's clients stay.  With `bump_epoch`, the epoch grows
+    by that number and does not come from the clock."""
     if now_ms < ORIGIN_S * 1000:
         raise ConfigError("this machine's clock shows a time before 2025: set it, and try again")
     if now_ms > (ORIGIN_S + EPOCH_MAX) * 1000:  # later restores could not get above this one
         raise ConfigError("this machine's clock shows a time after 2091: set it, and try again")
     epoch = max(zxids.epoch_of(state.zxid), promised_epoch)
-    state.zxid = zxids.make(max(min(_ahead_of(epoch, 1, now_ms), EPOCH_MAX), epoch + 1), 0)
+    wanted = epoch + bump_epoch if bump_epoch else _ahead_of(epoch, 1, now_ms)
+    state.zxid = zxids.make(max(min(wanted, EPOCH_MAX), epoch + 1), 0)
     if not keep_sessions:
         _end_sessions(state, now_ms)
     _raise_indexes_of_services(state, now_ms)
