@@ -155,7 +155,7 @@ class Stream:
         self.ended = ended
         self.waiting: list[bytes] = []
         self.sent: i64 = 0
-        """Bytes of the first of these that are sent."""
+        """How many bytes of the first item in `waiting` are sent."""
         self.tail = b""
         """The trailers' block, which ends the stream."""
 
@@ -198,7 +198,7 @@ class Connection:
         """Bytes of data that wait for the client."""
         self._streams: dict[int, Stream] = {}
         self._blocked: dict[int, Stream] = {}
-        """Those with data that waits, or with trailers behind it."""
+        """The streams whose data or trailers wait for room in the client's window."""
         self._last: i64 = 0
         """The highest number that the client has used."""
         self._window: i64 = FIRST_WINDOW
@@ -447,7 +447,8 @@ class Connection:
                 raise Http2Error(PROTOCOL_ERROR, f"setting {key} is {value}")
 
     def _set_first_window(self, value: i64) -> None:
-        """It also moves the windows of the streams that are open, which may fall below zero."""
+        """Set the initial window of streams.  The windows of open streams change by as much, and
+        may fall below zero."""
         if value > WINDOW_MAX:
             raise Http2Error(FLOW_CONTROL_ERROR, f"a first window of {value} bytes")
         for stream in self._streams.values():

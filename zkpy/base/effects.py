@@ -233,7 +233,7 @@ class Ready:
     """(client link, bytes), in the order to send them.  A link has several elements only if a
     large reply is among them."""
     updated: list[int]
-    """The links among these that get the reply to a write."""
+    """The links in `clients` that get the reply to a write."""
     closes: list[int]
     """Client links to close once their bytes are written."""
     peer_closes: Sequence[int]

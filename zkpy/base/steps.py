@@ -21,7 +21,7 @@ STEP_NS: Final = 2_000_000
 WORK_BETWEEN_LOOKS: Final = 8
 """A time slice reads the clock after this many requests or changes, not after each one."""
 BYTES_OF_WORK: Final = 512
-"""This many bytes of a request or an entry count as one more request or change."""
+"""The number of bytes of a request or an entry that count as one more request or change."""
 
 
 def finish(steps: Steps[_T]) -> _T:

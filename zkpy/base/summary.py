@@ -85,12 +85,12 @@ class Samples:
         return total
 
     def pick(self, count: int) -> list[int]:
-        """At most so many of the values kept, evenly spread."""
+        """Up to `count` of the kept values, evenly spread."""
         kept = self._before + self._fresh
         return kept[:: -(-len(kept) // count) or 1]
 
     def absorb(self, summary: Summary, values: list[int]) -> None:
-        """Add the summary of other values, and some of these for the percentiles."""
+        """Add the summary of other values.  `values` is a sample of them, for the percentiles."""
         self._folded.merge(summary)
         self._before = (self._before + values)[-2 * SAMPLES_KEPT :]
 

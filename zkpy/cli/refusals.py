@@ -59,7 +59,7 @@ _OF_ZNODE: Final[dict[type[Exception], str]] = {
     UnimplementedError: "the server does not support this request "
     "(a time to live needs extendedTypesEnabled=true in its zoo.cfg)",
 }
-"""These concern the path that a command names."""
+"""The messages for errors that concern the path that a command names."""
 _OF_SERVER: Final[dict[type[Exception], str]] = {
     AuthFailedError: "authentication failed, and the server closed the connection",
     NotReadOnlyCallError: "the server is read-only: it has no connection to a quorum",

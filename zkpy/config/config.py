@@ -192,7 +192,8 @@ class Config:
     given: Given = attrs.field(factory=Given, eq=False, repr=False)
     """Where each value comes from."""
     warnings: tuple[str, ...] = ()
-    """Those of missing protection come last, next to the line that says that the server serves."""
+    """The warnings for the log.  Warnings of missing protection come last, next to the line that
+    says that the server is ready."""
 
     @property
     def source(self) -> str:

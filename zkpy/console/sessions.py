@@ -19,9 +19,9 @@ HELD_MAX: Final = 20
 
 
 async def list_sessions(view: ServerView, reader: Reader, find: str, size: int) -> dict[str, Any]:
-    """Those with `find` in their id, their client's address or a path that they hold; first those
-    that hold any.  The catalog has a session for each TTL check.  Only a search lists such
-    sessions, because thousands of them would hide the clients."""
+    """List the sessions that have `find` in their id, their client's address or a path that they
+    hold.  Sessions that hold a path come first.  The catalog has a session for each TTL check.
+    Only a search lists such sessions, because thousands of them would hide the clients."""
     await reader.client.request(OpCode.WHO_AM_I)  # only a connected client may read anything
     connections: dict[int, ConnectionView] = {}
     for at, each in enumerate(view.connections()):

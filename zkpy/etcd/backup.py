@@ -143,7 +143,7 @@ def _by_revision(rows: list[bytes]) -> Iterator[tuple[bytes, bytes]]:
 class _Page(NamedTuple):
     number: int
     first: bytes
-    """Its first key."""
+    """The first key on the page."""
     entries: int
     size: int
 

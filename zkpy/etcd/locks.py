@@ -211,7 +211,7 @@ def _enter(api: EtcdService, call: Call, name: bytes, lease: int, value: bytes) 
 
 
 def _wait_for_turn(api: EtcdService, call: Call, name: bytes, created: int) -> Part:
-    """Until no candidate is left that came before."""
+    """Wait until no earlier candidate is left."""
     while True:
         found = yield api.read(call, _last_before(name, created))
         if not found.kvs:
@@ -221,7 +221,7 @@ def _wait_for_turn(api: EtcdService, call: Call, name: bytes, created: int) -> P
 
 
 def _wait_for(api: EtcdService, key: bytes, end: bytes, revision: int, deleted: bool) -> Part:
-    """Until a key of the range is deleted, or put."""
+    """Wait until a key of the range is deleted, or put."""
     watch = api.watch(key, end, revision)
     try:
         while not any((each.after is None) == deleted for each in (yield from _read(api, watch))):

@@ -11,7 +11,7 @@ from zkpy.wire import etcd, etcd_admin
 from zkpy.wire.protobuf_message import Message
 
 STREAMS: Final = ("v3electionpb.Election/Observe", "etcdserverpb.Maintenance/Snapshot")
-"""They answer one request by many messages."""
+"""The methods that answer one request with many messages."""
 
 
 class Method:

@@ -66,7 +66,8 @@ def hash_password(password: str, salt: bytes) -> bytes:
 
 
 def is_password_of(user: StoredUser, password: str) -> bool:
-    """It takes as long for a user without a password, so that names cannot be guessed."""
+    """Whether the password is the user's.  The check takes as long for a user without a password,
+    so that its duration does not reveal names."""
     if user.salt or not user.password:
         return hmac.compare_digest(hash_password(password, user.salt), user.password)
     import bcrypt

@@ -94,9 +94,9 @@ class WatchStream(Stream, Waiter, WatchReader, ProgressTeller):
         self._behind: dict[int, None] = {}
         """Numbers of watches that wait until the client has read."""
         self._notified: dict[int, _Watch] = {}
-        """Those whose clients want to hear of their progress, by id."""
+        """The watches whose clients have asked for progress notifications, by id."""
         self._due: list[_Watch] = []
-        """Those of them whose turn it is."""
+        """The watches whose progress notification is due."""
         self._is_asked = False
         """Whether the client waits to hear how far all watches are."""
         self._next_id = 0

@@ -8,7 +8,8 @@ from collections.abc import Iterable
 from typing import Final
 
 REMEMBERED: Final = 200
-"""So many are recorded.  An observer must read one before so many others have left."""
+"""The number of departures that the znode keeps.  An observer misses a departure if this number of
+others follow before it reads the znode."""
 
 
 def encode_departed(ids: Iterable[str]) -> bytes:

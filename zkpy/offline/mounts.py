@@ -27,7 +27,7 @@ def find_unmounted(directory: str, fstab: str = FSTAB) -> str | None:
 
 
 def _mount_points(lines: Iterable[str]) -> Iterator[str]:
-    """Those that are mounted without being asked for."""
+    """The mount points in the lines of an fstab, except those marked `noauto`."""
     for line in lines:
         _, point, _, options, *_ = [*line.partition("#")[0].split(), "", "", "", ""]
         if point.startswith("/") and "noauto" not in options.split(","):

@@ -69,7 +69,8 @@ class Backend(Upstream):
         """Handle a message of another replica."""
 
     def keep(self, sessions: list[int]) -> None:
-        """These sessions have kept their connections to this server since an earlier role."""
+        """Note the sessions that have kept their connections to this server since an earlier
+        role."""
 
     @abstractmethod
     def gone(self, sid: int) -> None:
@@ -164,7 +165,7 @@ class ReaderProcesses(ReaderLinks):
 
     @abstractmethod
     def share(self, entries: Sequence[Entry], digest: int) -> None:
-        """These entries have been applied, which gave the tree this digest."""
+        """Pass applied entries on to the readers, with the digest of the state after them."""
 
     @abstractmethod
     def share_snap(self, event: SnapEvent) -> None:

@@ -21,7 +21,8 @@ from zkpy.replica.membership import members_of, text_of
 from zkpy.zab.quorum import Members, Voter, VoterSet
 
 ASK: Final = b"servers?"
-"""As long as a session id, since the pings of learners have those."""
+"""A marker in pings.  It is as long as a session id, because the pings of learners consist of
+session ids."""
 UNREADABLE: Final = Members({})
 
 

@@ -84,7 +84,7 @@ class Status:
     learners: int = 0
     """On a leader: how many members follow it."""
     synced_followers: int = 0
-    """On a leader: how many of them vote."""
+    """On a leader: how many of its learners vote."""
     synced_observers: int = 0
     """On a leader: how many serve clients without a vote."""
     leading_since_ms: int | None = None
@@ -250,7 +250,8 @@ class Tables:
         return list(self._replica.state.lifetimes.ephemerals)
 
     def owned_by(self, session: int) -> Iterable[str]:
-        """Its ephemerals, which may change during the iteration; false if there are none."""
+        """The session's ephemerals, which may change during the iteration.  The result is false if
+        there are none."""
         owned = self._replica.state.lifetimes.ephemerals.get(session) or {}
         return owned if isinstance(owned, Listing) else list(owned)
 
@@ -260,7 +261,8 @@ class Tables:
         return self._replica.backend.session_deadlines()
 
     def local_deadlines(self) -> dict[int, list[int]] | None:
-        """The same for sessions that only this member knows; None if there cannot be any."""
+        """Like `deadlines`, for sessions that only this member knows; None if local sessions are
+        off."""
         local = self._replica.clients.local
         return None if local is None else local.deadlines()
 

@@ -105,7 +105,7 @@ class InProcessClient:
         self._timeout_ms = timeout_ms
         self._auth = None if auth is None else auth.encode()
         self._identities = identities
-        """Those of a part of the server itself; None: those that `auth` gives."""
+        """The identities of a part of the server itself.  If None, `auth` gives the identities."""
         self._request_bytes_max = request_bytes_max
         self._link: InProcessLink | None = None
         self._session = 0, _NO_PASSWORD

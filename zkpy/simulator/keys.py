@@ -78,7 +78,7 @@ READ_MAX: Final = 5
 FRAGMENT_BYTES: Final = 60
 """A fragment has one or two events."""
 LONG_TXN: Final = 18
-"""So many transactions of as many operations are more than one pass carries out."""
+"""A long transaction has this number of nested transactions, each with as many operations."""
 _ALL: Final = b"\0"
 
 
@@ -347,7 +347,7 @@ class KeysClient:
         )
 
     def _nest(self) -> Op:
-        """A transaction that needs a draft, with few changes."""
+        """A transaction with many nested reads between two writes."""
         key = self._rng.choice(SHARED)
         gets = [RequestOp(request_range=RangeRequest(key=key))] * LONG_TXN
         reads = [RequestOp(request_txn=TxnRequest(success=gets))] * LONG_TXN

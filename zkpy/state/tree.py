@@ -30,7 +30,7 @@ LARGE_PARENT_BYTES: Final = 4096
 _VISITED: Final = 256
 """Znodes that a count visits in one part."""
 _MEASURED: Final = 1024
-"""The same for `measure`."""
+"""Znodes that `measure` visits in one part."""
 _SCANNED: Final = 4
 """Parents that are scanned in the time of one visit."""
 

@@ -26,9 +26,10 @@ class Batches:
         self._last = 0
         """Number of proposals in the last batch."""
         self._wanted = 0
-        """Number with which the next one leaves; `NEVER` until the last one is committed."""
+        """The number of proposals with which the next batch leaves; `NEVER` until the last batch is
+        committed."""
         self._until = 0
-        """When it leaves with fewer."""
+        """When the next batch leaves even with fewer proposals."""
 
     def departure(self, waiting: int, committed: bool, now: int) -> int:
         """When the proposals that wait leave if no more come: `now`, or later.

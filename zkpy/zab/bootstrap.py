@@ -41,7 +41,8 @@ class Claim(IntEnum):
     TOLD = 1
     """An operator lets it begin without voters that do not answer."""
     HELD = 2
-    """It has served as this ensemble before, or an operator has given up the data of the others."""
+    """The member has served in this ensemble before, or an operator has given up the data of the
+    others."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,13 +51,13 @@ class Beginner:
 
     me: int
     last: int
-    """Its last zxid."""
+    """The member's last zxid."""
     cluster_id: bytes
     """NO_CLUSTER for a blank member."""
     listed: VoterSet
     """The voters in its files."""
     others: list[int]
-    """Those that it has to ask: the ones that its log does not name."""
+    """The voters that the member has to ask, because its log does not name them."""
     claim: int
     patience_ms: int
 

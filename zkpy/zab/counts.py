@@ -23,7 +23,7 @@ class Counts:
     proposed: int = 0
     """Entries proposed as a leader."""
     committed: int = 0
-    """Those of them that were committed."""
+    """Entries proposed as a leader that were committed."""
     diffs: int = 0
     """Learners synchronised by DIFF or TRUNC."""
     snaps: int = 0
@@ -31,7 +31,7 @@ class Counts:
     received: int = 0
     """Entries received as a learner."""
     told: int = 0
-    """Those of them that the leader has reported as committed."""
+    """Entries received as a learner that the leader has reported as committed."""
 
     def subtract(self, other: "Counts") -> None:
         self.looked -= other.looked
@@ -55,14 +55,14 @@ class Timings:
     """From the loss of a leader, or the start, until this member served: failed elections
     included."""
     leader_unavailable: Summary = field(default_factory=Summary)
-    """Those of `unavailable` that ended with this member as the leader."""
+    """The times in `unavailable` that ended with this member as the leader."""
     follower_sync: Summary = field(default_factory=Summary)
     """From the leader's DIFF, TRUNC or SNAP until the follower served."""
     observer_sync: Summary = field(default_factory=Summary)
     quorum_ack: Samples = field(default_factory=Samples)
     """From the pass in which a leader proposed an entry until a quorum had it durable."""
     acks: dict[int, Samples] = field(default_factory=dict)
-    """The same for each member, the leader included."""
+    """Like `quorum_ack`, for each single member, the leader included."""
     diffs: Summary = field(default_factory=Summary)
     """Learners synchronised by DIFF at the same time, at the start of each."""
     snaps: Summary = field(default_factory=Summary)

@@ -23,7 +23,7 @@ class DiskWatch:
         self.hangs = False
         """The disk has been writing one batch for longer than syncLimit."""
         self.is_slow = False
-        """It was late within the last minute."""
+        """The disk was late within the last minute."""
         self._warning: str | None = None
         self._batch = 0, 0
         """(number of the batch being written, time when it was first seen)."""
@@ -64,5 +64,5 @@ class DiskWatch:
         return warning
 
     def was_slow_for(self, now: int) -> int:
-        """For how many ms it has been late again and again."""
+        """For how many ms the disk has been late again and again."""
         return self._late_at - self._late_since if now - self._late_at <= self._sync_ms else 0

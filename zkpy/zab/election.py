@@ -100,7 +100,7 @@ class Election:
         self.why_stuck: str | None = None
         """Why this search cannot succeed (see `stuck_election`)."""
         self.alarm: str | None = None
-        """The same text while it has to be reported; see `take_alarm`."""
+        """The text of `why_stuck` while it has to be reported; see `take_alarm`."""
         self._strangers: dict[int, bytes] = {}
         """Server -> cluster id of another ensemble that was reported to the operator."""
         self._news: list[str] = []

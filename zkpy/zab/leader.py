@@ -276,7 +276,8 @@ class Leading(ActiveRole):
         return self._hand_over is not None
 
     def _maybe_step_down(self, hand_over: _HandOver, now: int) -> None:
-        """With entries that the successor lacks, this member's own log would make it give up."""
+        """Resign once a successor has the whole log, or the time is up.  A successor that lacks
+        entries of this member would have to give up its leadership."""
         window, successor = self.window, hand_over.successor
         able = [sid for sid in self.successors if successor in (None, sid)]
         has_all = any(self.progress[sid].acked == window.last for sid in able)
@@ -850,7 +851,8 @@ class Leading(ActiveRole):
     # --- one pass
 
     def hurry(self, enough: int) -> bool:
-        """If so many proposals wait and the last batch is committed, they wait no longer."""
+        """Let the waiting proposals leave now, if there are `enough` and the last batch is
+        committed."""
         window = self.window
         if window.gathered < enough or window.committed < window.due:
             return False

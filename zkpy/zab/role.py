@@ -149,4 +149,4 @@ class ActiveRole:
         """Once per pass: time the proposals made in it."""
 
     def time_return(self, idle_ms: int, now: int) -> None:
-        """The member serves again, after so long a time without a leader."""
+        """Note that the member serves again, after `idle_ms` without a leader."""

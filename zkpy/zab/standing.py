@@ -5,8 +5,8 @@ from typing import Final
 from zkpy.wire.peer import Standing
 
 RECORDED: Final = (Standing.MEMBER, Standing.FOUNDING)
-"""They have a sound record of an ensemble, complete or not, and count in that ensemble."""
+"""Members with a sound record of an ensemble, complete or not.  They count in that ensemble."""
 FOUNDERS: Final = (Standing.BLANK, Standing.FOUNDING)
-"""They belong to no complete ensemble: they may found one with others, or join any."""
+"""Members that belong to no complete ensemble.  They may found one with others, or join any."""
 SETTLED: Final = (Standing.MEMBER, Standing.SUSPECT)
-"""They belong to a complete ensemble: they veto foundings, and join no other ensemble."""
+"""Members that belong to a complete ensemble.  They veto foundings, and join no other ensemble."""

@@ -19,7 +19,7 @@ from zkpy.zab.window import bytes_of
 PATIENCE: Final = 2
 """Entries that a learner still needs stay in memory up to this many windows."""
 PATIENCE_CATCHING_UP: Final = 16
-"""The same while it is sent a snapshot and the entries written meanwhile."""
+"""Like `PATIENCE`, while the learner is sent a snapshot and the entries written meanwhile."""
 BYTES_PER_PASS: Final = 768 * 1024
 """A pass sends a learner no further frame after so many bytes, which take 2 ms: two frames of
 small entries, or one with a value of a megabyte.  Its ACK causes the next pass."""
@@ -66,7 +66,7 @@ class Progress:
     stage: Stage = Stage.CALLED
     marks: list[Mark] = field(default_factory=list)
     target: int = 0
-    """It is up to date once it has acknowledged this entry."""
+    """The learner is up to date once it has acknowledged this entry."""
     sent: int = 0
     acked: int = 0
     told: int = 0
@@ -88,7 +88,8 @@ class Progress:
     watch: Stopwatch | None = None
     """Times its ACKs, once it is a member that is up to date."""
     failover_ms: int | None = None
-    """Its own setting; 0 for a release without one; None until it has answered the offer."""
+    """The learner's own failover time; 0 for a release without one; None until it has answered the
+    offer."""
     terms: Terms | None = None
     """The terms that it was told last; None unless it knows that message."""
 

@@ -31,13 +31,13 @@ class Word:
     standing: int
     cluster_id: bytes
     looks: bool
-    """It has no leader either."""
+    """The voter has no leader either."""
     leader: int = NO_VOTE
     """The member that it follows or votes for."""
     zxid: int = 0
     """The last zxid of that member."""
     since: int = 0
-    """When it began to say so."""
+    """When the voter began to say so."""
 
 
 def why_stuck(voters: VoterSet, words: Mapping[int, Word]) -> str | None:

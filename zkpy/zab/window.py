@@ -25,7 +25,8 @@ from zkpy.base import zxid as zxids
 from zkpy.base.effects import CHAIN_START, Entry, chain_next
 
 DROPPED_AT_ONCE: Final = 8192
-"""To free so many entries takes 2 ms.  A learner that has caught up leaves up to 700,000."""
+"""The number of entries that one step frees, in 2 ms.  A learner that has caught up leaves up to
+700,000 behind."""
 ENTRY_OVERHEAD_BYTES: Final = 200
 """Memory that an entry takes besides its data, rounded up."""
 COUNTER_MASK: Final = zxids.COUNTER_MAX
@@ -253,7 +254,7 @@ class Window:
         self.release()
 
     def has_room(self, windows: int) -> bool:
-        """Whether the applied entries that are held fit so many times `bytes_max`."""
+        """Whether the applied entries in memory fit into `windows` times `bytes_max`."""
         excess = self.held_bytes - windows * self.bytes_max
         return excess <= 0 or excess <= bytes_of(self.entries[self.position(self.applied) :])
 

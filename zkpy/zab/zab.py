@@ -46,7 +46,7 @@ class Lost:
 
 @dataclass(init=False, slots=True)
 class ZabReady:
-    """Effects of one pass. Those that depend on a write come only after `saved`."""
+    """The effects of one pass.  An effect that depends on a disk write comes only after `saved`."""
 
     disk: DiskBatch | None
     peers: list[tuple[int, object]]

@@ -103,7 +103,7 @@ class _Estimate:
         self._put_keys: list[bytes] = []
         """The keys that the request has put so far, in order.  A later range may contain them."""
         self._put_sizes: list[int] = []
-        """The bytes of each of those puts."""
+        """The size of the put for each key in `_put_keys`."""
 
     def _add(self, work: int) -> None:
         self._work += work

@@ -180,7 +180,7 @@ class LeaderBackend(Backend):
         self._mortal: Iterator[str] = iter(())
         """Containers and TTL znodes that the present check has still to visit."""
         self._removals = 0
-        """How many of them it may still remove; 0 between two checks."""
+        """How many znodes the present check may still remove; 0 between two checks."""
         patience_ms = limits.tick_ms * limits.sync_ticks
         files = membership.static if membership.follows_files else None
         self._plan = None if files is None else MembersInFiles(server_id, files, patience_ms, now)

@@ -170,7 +170,7 @@ class Preparer:
             handler = _PREPARE.get(opcode)
             if handler is None:  # only a broken learner forwards such a request
                 return ErrorTxn(ErrorCode.UNIMPLEMENTED)
-            # These need no session, or check it later.
+            # Three requests need no session, or check it later.
             if opcode not in (_CREATE_SESSION, _DELETE_CONTAINER, _RECONFIG):
                 self._check_session(header)
             return handler(self, header, body, identities)

@@ -26,7 +26,8 @@ class LongEnds:
         self._requests: dict[int, TxnHeader] = {}
         """Session -> the closeSession that ends it."""
         self._claims: list[tuple[int, int, int]] = []
-        """(session, server, connection) of clients that want to resume one of them."""
+        """(session, server, connection) of the clients that want to resume a session that is
+        ending."""
         self.step = 0
         """zxid of the last step."""
 

@@ -22,7 +22,7 @@ client has not been sent; its watches."""
 
 
 def pack_client(clients: Clients, link_id: int) -> Packed | None:
-    """None if a request is under way."""
+    """Pack a client so that another process can take it over; None if a request is under way."""
     link = clients.links.by_id.get(link_id)
     if (
         link is None

@@ -37,7 +37,8 @@ class Authentication:
         self._links = links
         self._of_all = authenticator.welcome()
         self.refusals: deque[tuple[int, ClientLink, bytes]] = deque()
-        """(when it is due, link, reply) of failed logins.  These links are served no more."""
+        """(when it is due, link, reply) for each failed login.  No further request of such a link
+        is served."""
 
     def welcome(self, link: ClientLink, subject: str | None) -> None:
         """Identify a new connection; `subject` is that of its certificate, if it has shown one."""

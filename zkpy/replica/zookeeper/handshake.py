@@ -91,12 +91,12 @@ class Handshakes:
             self._postponed.pop(link.id, None)
 
     def go_on(self) -> None:
-        """Look again at some of those that are `ahead`, in a new pass."""
+        """Try again to connect some of the clients in `ahead`, in a new pass."""
         for link_id in list(islice(self.ahead, LINKS_PER_PASS)):
             self._connect(*self.ahead.pop(link_id))
 
     def deadline(self) -> int | None:
-        """When the oldest of these is due to be closed."""
+        """When the oldest connection that has not sent its handshake is due to be closed."""
         for link in self.silent.values():
             return link.opened_ms + self._limits.handshake_ms
         return None
@@ -107,7 +107,8 @@ class Handshakes:
         return words
 
     def close_silent(self, now: int) -> None:
-        """If many are due, `deadline` stays in the past."""
+        """Close connections whose handshake is overdue.  If there are too many for one pass,
+        `deadline` stays in the past."""
         late = now - self._limits.handshake_ms
         for link in list(islice(self.silent.values(), LINKS_PER_PASS)):
             if link.opened_ms > late:

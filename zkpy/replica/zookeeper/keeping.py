@@ -33,9 +33,9 @@ class Passage(IntEnum):
     CLOSE = 0
     HOLD = 1
     NEW_EPOCH = 2
-    """They are served again, and no outstanding write is in the history."""
+    """The clients are served again, and no outstanding write is in the history."""
     SAME_EPOCH = 3
-    """They are served again, and the outcome of writes that were sent is unknown."""
+    """The clients are served again, and the outcome of writes that were sent is unknown."""
 
 
 class Keeping:

@@ -60,7 +60,7 @@ class LargeBody:
             self.size += len(block)
 
     def join(self, number: int) -> bytes:
-        """That piece.  Clients that share the body share its pieces."""
+        """The bytes of one piece.  Clients that share the body share its pieces."""
         joined = b"".join(self.pieces[number])
         self.pieces[number] = [joined]
         return joined
@@ -124,7 +124,8 @@ class ClientLink(Queued):
         """0 until the handshake is answered."""
         self.timeout_ms = 0
         self.password = b""
-        """Of its session, or as the client gave it to resume one."""
+        """The password of the link's session, or the one that the client gave to resume a
+        session."""
         self.host = address.rpartition(":")[0]
         self.identities: Identities = identities_of_address(self.host)
         self.is_own = False
@@ -148,7 +149,7 @@ class ClientLink(Queued):
         self.bodies = _NO_BODIES
         """Number of a frame, as `sent` counts -> the body of a large reply; `out` has its head."""
         self.pieces = 0
-        """So many pieces of the first frame's body are sent, behind its head."""
+        """How many pieces of the first frame's body have been sent after its head."""
         self.large = 0
         """Bytes of the last large replies sent."""
         self.opened_ms = now
@@ -212,7 +213,7 @@ class LinkTable:
         self._unread: dict[int, int] = {}
         """Links with unread output -> bytes of their large replies."""
         self._long_unread: dict[int, int] = {}
-        """Those noted before the last `forgive_unread`."""
+        """The links with unread output that were noted before the last `forgive_unread`."""
         self._unread_bytes = 0
         """The sum of both."""
         self._large_taken = 0

@@ -75,13 +75,13 @@ class Outstanding:
         self.incarnation = incarnation
         self.last_number = last_number
         self.bytes = 0
-        """Bytes of all outstanding writes.  Those of closed connections count, because they still
-        take room between here and the leader."""
+        """The size of all outstanding writes.  The writes of closed connections count too, because
+        they still take room on their way to the leader."""
         self._count = 0
         self._slots: list[Waiting | None] = [None] * SLOTS
         """Writes by the last bits of their numbers.  With a dictionary, a write takes 2 % more."""
         self._others: dict[int, Waiting] = {}
-        """Those whose slot was taken."""
+        """The writes whose slot another write has taken, by number."""
         self._orphans: dict[int, int] = {}
         """Writes of closed connections: number -> bytes."""
 

@@ -33,7 +33,7 @@ MULTI_READ_BYTES_MAX: Final = 4 * 1024 * 1024
 LISTS_BYTES_MAX: Final = 32 * 1024 * 1024
 """Total bytes of the long replies to getChildren that are kept for other clients."""
 _BYTES_OF_ITEM: Final = 256
-"""This many bytes of names take about as long as an item of a multiRead."""
+"""The number of bytes of names that take about as long as one item of a multiRead."""
 
 
 class Reader(Protocol):

@@ -5,7 +5,7 @@ and come back as applied transactions, or by `refused`, `closed` and `synced`.  
 write of its connection waits in the connection's queue until that write is answered (C2).
 
 Some requests are barriers: later ones of the connection are not even examined before they are
-answered.  Those wait in `held`, like requests beyond the connection's share of a pass.
+answered.  The later requests wait in `held`, like requests beyond the connection's share of a pass.
 """
 
 from collections import deque
@@ -44,7 +44,8 @@ _SESSION_MOVED: Final = int(ErrorCode.SESSION_MOVED)
 _BURST: Final = 16
 """Requests that arrive together and are served without measuring their replies or their time."""
 _BURST_BYTES: Final = 8 * 1024
-"""Their size at most: they may be multis."""
+"""The largest size of such a burst.  The count alone is not enough, because a request may be a long
+multi."""
 REQUESTS_AT_ONCE: Final = 500
 """Requests of one connection that are served in one pass, or that wait for one write.  They take 1
 to 3 ms; a single read from a socket may bring 10,000."""

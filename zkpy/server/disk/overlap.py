@@ -26,7 +26,7 @@ class Overlap:
 
     def __init__(self) -> None:
         self.enough = NEVER
-        """So many writes need not wait for more."""
+        """The number of writes at which a batch leaves without waiting for more."""
         self.overdue_at = NEVER
         """From then on, no write needs to wait for more."""
         self._writing = self._submitted_at = 0

@@ -109,7 +109,7 @@ class Peers:
             self._servers[server] = port
 
     def leave(self, ports: Container[int]) -> None:
-        """Accept no more links on these ports.  Those that are up stay."""
+        """Accept no more links on the given ports.  Existing links stay open."""
         for server in [each for each, port in self._servers.items() if port in ports]:
             del self._servers[server]
             server.close()

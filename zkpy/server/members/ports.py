@@ -57,9 +57,9 @@ def bind_ports(config: Config, stack: ExitStack) -> Ports:
 
 
 def open_ports(config: Config, own: ServerSpec, before: Ports = NO_PORTS) -> Ports:
-    """Those ports of this server's line that it does not have yet: quorum ports for TCP, election
-    ports for UDP.  OSError while this machine does not have the address, ConfigError if a port
-    cannot be had for another reason; then all is as before."""
+    """Open the ports of this server's line that are not open yet: quorum ports for TCP, election
+    ports for UDP.  Raises OSError while this machine does not have the address, and ConfigError if
+    a port cannot be opened for another reason.  After an error, the ports are as before."""
     with ExitStack() as opened:
 
         def bind_new(

@@ -39,8 +39,8 @@ class ReaderConnections:
         self.passed = self._taken = 0
         """How many connections were passed on, and how many of them the reader has taken."""
         self._under_way: deque[socket.socket] = deque()
-        """Those that the reader has not taken yet.  They stay open here meanwhile, since macOS may
-        drop a descriptor whose sender closes it too early."""
+        """The connections that the reader has not taken yet.  They stay open here meanwhile,
+        because macOS may drop a descriptor whose sender closes it too early."""
         self.hosts: dict[int, str | None] = {}
         """The number of each connection -> its client's host; None for one of etcd's clients."""
 
