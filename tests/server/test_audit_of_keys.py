@@ -7,6 +7,7 @@ import pytest
 
 from tests.etcd.scene import Scene
 from tests.server.all_ports import serving
+from zkpy.base.audit_lines import VALUE_MAX, audit_line
 from zkpy.etcd.audit import CHANGES
 from zkpy.etcd.methods import METHODS
 from zkpy.state.keys.keyspaces import CONSUL
@@ -106,6 +107,29 @@ async def test_changes_of_consuls_keys_and_services(tmp_path, take):
             "user= operation=agent/service/register result=failure",
             "user= operation=catalog/register node=n service=db result=success",
         ]
+
+
+async def test_a_long_key_is_cut_so_that_the_log_drops_no_line(tmp_path, take):
+    async with serving(tmp_path, "audit.enable=true") as clients:
+        await clients.etcd("kv/put", key=b"\xff" * 1_000_000)
+        key = r"\udcff" * VALUE_MAX + r"\...(1000000 characters)"
+        assert take("etcd") == [f"user= operation=Put key={key} result=success"]
+
+
+def test_users_are_not_cut_and_quotation_marks_are_not_escaped():
+    users = "a" * VALUE_MAX + ",digest:ann"
+    line = audit_line([("user", users), ("key", "'\"\\'\n\u2028ä")])
+    assert line.split("\t") == [f"user={users}", r"""key='"\\'\n\u2028ä"""]
+
+
+async def test_a_line_says_which_alarm_or_service_it_is_about(tmp_path, take):
+    async with serving(tmp_path, "audit.enable=true") as clients:
+        await clients.etcd("maintenance/alarm", action="ACTIVATE", alarm="NOSPACE", memberID=26)
+        assert take("etcd") == [
+            "user= operation=Alarm action=ACTIVATE alarm=NOSPACE member=1a result=success"
+        ]
+        await clients.consul("PUT", "agent/service/register", {"Name": "web", "Node": 1})
+        assert take("consul") == ["user= operation=agent/service/register name=web result=success"]
 
 
 def test_the_keys_of_an_expired_lease_or_session():

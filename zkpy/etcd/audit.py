@@ -5,13 +5,14 @@ or a password.  A transaction has a line for each put and delete.
 """
 
 from collections.abc import Iterator, Sequence
+from enum import IntEnum
 from itertools import zip_longest
 from typing import Any, Final
 
 from zkpy.base.audit_lines import FAILURE, SUCCESS, UNKNOWN, Pair, audit_line, key_text
 from zkpy.etcd.calls import Call
 from zkpy.wire.etcd import RequestOp, TxnRequest, TxnResponse
-from zkpy.wire.etcd_admin import AlarmAction, AlarmRequest, PermissionType
+from zkpy.wire.etcd_admin import AlarmAction, AlarmRequest, AlarmType, PermissionType
 
 CHANGES: Final[dict[str, tuple[str, ...]]] = {
     "Put": ("key", "lease"),
@@ -20,7 +21,7 @@ CHANGES: Final[dict[str, tuple[str, ...]]] = {
     "Compact": ("revision",),
     "LeaseGrant": ("ID", "TTL"),
     "LeaseRevoke": ("ID",),
-    "Alarm": (),
+    "Alarm": ("action", "alarm", "memberID"),
     "AuthEnable": (),
     "AuthDisable": (),
     "UserAdd": ("name",),
@@ -44,8 +45,9 @@ CHANGES: Final[dict[str, tuple[str, ...]]] = {
     "MoveLeader": (),
 }
 """Each method that may change something -> the fields of its request that the line has."""
-_LABELS: Final = {"ID": "lease", "TTL": "ttl", "user": "name"}
+_LABELS: Final = {"ID": "lease", "TTL": "ttl", "user": "name", "memberID": "member"}
 """Field -> its name in the line, where `user` is the caller."""
+_CHOICES: Final[dict[str, type[IntEnum]]] = {"action": AlarmAction, "alarm": AlarmType}
 _UNDECIDED: Final = (1, 4, 14)
 """Canceled, DeadlineExceeded and Unavailable: a write may be carried out all the same."""
 
@@ -110,12 +112,17 @@ def _show(label: str, value: Any) -> list[Pair]:
     if label == "leader":
         return _show("key", value.key)
     if label == "perm":
-        kind = next((each.name for each in PermissionType if each == value.permType), "unknown")
         return [
-            ("permission", kind),
+            ("permission", _name_of(PermissionType, value.permType)),
             *_show("key", value.key),
             *_show("range_end", value.range_end),
         ]
-    if label == "lease":
+    if label in _CHOICES:
+        return [(label, _name_of(_CHOICES[label], value))]
+    if label in ("lease", "member"):
         return [(label, f"{value:x}")]
     return [(label, key_text(value) if isinstance(value, bytes) else str(value))]
+
+
+def _name_of(choices: type[IntEnum], number: int) -> str:
+    return next((each.name for each in choices if each == number), "unknown")

@@ -90,6 +90,8 @@ def _describe_registration(call: Call) -> Iterator[Pair]:
         yield "enable", call.query.first("enable")
     with suppress(Refusal):  # the request has no body, or has failed because of its body
         fields = Fields(read_json(call.request.body), "the registration")
-        yield from ((name.lower(), fields.text(name)) for name in _NAMES if fields.text(name))
+        for name in _NAMES:  # a route ignores the fields of other routes, whatever their type
+            if isinstance(value := fields.get(name), str) and value:
+                yield name.lower(), value
         if fields.get("Service"):
             yield "service", Fields(fields.get("Service"), "Service").text("Service")
