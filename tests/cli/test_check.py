@@ -7,6 +7,7 @@ from click.testing import CliRunner
 
 from tests.server.authority import Authority
 from zkpy.cli.main import zkpy
+from zkpy.config.http import PROMETHEUS
 
 
 @pytest.fixture
@@ -161,3 +162,31 @@ def test_a_required_digest_login_keeps_no_stranger_out(zoo):
     who, remedies = table_of(zoo, lines)
     assert (who["ZooKeeper"], who["etcd"]) == ("anyone", "this machine with a login")
     assert len(remedies) == 1 and "under any digest name" in check(zoo).stdout
+
+
+def one_certificate(tmp_path):
+    authority = Authority(tmp_path)
+    return f"tls.certFile={authority.issue().save('server')}\ntls.caFile={authority.path}\n"
+
+
+def test_the_remedy_for_a_url_of_etcd_names_its_scheme(zoo, tmp_path):
+    https = "write https:// in etcdListenUrls (--listen-client-urls)."
+    assert table_of(zoo, "etcdListenUrls=http://0.0.0.0:2379\n")[1][1].endswith(f"and {https}")
+    assert table_of(zoo, one_certificate(tmp_path))[1] == [f"To keep strangers from etcd: {https}"]
+    zoo.write_text(zoo.read_text().replace("http://", "https://"))
+    assert table_of(zoo, "")[1] == []
+
+
+def test_the_remedy_names_the_key_that_wins_over_the_one_certificate(zoo, tmp_path):
+    assert table_of(zoo, f"{one_certificate(tmp_path)}ssl.clientAuth=none\n")[1] == [
+        "To keep strangers from ZooKeeper: set ssl.clientAuth=need."
+    ]
+
+
+def test_etcds_probes_ask_for_a_certificate_only_if_the_port_for_metrics_does(zoo, tmp_path):
+    lines = (
+        "etcdPort=2379\netcdMetricsUrls=https://0.0.0.0:2381\n"
+        f"metricsProvider.className={PROMETHEUS}\nmetricsProvider.httpsPort=7001\n"
+        "metricsProvider.ssl.need.client.auth=false\n"
+    )
+    assert table_of(zoo, one_certificate(tmp_path) + lines)[0]["etcd's probes"] == "anyone"

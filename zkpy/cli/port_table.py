@@ -14,6 +14,8 @@ from zkpy.config.reach import CONSUL, ETCD, ZOOKEEPER, Entrance
 
 HEADS: Final = ("port", "address", "who", "can")
 CERTIFICATES: Final = "set tls.certFile, tls.keyFile and tls.caFile"
+HTTPS_URLS: Final = "write https:// in etcdListenUrls (--listen-client-urls)"
+"""The scheme of a URL decides about TLS, whatever other keys say."""
 _POWERS: Final = {
     ZOOKEEPER: "read and change znodes, as their ACLs allow",
     ETCD: "read and change all keys, until `etcdctl auth enable`",
@@ -56,7 +58,8 @@ def _remedy(config: Config, entrance: Entrance, with_tls: str, without_tls: str)
     """The settings for one port, unless the keys `tls.*` can secure all ports at once."""
     has_one_certificate = "tls.certFile" in config.given.lines
     if entrance.tls is not None:
-        return "set tls.clientAuth=need" if has_one_certificate else with_tls
+        is_switched_off = has_one_certificate and not config.given.value("tls.clientAuth")
+        return "set tls.clientAuth=need" if is_switched_off else with_tls
     return without_tls if has_one_certificate or config.tls else CERTIFICATES
 
 
@@ -69,7 +72,10 @@ def _protocol_rows(config: Config) -> Iterator[Row]:
     for protocol, remedy in remedies.items():
         for entrance in reach.entrances_of(config, protocol):
             can, login = _describe_rights(config, protocol, entrance)
-            yield _row(protocol, entrance, can, _remedy(config, entrance, *remedy), login)
+            to_close = _remedy(config, entrance, *remedy)
+            if protocol == ETCD and not entrance.tls and "etcdListenUrls" in config.given.lines:
+                to_close = HTTPS_URLS if config.tls else f"{CERTIFICATES}, and {HTTPS_URLS}"
+            yield _row(protocol, entrance, can, to_close, login)
     if (dns := config.catalog.dns) is not None:
         is_refused = bool(config.access.required_schemes)
         can = (
@@ -116,7 +122,7 @@ def _http_rows(config: Config) -> Iterator[Row]:
         if address is not None:
             yield _row("metrics", Entrance(address, tls), "read metrics", "use a firewall")
     for url in config.etcd.metrics_urls:
-        probes = Entrance(url.address, config.tls if url.tls else None)
+        probes = Entrance(url.address, config.metrics_tls if url.tls else None)
         yield _row("etcd's probes", probes, "read health and metrics", "use a firewall")
 
 
