@@ -17,11 +17,13 @@ from functools import partial
 import grpc
 import pytest
 from kazoo.security import make_digest_acl, make_digest_acl_credential
+from websockets.sync.client import connect
 
 from tests.server.etcd.members import ask
 from tests.server.rights import rules
 from tests.server.rights.rules import CHECK, KEY, LEASE, NODE, PATH, SERVICE, May
 from tests.waiting import until
+from zkpy.admin.commands import COMMANDS
 from zkpy.admin.documents import BY_NAME
 from zkpy.console.key_requests import ON_CONSUL, ON_ETCD
 from zkpy.consul.routes import ROUTES
@@ -43,6 +45,7 @@ LIMIT_S = 60
 REFUSALS = ("permission denied", "user name is empty")
 SETTINGS = f"""\
 syncLimit=120
+4lw.commands.whitelist=*
 DigestAuthenticationProvider.superDigest={make_digest_acl_credential("root", "pw")}
 """
 
@@ -185,6 +188,23 @@ class Intruder:
                 wait = send(port, "POST", f"/v3{route}", body, Authorization=self.token)
                 yield route, may, partial(read_etcd, wait)
 
+    def ask_websockets(self):
+        login = {"Authorization": self.token} if self.token else {}
+        for method in METHODS:
+            may, request = rules.ETCD[name_of(method)]
+            for route in method.routes[:1]:
+                address = f"ws://{HOST}:{self.member.etcd_port}/v3{route}"
+                plain = socket.create_connection((HOST, self.member.etcd_port), LIMIT_S)
+                link = connect(address, sock=plain, additional_headers=login, open_timeout=LIMIT_S)
+                self.stack.enter_context(link).send(
+                    b"".join(to_pieces(request or method.request()))
+                )
+                yield f"WebSocket {route}", may, partial(read_websocket, link)
+
+    def ask_words(self):
+        for command in COMMANDS:
+            yield command.word, May.ANYONE, partial(read_word, self.member.port, command.word)
+
     def ask_consul(self):
         for route in ROUTES:
             may, rest, body = rules.CONSUL[route.name]
@@ -273,6 +293,20 @@ def read_etcd(wait):
     return has_status and any(text.encode() in body for text in REFUSALS), body
 
 
+def read_websocket(link):
+    with link:
+        seen = link.recv(LIMIT_S, decode=False)
+        if b'"created"' in seen and b"cancel_reason" not in seen:
+            seen += link.recv(LIMIT_S, decode=False)
+    return any(text.encode() in seen for text in REFUSALS), seen
+
+
+def read_word(port, word):
+    with socket.create_connection((HOST, port), LIMIT_S) as link, link.makefile("rb") as answer:
+        link.sendall(word.encode() + (bytes(8) if word == "stmk" else b""))
+        return False, answer.read()
+
+
 def read_http(wait):
     status, body = wait()
     return status in (401, 403), b"%d %b" % (status, body)
@@ -322,9 +356,10 @@ def test_no_client_gets_more_than_its_rights(scene, condition):
         def walk(name, *ways):
             return [(name, *request) for way in ways for request in way(intruders[name])]
 
-        # The admin port takes 64 connections, so only one client can wait there.
+        # The admin port takes 64 connections, so only one client can wait there.  Each WebSocket
+        # begins with a round trip, and those of all clients would outlast the member's patience.
         first = STRANGER if condition == "empty" else REVOKED
-        held = walk(first, Intruder.ask_console)
+        held = walk(first, Intruder.ask_websockets, Intruder.ask_console)
         for name in names:
             held += walk(name, Intruder.ask_etcd, Intruder.ask_consul, Intruder.ask_backup)
             held += walk(name, Intruder.ask_zookeeper) if condition != "empty" else []
@@ -333,11 +368,12 @@ def test_no_client_gets_more_than_its_rights(scene, condition):
         wrong = judge(held, secret, condition)
         for name in names:
             if name != first:
-                wrong += judge(walk(name, Intruder.ask_console), secret, condition)
+                later = walk(name, Intruder.ask_websockets, Intruder.ask_console)
+                wrong += judge(later, secret, condition)
             if condition == "empty":  # ZooKeeper's port opens no session before
                 intruders[name].connect()
                 wrong += judge(walk(name, Intruder.ask_zookeeper), secret, condition)
-        wrong += judge(walk(STRANGER, Intruder.ask_admin), secret, condition)
+        wrong += judge(walk(STRANGER, Intruder.ask_admin, Intruder.ask_words), secret, condition)
     assert not wrong, "\n".join(wrong)
     assert owner.look() == before
 
