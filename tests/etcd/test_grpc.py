@@ -12,6 +12,7 @@ from zkpy.etcd.grpc import (
     INTERNAL,
     PARTIAL_BYTES_MAX,
     RESOURCE_EXHAUSTED,
+    RESUMED_AT_ONCE,
     GrpcConnection,
 )
 from zkpy.etcd.leases import LISTED_AT_ONCE
@@ -120,6 +121,25 @@ def test_calls_wait_until_the_client_has_read(scene, slow):
     slow.read_all()
     assert slow.statuses == {stream: None, **dict.fromkeys(calls, b"0")}
     assert scene.api.keys.count() == 2
+
+
+@pytest.mark.patches
+def test_waiting_calls_go_on_behind_many_that_have_no_answer_yet(scene, slow):
+    """The owner calls `flow` only for a connection that has announced output."""
+    scene.ask("Lock", LockRequest(name=b"l"))
+    large = slow.call(RANGE, LARGE)
+    for _ in range(RESUMED_AT_ONCE):
+        slow.call("/v3lockpb.Lock/Lock", LockRequest(name=b"l"))
+    slow.call(PUT, PutRequest(key=b"a"))
+    slow.h2.reset_stream(large)
+    slow.pass_on()
+    due = [None]
+    slow.server.on_output = lambda: due.append(None)
+    while due:
+        due.clear()
+        slow.server.flow()
+        scene.run()
+    assert scene.ask("Range", RangeRequest(key=b"a")).count == 1
 
 
 @pytest.mark.patches
