@@ -11,6 +11,7 @@ client may.
 import base64
 import binascii
 import posixpath
+import re
 from collections.abc import Iterable, Iterator, Sequence
 from functools import lru_cache
 from typing import Any, Final
@@ -99,7 +100,8 @@ class Access:
         keys = [key]
         if operation.verb == Verb.DELETE_TREE:
             known = (path.removeprefix(f"{RULES}/") for path in self.tree.walk(RULES))
-            keys += [each for each in known if each.startswith(key)]
+            prefix = re.sub("/+", "/", key).lstrip("/")  # `permits` skips empty segments, too
+            keys += [each for each in known if each.startswith(prefix)]
         if not all(self.permits(each, perm) for each in keys):
             raise Refusal(403, f"Permission denied: the ACL of {RULES}, or below it, refuses it")
 

@@ -190,6 +190,9 @@ async def test_the_acl_of_a_znode_decides_on_keys(tmp_path):
         assert (await port.get("kv/secret/a"))[0] == 403
         assert [each["Key"] for each in (await get(port, "?recurse"))[1]] == ["open"]
         assert (await port.ask("DELETE", "/v1/kv/?recurse"))[0] == 403
+        for prefix, status in (("/", 403), ("//sec", 403), ("/other", 200)):  # as for `/secret/a`
+            txn = [{"KV": {"Verb": "delete-tree", "Key": prefix}}]
+            assert (await port.put("txn", txn))[0] == status
         txn = [{"KV": {"Verb": "get", "Key": "secret/a"}}]
         assert (await port.put("txn", txn))[0] == 403
         txn = [{"KV": {"Verb": "get-tree", "Key": ""}}]
