@@ -126,7 +126,8 @@ def test_a_spoiled_end_of_the_log_is_cut_off_only_if_the_operator_accepts_the_lo
         assert looked.exit_code == 1 and "may have been acknowledged" in looked.output
         assert log.read_bytes() == spoiled
         assert recover(server, "--accept-loss").exit_code == 0
-        assert [copy.read_bytes() for copy in server.data.glob("spoiled-*")] == [spoiled]
+        (copy,) = server.data.glob("spoiled-*")
+        assert copy.read_bytes() == spoiled and copy.stat().st_mode == log.stat().st_mode
         server.start()
         server.until(serving)
         with connected(server) as client:

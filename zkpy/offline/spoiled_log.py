@@ -4,7 +4,6 @@ The end may have held acknowledged writes, so a server never does this by itself
 intact batch follows is not cut off: it lies in the middle of the history.
 """
 
-import shutil
 from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
@@ -16,6 +15,7 @@ from zkpy.base.zxid import show
 from zkpy.config import Config
 from zkpy.offline.data import open_storage
 from zkpy.storage import OsFileSystem
+from zkpy.storage.fs import read_whole, write_new
 from zkpy.storage.inspect import find_segments, open_segment
 
 
@@ -62,8 +62,9 @@ def cut_spoiled_end(config: Config, confirm: Callable[[SpoiledEnd], bool]) -> bo
             return True
         if not confirm(end):
             return False
-        shutil.copyfile(end.path, end.copy)
-        with closing(OsFileSystem().open(str(end.path))) as file:
+        fs = OsFileSystem()
+        write_new(fs, str(end.copy), (read_whole(fs, str(end.path)),))
+        with closing(fs.open(str(end.path))) as file:
             file.truncate(end.offset)
             file.sync()
     return True
