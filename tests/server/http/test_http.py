@@ -14,6 +14,7 @@ from zkpy.base.web import TEXT, Request, Response, say
 from zkpy.server.http import connections as http
 from zkpy.server.http.connections import Connection, Hub
 from zkpy.server.http.long_polls import ChangeSignal
+from zkpy.server.http.messages import ChunkedBody
 from zkpy.server.http.step_runner import AT_ONCE_MAX
 
 Answer = Callable[[Request], Response | Awaitable[Response]]
@@ -370,3 +371,12 @@ async def test_late_answers_leave_no_cyclic_garbage(impatient):
             gc.set_debug(0)
             gc.garbage.clear()
         assert not [each for each in kinds if each.startswith(("zkpy", "httptools"))]
+
+
+def test_a_body_in_chunks_ends_wherever_the_bytes_are_split():
+    sent, following = b"3\r\na\r\n\r\n0\r\n\r\n", head("/")
+    for at in range(len(sent)):
+        body = bytearray()
+        chunks = ChunkedBody(body)
+        assert chunks.feed(sent[:at]) is None
+        assert (chunks.feed(sent[at:] + following), body) == (following, b"a\r\n")

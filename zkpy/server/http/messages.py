@@ -15,7 +15,7 @@ import httptools
 from zkpy.base.web import Response
 
 HEAD_END: Final = re.compile(rb"\n\r?\n")
-_MAY_END_CHUNKS: Final = re.compile(rb"^\r?\n|\n\r\n|\Z")
+_MAY_END_CHUNKS: Final = re.compile(rb"^\r?\n|(?<=\n)\r\n|\Z")
 """A body in chunks ends with an empty line, which may have begun in the bytes before."""
 _BEFORE_CHUNKS: Final = b"PUT / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n"
 _BODILESS: Final = (HTTPStatus.SWITCHING_PROTOCOLS, HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED)
