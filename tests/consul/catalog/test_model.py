@@ -249,3 +249,35 @@ def test_an_instance_is_no_json_with_other_white_space():
     tree, catalog = Tree(), Catalog("/services")
     tree.create("/services/web/a", instance("web", "a") + b"\f")
     assert shown(tree, catalog, "web") == []
+
+
+def register_on_a_checked_node(tree, catalog):
+    """Returns the session of the node's check."""
+    machine = Service("", "", "m", node="m", owner="m", checks=(TTL_CHECK,))
+    plan = Planner(tree.data, catalog, machine, has_user=False).change(None, machine, "beat")
+    session, service = tree.carry_out(plan), Service("web", "a", owner="m")
+    tree.carry_out(Planner(tree.data, catalog, service, has_user=False).change(None, service))
+    return session
+
+
+def test_a_check_of_a_node_that_expires_without_an_event_raises_the_index():
+    tree, catalog = Tree(), Catalog("/services")
+    session = register_on_a_checked_node(tree, catalog)
+    before, _ = read(tree, catalog, "web")
+    tree.expire(session)
+    tree.take_events()
+    for each in (catalog, Catalog("/services")):  # after an election, and after a restart
+        finish(each.load(tree.data))
+        index, (entry,) = read(tree, each, "web")
+        assert (entry.status, index > before) == ("critical", True)
+
+
+def test_a_node_that_went_without_an_event_is_forgotten():
+    tree, catalog, path = Tree(), Catalog("/services"), registration_paths.machine_path("m")
+    session = register_on_a_checked_node(tree, catalog)
+    read(tree, catalog, "web")
+    tree.expire(session)
+    tree.delete(path)
+    assert catalog.record(tree.data, path) is None  # as the guard of sessions asks meanwhile
+    finish(catalog.load(tree.data))
+    assert not catalog.machines

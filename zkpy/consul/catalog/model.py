@@ -12,7 +12,8 @@ The index of an answer is the largest zxid of the znodes that it is made of: mzx
 records, and pzxid of their parents, which a deletion raises.  If a parent is missing, the nearest
 znode above it counts, whose pzxid its deletion has raised.  So the index follows from the tree
 alone: it is the same on every member and after a restart, and a change of another service leaves it
-alone.
+alone.  Only for a service on a node that has a check with a TTL, a member that has loaded the tree
+later may have a larger index.
 
 An answer must not have the index of a change that it does not show, or a client that waits for the
 next index would never see that change.  Events reach `note` a moment after the tree has changed, so
@@ -33,7 +34,7 @@ import attrs
 from zkpy.base.hosts import is_loopback
 from zkpy.base.steps import Steps
 from zkpy.consul.catalog import definitions, instances
-from zkpy.consul.catalog.definitions import CRITICAL, PASSING, Service
+from zkpy.consul.catalog.definitions import CRITICAL, PASSING, TTL, Service
 from zkpy.consul.catalog.entries import ALIVE, Entry, Health, Node, health_of, service_of, worst
 from zkpy.consul.ensemble import DATACENTER
 from zkpy.formats.instances import DUBBO
@@ -104,7 +105,7 @@ class Catalog:
 
     def load(self, tree: DataTree) -> Steps[None]:
         """Note all that there is, and what has gone without a `note`."""
-        known = [*self._records]
+        known = [*{**self._records, **self._noted}]
         for name, group in self._groups.items():
             known += [*group.entries, *group.dubbos]
             known += [path for each in group.spellings or [name] for path in self._parents_of(each)]
@@ -247,7 +248,7 @@ class Catalog:
             if worst(after.checks) != PASSING:
                 self.failing[path] = after
             if after.node.record is not None:
-                group.changed = max(group.changed, after.node.modified)
+                group.changed = max(group.changed, _last_change_of(tree, after.node))
 
     def _read_registered(self, tree: DataTree, instance: str) -> Entry | None:
         path = self._record_of.get(instance, "")
@@ -402,6 +403,14 @@ class Catalog:
     def is_suffix(self, name: str) -> bool:
         """Whether the name of a service ends with a dot and this name."""
         return name in self._suffixes
+
+
+def _last_change_of(tree: DataTree, node: Node) -> int:
+    """A check of the node may have expired while no events came.  That leaves no trace but the
+    pzxid of the znode above all nodes."""
+    if node.record is None or all(each.kind != TTL for each in node.record.checks):
+        return node.modified
+    return max(node.modified, find_pzxid(tree, registration_paths.records_path("")))
 
 
 def _place_in_order(entry: Entry) -> tuple[str, str, str]:
