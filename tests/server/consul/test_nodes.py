@@ -134,3 +134,17 @@ async def test_a_member_that_waits_for_the_keepers_lock_writes_nothing(tmp_path,
     async with serving(tmp_path):
         await until(lambda: len(looks) > 5)
     assert len(set(looks)) == 1
+
+
+async def test_a_service_from_the_go_client_leaves_the_node_of_an_agent_as_it_is(tmp_path):
+    async with serving(tmp_path) as port:
+        await port.put(REGISTER, BEATING, **FAR)
+        service = {"Service": "web", "ID": "b", "Weights": {"Passing": 0, "Warning": 0}}
+        for node in ("127.0.0.2", "127.0.0.3"):
+            body = {"Node": node, "Address": "", "SkipNodeUpdate": True, "Service": service}
+            assert await port.put("catalog/register", body, **OTHER) == (200, "true")
+        found = (await port.get("health/service/web"))[2]
+        assert [each["Node"]["Address"] for each in found] == [*["127.0.0.2"] * 2, "127.0.0.3"]
+        for each in found:
+            assert each["Checks"][0]["CheckID"] == "serfHealth"
+            assert each["Service"]["Weights"] == {"Passing": 1, "Warning": 1}

@@ -265,7 +265,7 @@ def parse_service(plain: object, caller: str, *, with_agent: bool = True) -> Ser
         fields.texts("Tags"),
         fields.named_texts("Meta"),
         tagged,
-        _weights(fields),
+        _weights(fields, with_agent=with_agent),
         fields.flag("EnableTagOverride"),
     )
     return attrs.evolve(service, checks=_checks(fields, service))
@@ -291,8 +291,11 @@ def _tagged(name: str, plain: object) -> dict[str, Any]:
     return {"Address": fields.text("Address"), "Port": fields.number("Port")}
 
 
-def _weights(fields: Fields) -> dict[str, int]:
+def _weights(fields: Fields, *, with_agent: bool) -> dict[str, int]:
+    """To `catalog/register`, the client for Go sends zeros for weights that are not set."""
     found = Fields(fields.mapping("Weights"), "Weights")
+    if not with_agent and not found.number("Passing", 1):
+        return {"Passing": 1, "Warning": 1}
     return {"Passing": found.number("Passing", 1), "Warning": found.number("Warning", 1)}
 
 
@@ -370,13 +373,13 @@ class Entity:
     """Whether the machine stays as it is, if it is known."""
 
 
-def parse_entity(fields: Fields, known_address: str) -> Entity:
-    """`known_address` is that of the node, if it is registered already."""
+def parse_entity(fields: Fields, known: Service | None) -> Entity:
+    """`known` is the node, if it exists already."""
     node, skips_node = fields.text("Node"), fields.flag("SkipNodeUpdate")
     if not node:
         raise bad_request("Must provide node")
     check_name(node, "node name")
-    address = (skips_node and known_address) or _address(fields)
+    address = known.address if skips_node and known else _address(fields)
     if not address and not skips_node:
         raise bad_request("Must provide address if SkipNodeUpdate is not set")
     checks: dict[str, list[Check]] = {}
@@ -391,6 +394,8 @@ def parse_entity(fields: Fields, known_address: str) -> Entity:
         node=node,
         node_id=fields.text("ID"),
     )
+    if skips_node and known is not None:
+        machine = known
     if not fields.get("Service"):
         return Entity(machine, None, checks, skips_node)
     inner = Fields(fields.get("Service"), "the service")

@@ -271,8 +271,7 @@ class Registrations:
     async def register_entity(self, call: Call) -> Response:
         fields, who = Fields(read_json(call.request.body), "the registration"), call.identities
         await self._watch.sync()
-        known = self._catalog.machine(self._tree, fields.text("Node"))
-        entity = parse_entity(fields, "" if known is None else known.address)
+        entity = parse_entity(fields, self._find_node(call.caller, fields.text("Node")))
         holders = {id: self._find_holder(entity, id) for id in entity.checks}
         if entity.service is not None:
             holders[entity.service.id] = attrs.evolve(entity.service, registered_ms=wall_ms())
@@ -287,6 +286,15 @@ class Registrations:
             )
             await self._records.change(who, holder, edit)
         return TRUE
+
+    def _find_node(self, caller: Caller, name: str) -> Service | None:
+        """The record of a node that exists.  The node of an agent has none at first."""
+        known = self._catalog.machine(self._tree, name)
+        if known is not None:
+            return known.record
+        for entry in self._catalog.at_node.get(name, {}).values():
+            return Service("", "", entry.node.address, node=name, owner=name)
+        return Service("", "", name, node=name, owner=name) if name in caller.machines else None
 
     def _find_holder(self, entity: Entity, id: str) -> Service:
         """The machine or the service that the checks with this ServiceID are for."""
