@@ -84,6 +84,16 @@ def parse_query(text: str) -> Query:
     return query
 
 
+def check_scope(what: str, name: str) -> None:
+    """Refuse a namespace, partition or peer that a header or a body names.  Its data would mix with
+    that of all others."""
+    if name not in ("", "default"):
+        raise bad_request(
+            f"{what} is {name!r:.50}, but there are no namespaces, partitions or peers here: "
+            "leave it out"
+        )
+
+
 def parse_whole(text: str, refusal: str) -> int:
     """A number of 64 bits; 0 for an empty text.  Raises Refusal."""
     if text and not (text.isascii() and text.isdigit() and len(text) <= 20 and int(text) < 2**64):

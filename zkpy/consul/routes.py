@@ -136,7 +136,10 @@ _PATH: Final = re.compile(
 
 def find_route(method: str, path: str) -> tuple[Route, str]:
     """The route of a request, and the decoded name behind the route's path.  Raises Refusal."""
-    path = unquote(path)
+    try:
+        path = unquote(path, errors="strict")
+    except UnicodeDecodeError:
+        raise bad_request("the path is not UTF-8: encode keys and names in UTF-8") from None
     found = _PATH.match(path)
     if found is None:
         raise _missing(path)

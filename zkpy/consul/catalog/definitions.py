@@ -1,8 +1,8 @@
 """Registrations: what a client asks for, and how it is stored.
 
 `parse_service` and `parse_check` read the bodies of Consul's requests.  Like Consul, they take
-names in any case and with underscores, and ignore what they do not know.  `encode` and `decode` are
-for the znode that keeps a registration.
+names in any case and with underscores.  `unused_in_service` and `unused_in_check` find the fields
+that they do not read.  `encode` and `decode` are for the znode that keeps a registration.
 
 A check's status is stored only when it changes.  Whether a check with a TTL was heard from in time
 is not in here: see `zkpy.consul.catalog.entries`.
@@ -19,6 +19,7 @@ from zkpy.base.errors import ZkError
 from zkpy.base.hosts import is_address, is_any_address
 from zkpy.consul.durations import parse_ms, show_ms
 from zkpy.consul.errors import Refusal, bad_request
+from zkpy.consul.query import check_scope
 from zkpy.state import paths
 from zkpy.state.registration_paths import NAME_MAX, record_path
 
@@ -53,6 +54,18 @@ _ELSEWHERE: Final = {
     "aliasnode": "aliases",
     "aliasservice": "aliases",
 }
+_SCOPES: Final = {"namespace": "Namespace", "partition": "Partition", "peername": "PeerName"}
+_OF_SERVICES: Final = {
+    *("name", "id", "address", "port", "tags", "meta", "taggedaddresses", "weights"),
+    *("enabletagoverride", "check", "checks", "connect", *_SCOPES),
+}
+_OF_CHECKS: Final = {
+    *("name", "id", "checkid", "serviceid", "notes", "status", TTL, *CALLED, "interval", "timeout"),
+    *("method", "header", "body", "disableredirects", "tlsskipverify", "tlsservername"),
+    *("tcpusetls", "grpcusetls", "successbeforepassing", "failuresbeforewarning"),
+    *("failuresbeforecritical", "deregistercriticalserviceafter", *_SCOPES),
+}
+"""The fields that have an effect, as `fold` spells them."""
 
 
 @attrs.frozen
@@ -168,6 +181,9 @@ class Fields:
             raise bad_request(f"{place} must be a JSON object")
         self.place = place
         self.plain = {fold(name): value for name, value in plain.items() if value is not None}
+        for key, name in _SCOPES.items():
+            if key in self.plain:
+                check_scope(f"{place}: {name}", self.text(name))
 
     def __contains__(self, name: str) -> bool:
         return self.plain.get(fold(name)) not in (None, "", [], {}, 0, False)
@@ -360,6 +376,23 @@ def parse_check(plain: object, id: str = "", name: str = "") -> Check:
     )
 
 
+def unused_in_service(plain: dict[str, Any]) -> list[str]:
+    """The fields that are set and have no effect, in a body that `parse_service` has accepted."""
+    fields = Fields(plain, "the service")
+    found = _unused(plain, _OF_SERVICES) + _unused(fields.mapping("Connect"), set())
+    for check in filter(None, [fields.get("Check"), *fields.items("Checks")]):
+        found += unused_in_check(check)
+    return found
+
+
+def unused_in_check(plain: dict[str, Any]) -> list[str]:
+    return _unused(plain, _OF_CHECKS)
+
+
+def _unused(plain: dict[str, Any], used: set[str]) -> list[str]:
+    return [name for name, value in plain.items() if value and fold(name) not in used]
+
+
 @attrs.frozen
 class Entity:
     """A body of `catalog/register`."""
@@ -384,7 +417,12 @@ def parse_entity(fields: Fields, known: Service | None) -> Entity:
         raise bad_request("Must provide address if SkipNodeUpdate is not set")
     checks: dict[str, list[Check]] = {}
     for each in [*fields.items("Checks"), *filter(None, [fields.get("Check")])]:
-        checks.setdefault(Fields(each, "the check").text("ServiceID"), []).append(parse_told(each))
+        check = Fields(each, "the check")
+        if (check.text("Node") or node).lower() != node.lower():
+            raise bad_request(
+                f'check node "{check.text("Node"):.100}" does not match node "{node}"'
+            )
+        checks.setdefault(check.text("ServiceID"), []).append(parse_told(each))
     machine = Service(
         "",
         "",
@@ -421,7 +459,7 @@ def parse_told(plain: object) -> Check:
 
 def _describe(fields: Fields) -> dict[str, Any]:
     """The fields of a check's Definition that are set, as Consul shows them."""
-    texts = ("HTTP", "TCP", "GRPC", "Method", "Body", "TLSServerName")
+    texts = ("HTTP", "TCP", "UDP", "GRPC", "Method", "Body", "TLSServerName")
     durations = ("Interval", "Timeout", "DeregisterCriticalServiceAfter")
     found = {
         **{name: fields.text(name) for name in texts},

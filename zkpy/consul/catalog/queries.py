@@ -211,8 +211,12 @@ def _select_nodes(query: Query, view: View, names: list[str]) -> Iterator[Node |
         yield found if found is None or is_wanted is None or is_wanted(found) else None
 
 
+def _named_node(query: Query, view: View, name: str) -> Node | None:
+    return None if query.first("peer") else view.node(name)
+
+
 def node(query: Query, view: View, name: str) -> Steps[Answer]:
-    index, found = view.catalog.index, view.node(name)
+    index, found = view.catalog.index, _named_node(query, view, name)
     if found is None:
         return (yield from _show(query, view, [b"null"], index))
     keyed = _by_id(view.at_node(name))
@@ -223,7 +227,7 @@ def node(query: Query, view: View, name: str) -> Steps[Answer]:
 
 
 def node_services(query: Query, view: View, name: str) -> Steps[Answer]:
-    index, found = view.catalog.index, view.node(name)
+    index, found = view.catalog.index, _named_node(query, view, name)
     if found is None:
         return (yield from _show(query, view, [b'{"Node":null,"Services":null}'], index))
     shown = _encode(query, view.at_node(name), consul_json.show_service)
@@ -244,7 +248,7 @@ def _by_id(entries: Iterable[Entry]) -> dict[str, Entry]:
 
 
 def checks_of_node(query: Query, view: View, name: str) -> Steps[Answer]:
-    index, found = view.catalog.index, view.node(name)
+    index, found = view.catalog.index, _named_node(query, view, name)
     checks = [] if found is None else _checks_at(found, view.at_node(name))
     return (yield from _list(query, view, _encode_checks(query, checks), index))
 

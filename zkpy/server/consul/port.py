@@ -24,7 +24,7 @@ from zkpy.consul.catalog.model import Catalog
 from zkpy.consul.catalog.view import View
 from zkpy.consul.ensemble import Server, Servers
 from zkpy.consul.errors import Refusal
-from zkpy.consul.query import Query, parse_query
+from zkpy.consul.query import Query, check_scope, parse_query
 from zkpy.consul.routes import ROUTES, Route, find_route
 from zkpy.consul.tokens import Tokens
 from zkpy.replica.core import Replica
@@ -156,6 +156,9 @@ class CatalogSite:
     ) -> Response | Awaitable[Response]:
         if not route.is_read and is_from_browser(request):
             raise Refusal(403, FOR_PROGRAMS)
+        for header in ("x-consul-namespace", "x-consul-partition"):
+            if header in request.headers:
+                check_scope(f"the header {header}", request.headers[header])
         identities = self._tokens.identify(request, query)
         far = self._find_far(request, query, route)
         if far:

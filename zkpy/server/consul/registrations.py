@@ -5,6 +5,7 @@ id as the name of its znodes; those of another machine with the same id have its
 that.  `records` writes the changes.  All handlers raise Refusal.
 """
 
+import json
 from functools import partial
 
 import attrs
@@ -28,6 +29,8 @@ from zkpy.consul.catalog.definitions import (
     parse_entity,
     parse_service,
     read_json,
+    unused_in_check,
+    unused_in_service,
 )
 from zkpy.consul.catalog.edits import keep, remove
 from zkpy.consul.catalog.entries import is_expired
@@ -40,6 +43,7 @@ from zkpy.server.consul.catalog_watch import CatalogWatch
 from zkpy.server.consul.checks import Calls
 from zkpy.server.consul.records import Records
 from zkpy.server.consul.sessions import Sessions
+from zkpy.server.log_limits import Complaints
 from zkpy.state.tree import DataTree
 
 
@@ -53,6 +57,7 @@ class Registrations:
     _records: Records
     _calls: Calls
     _sessions: Sessions
+    _complaints: Complaints = attrs.field(factory=Complaints, init=False)
 
     @property
     def _tree(self) -> DataTree:
@@ -67,7 +72,8 @@ class Registrations:
     async def register(self, call: Call) -> Response:
         await self._watch.until_current()
         caller, who, change = call.caller, call.identities, self._records.change
-        asked = parse_service(read_json(call.request.body), caller.host)
+        plain = read_json(call.request.body)
+        asked = parse_service(plain, caller.host)
         replaces = call.query.flag("replace-existing-checks")
         known = await self._find_own(caller, asked)
         checks = await self._admit(caller, asked.id, asked.checks)
@@ -98,7 +104,17 @@ class Registrations:
         for id in heard[1:]:
             await change(who, asked, keep, id)
         await self._mark_shared_ids(call, asked)
-        return DONE
+        return self._warn_of(unused_in_service(plain), caller)
+
+    def _warn_of(self, unused: list[str], caller: Caller) -> Response:
+        """The answer to a registration.  Consul refuses unknown fields, but earlier releases have
+        accepted them."""
+        if not unused:
+            return DONE
+        names = ", ".join(json.dumps(each[:50]) for each in unused[:10])
+        warning = f"these fields of the registration have no effect: {names}"
+        self._complaints.add(f"a client at {caller.host}: {warning}")
+        return attrs.evolve(DONE, headers=(("X-Zkpy-Warning", warning),))
 
     async def _find_own(self, caller: Caller, asked: Service) -> Service | None:
         """The registration that this one renews.  One that a release without owners has stored may
@@ -184,7 +200,7 @@ class Registrations:
 
         await self._records.change(call.identities, holder, edit, check.id if is_begun else "")
         await self._mark_shared_ids(call, holder.with_check(check))
-        return DONE
+        return self._warn_of(unused_in_check(plain), caller)
 
     async def _admit(self, caller: Caller, id: str, checks: tuple[Check, ...]) -> tuple[Check, ...]:
         """The checks of a service as they are to be stored.  Refuses an id that another service of
