@@ -102,9 +102,16 @@ def test_a_lost_identity_file_is_rebuilt_from_the_log(tmp_path, damaged):
             server.end()
 
 
-def test_a_spoiled_end_of_the_log_is_cut_off_only_if_the_operator_accepts_the_loss(tmp_path):
+def images(server):
+    return [path.name for path in server.data.glob("gen-*/image.*") if path.suffix != ".tmp"]
+
+
+@pytest.mark.parametrize("has_later_snapshot", [False, True])
+def test_a_spoiled_end_of_the_log_is_cut_off_only_if_the_operator_accepts_the_loss(
+    tmp_path, has_later_snapshot
+):
     server = Member(1, tmp_path, member_ports(1)[0])
-    server.write_files("")
+    server.write_files("snapCount=2\n" if has_later_snapshot else "")
     serving = partial(is_told, "serving on")
     server.start()
     try:
@@ -112,12 +119,16 @@ def test_a_spoiled_end_of_the_log_is_cut_off_only_if_the_operator_accepts_the_lo
         with connected(server) as client:
             for path in ("/kept", "/lost", "/later"):
                 client.create(path)
+            wanted = f"image.{client.exists('/later').czxid:016x}"
+            while has_later_snapshot and wanted > max(images(server), default=""):
+                client.set("/kept", b"")
         server.end()
         (log,) = server.data.glob("gen-*/log.*")
         with log.open("r+b") as file:
-            file.seek(file.read().index(b"/lost"))
-            file.write(b"\xff" * 4096)
-        spoiled = log.read_bytes()
+            written = file.read().rstrip(b"\0")
+            file.seek(start := written.index(b"/lost"))
+            file.write(b"\xff" * (len(written) - start))
+        spoiled, mode = log.read_bytes(), log.stat().st_mode
         server.start()
         server.until(lambda lines: lines and not lines[-1])
         assert server.end() == 1
@@ -127,11 +138,13 @@ def test_a_spoiled_end_of_the_log_is_cut_off_only_if_the_operator_accepts_the_lo
         assert log.read_bytes() == spoiled
         assert recover(server, "--accept-loss").exit_code == 0
         (copy,) = server.data.glob("spoiled-*")
-        assert copy.read_bytes() == spoiled and copy.stat().st_mode == log.stat().st_mode
+        assert copy.read_bytes() == spoiled and copy.stat().st_mode == mode
         server.start()
         server.until(serving)
         with connected(server) as client:
-            assert sorted(client.get_children("/")) == ["kept", "zookeeper"]
+            saved = {"lost", "later"} if has_later_snapshot else set()
+            assert set(client.get_children("/")) == {"kept", "zookeeper", *saved}
+            client.create("/new")
     finally:
         if server.child is not None:
             server.end()

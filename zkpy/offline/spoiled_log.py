@@ -1,11 +1,13 @@
 """Cuts a spoiled end off the log, for an operator who has no other copy of the data.
 
 The end may have held acknowledged writes, so a server never does this by itself.  Damage that an
-intact batch follows is not cut off: it lies in the middle of the history.
+intact batch follows is not cut off: it lies in the middle of the history.  If a snapshot is later
+than the last sound entry, the log begins anew at that snapshot.
 """
 
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import closing, suppress
+from dataclasses import replace
 from pathlib import Path
 
 import attrs
@@ -15,8 +17,11 @@ from zkpy.base.zxid import show
 from zkpy.config import Config
 from zkpy.offline.data import open_storage
 from zkpy.storage import OsFileSystem
-from zkpy.storage.fs import read_whole, write_new
-from zkpy.storage.inspect import find_segments, open_segment
+from zkpy.storage.fs import FileSystem, join, read_whole, write_new
+from zkpy.storage.inspect import find_segments, find_snapshots, open_segment, open_snapshot
+from zkpy.storage.record import SegmentHeader, encode_segment_header
+from zkpy.storage.segments import segment_name
+from zkpy.storage.snapshots import Snapshot, header_of_snapshot
 
 
 @attrs.frozen
@@ -26,7 +31,9 @@ class SpoiledEnd:
     path: Path
     offset: int
     last: int
-    """The zxid of the last entry before it."""
+    """The last zxid that is kept: that of the entry before the place, or of a later snapshot."""
+    new_beginning: SegmentHeader | None = None
+    """The header of a log that begins at that snapshot."""
 
     @property
     def copy(self) -> Path:
@@ -48,7 +55,26 @@ def find_spoiled_end(config: Config) -> SpoiledEnd | None:
         last = max((each.header.last for each in segment.batches()), default=segment.header.base)
     except StorageError:
         return None
-    return SpoiledEnd(Path(segment.path), segment.end, last) if segment.has_spoiled_end else None
+    if not segment.has_spoiled_end:
+        return None
+    snapshot = _find_newest_snapshot(fs, config.data_dir, segment.header.generation)
+    if snapshot is None or snapshot.zxid <= last:
+        return SpoiledEnd(Path(segment.path), segment.end, last)
+    header = replace(segment.header, base=snapshot.zxid, base_chain=snapshot.chain)
+    return SpoiledEnd(Path(segment.path), segment.end, snapshot.zxid, header)
+
+
+def _find_newest_snapshot(fs: FileSystem, data_dir: str, generation: int) -> Snapshot | None:
+    """Damaged snapshots are skipped, as at a start."""
+    try:
+        paths = find_snapshots(fs, data_dir)
+    except StorageError:  # there is none
+        return None
+    for path in reversed(paths):
+        with suppress(StorageError):
+            if header_of_snapshot(fs, path)[0] == generation:
+                return open_snapshot(fs, path)
+    return None
 
 
 def cut_spoiled_end(config: Config, confirm: Callable[[SpoiledEnd], bool]) -> bool:
@@ -64,7 +90,19 @@ def cut_spoiled_end(config: Config, confirm: Callable[[SpoiledEnd], bool]) -> bo
             return False
         fs = OsFileSystem()
         write_new(fs, str(end.copy), (read_whole(fs, str(end.path)),))
-        with closing(fs.open(str(end.path))) as file:
-            file.truncate(end.offset)
-            file.sync()
+        if end.new_beginning is not None:
+            _begin_anew(fs, str(end.path.parent), end.new_beginning)
+        else:
+            with closing(fs.open(str(end.path))) as file:
+                file.truncate(end.offset)
+                file.sync()
     return True
+
+
+def _begin_anew(fs: FileSystem, directory: str, header: SegmentHeader) -> None:
+    """Replace all log files by an empty one.  The snapshot has all their sound entries."""
+    earlier = find_segments(fs, directory)
+    write_new(fs, join(directory, segment_name(header.base)), (encode_segment_header(header),))
+    for path in earlier:
+        fs.unlink(path)
+    fs.sync_dir(directory)
