@@ -380,3 +380,18 @@ def test_a_body_in_chunks_ends_wherever_the_bytes_are_split():
         chunks = ChunkedBody(body)
         assert chunks.feed(sent[:at]) is None
         assert (chunks.feed(sent[at:] + following), body) == (following, b"a\r\n")
+
+
+@pytest.mark.parametrize(
+    "more",
+    [
+        "Transfer-Encoding: gzip\r\ntransfer-encoding: chunked\r\n",
+        "Host: other\r\n",
+        f"Content-Length: {'0' * 5000}\r\n",
+    ],
+    ids=["two codings", "two hosts", "endless length"],
+)
+async def test_an_ambiguous_or_overlong_header_is_refused(more):
+    async with serving(Site(repeat)) as port:
+        reader, _ = await port.ask(head("/", "PUT", more) + b"0\r\n\r\n")
+        assert (await read_answer(reader))[0] == 400

@@ -18,6 +18,7 @@ HEAD_END: Final = re.compile(rb"\n\r?\n")
 _MAY_END_CHUNKS: Final = re.compile(rb"^\r?\n|(?<=\n)\r\n|\Z")
 """A body in chunks ends with an empty line, which may have begun in the bytes before."""
 _BEFORE_CHUNKS: Final = b"PUT / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n"
+_DIGITS_MAX: Final = 20
 _BODILESS: Final = (HTTPStatus.SWITCHING_PROTOCOLS, HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED)
 
 
@@ -57,8 +58,18 @@ def parse_head(data: bytes) -> Head | None:
         return None
     if not ("host" in headers if is_current else version == "1.0"):
         return None
+    if len(headers) < data.count(b"\n") - 2 and _repeats_a_single_header(data):
+        return None
+    if len(headers.get("content-length", "")) > _DIGITS_MAX:  # the parser takes any leading zeros
+        return None
     closes = not is_current or "close" in headers.get("connection", "").lower()
     return Head(method, target.decode(), headers, is_current, closes)
+
+
+def _repeats_a_single_header(data: bytes) -> bool:
+    """Only the last of two equal headers is kept, and a proxy may have gone by the first."""
+    lower = data.lower()
+    return lower.count(b"\nhost:") > 1 or lower.count(b"\ntransfer-encoding:") > 1
 
 
 class ChunkedBody:
