@@ -2,7 +2,7 @@
 Programs and settings that were written for the older release still work.
 
 The other release is the newest one with a tag that is not of this commit.  Before there is a tag,
-two commits count as releases.  Their source comes out of git's history; without that the test is
+three commits count as releases.  Their source comes out of git's history; without that the test is
 skipped.
 """
 
@@ -38,7 +38,7 @@ from zkpy.wire.records import ReconfigRequest
 TTL_S = 5
 BEATS_MIN = 4
 ROOT = Path(__file__).parents[2]
-UNTAGGED = ("067abe6", "e8a4141")
+UNTAGGED = ("067abe6", "e8a4141", "05ba7302")
 RECONFIG = """
 reconfigEnabled=true
 DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU="""
@@ -94,7 +94,12 @@ def test_programs_of_the_older_release_find_what_they_name(older):
 
 
 def find_keys(source):
-    """The keys of zoo.cfg that have an effect: the first column of the table in the docs."""
+    """The keys of zoo.cfg that have an effect: those that the release declares.  The first
+    release lists them in a table of the docs instead."""
+    if (source / "zkpy" / "config" / "given.py").exists():
+        program = "from zkpy.config.given import KEYS; print(*KEYS)"
+        printed = subprocess.check_output([*release_command(source), "-c", program], text=True)
+        return set(printed.split())
     text = (source / "docs" / "configuration.md").read_text(encoding="utf-8")
     table = text.partition("## Keys that have an effect")[2].partition("\n## ")[0]
     column = "".join(re.findall(r"^\| (`.*?) \|", table, re.MULTILINE))
