@@ -202,6 +202,10 @@ class Learning(ActiveRole):
             self._owes_joined = False
             self.member.send(self.leader, Joined())
 
+    @property
+    def silent_at(self) -> int | None:
+        return self._heard + self.member.options.sync_ms
+
     def deadline(self) -> int:
         due = self._link_deadline()
         return due if self._silence is None else min(due, self._silence.deadline)

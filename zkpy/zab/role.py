@@ -45,6 +45,11 @@ class ActiveRole:
         return None
 
     @property
+    def silent_at(self) -> int | None:
+        """When a learner's leader will have been silent for syncLimit, if nothing more comes."""
+        return None
+
+    @property
     def is_over(self) -> bool:
         """Whether the member has to begin a new search for a leader."""
         return self.failed is not None
