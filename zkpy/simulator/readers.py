@@ -18,11 +18,10 @@ from zkpy.replica.readers.reader import (
     READER_BITS,
     READY,
     SENT,
-    SILENCED,
     Copy,
     Reader,
 )
-from zkpy.replica.readers.relaying import EVERY, TEMPLATE, open_relay
+from zkpy.replica.readers.relaying import EVERY, TEMPLATE, find_alive, open_relay
 from zkpy.simulator.cluster import Clock, Member, SimulatedEnsemble
 from zkpy.simulator.network import Socket
 from zkpy.simulator.world import MS, SECOND, exponential
@@ -325,7 +324,7 @@ class ReadingMember(Member):
 
     def _share(self) -> None:
         """As `zkpy.server.readers.supervisor` does after each pass."""
-        self.page[ALIVE] = SILENCED if self.replica.withheld else self.clock.now_ms()
+        self.page[ALIVE] = find_alive(self.replica, self.clock.now_ms())
         self.page[READY] = self.replica.backend.keys.ready
         relay = self._relay
         renewed, relay.renewed = relay.renewed, False

@@ -13,8 +13,8 @@ A script is a sequence of blocks
 with the file; `pytest --rewrite` replaces the file, to be read in the diff (as with etcd's
 interaction tests).
 
-    start [voters=3] [observers=0] [strangers=0] [delay=US] [jitter=US] [field=value ...]
-                                                        boot; fields are those of `Setup`
+    start [voters=3] [observers=0] [strangers=0] [readers=0] [delay=US] [jitter=US] [key=value ...]
+                                                        boot; keys are fields of `Setup`
     run 500ms | run 2s                                  let time pass
     until leader | serving | equal                      let time pass until this holds
     kill N | power N | boot N | wipe N | pause N | resume N
@@ -48,6 +48,7 @@ from zkpy.simulator.cluster import DATA_DIR, Member, SimulatedEnsemble
 from zkpy.simulator.histories import Connection, Event, History, Op
 from zkpy.simulator.invariants import Invariants
 from zkpy.simulator.network import Conditions, Direction
+from zkpy.simulator.readers import ReadingMember
 from zkpy.simulator.setup import SUPERUSER, Setup, line_of
 from zkpy.simulator.timeline import Mark
 from zkpy.simulator.workload import Client, Mix
@@ -133,6 +134,7 @@ class Stage:
         members = voters + observers
         strangers = int(options.pop("strangers", 0))
         boots = options.pop("boot", "1") != "0"
+        member_type = Member if options.pop("readers", "0") == "0" else ReadingMember
         ids = tuple(range(1, members + strangers + 1))
         earlier = tuple(int(sid) for sid in options.pop("earlier", "").split(",") if sid)
         numbers = {key: int(value) for key, value in options.items()}
@@ -149,7 +151,9 @@ class Stage:
         values = {key: type(getattr(steady, key))(number) for key, number in numbers.items()}
         setup = attrs.evolve(steady, **values)
         self.invariants = Invariants(setup)
-        self.ensemble = SimulatedEnsemble(self.world, setup, conditions, self.invariants)
+        self.ensemble = SimulatedEnsemble(
+            self.world, setup, conditions, self.invariants, member_type
+        )
         self.invariants.ensemble = self.ensemble
         if boots:
             self.ensemble.boot()

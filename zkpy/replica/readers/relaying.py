@@ -22,7 +22,7 @@ from zkpy.replica.backend import SESSION, Backend, ReaderProcesses, Upstream
 from zkpy.replica.core import Replica
 from zkpy.replica.keys.requests import Place
 from zkpy.replica.keys.roles import FIRST_KEYS_NUMBER, KeysRole
-from zkpy.replica.readers.reader import READER_BITS, Copy
+from zkpy.replica.readers.reader import READER_BITS, SILENCED, Copy
 from zkpy.replica.zookeeper.keeping import Passage
 from zkpy.replica.zookeeper.links import ClientLink
 from zkpy.replica.zookeeper.local import LocalSessions
@@ -49,6 +49,15 @@ def open_relay(replica: Replica) -> "Relay":
     relay = Relay(outstanding, clients.local, replica.find_place, replica.move_leader)
     clients.add_readers(relay, replica.backend)
     return relay
+
+
+def find_alive(replica: Replica, now: int) -> int:
+    """The value of ALIVE after a pass.  Readers answer until it is one tick old.  If the other
+    members would replace a frozen leader earlier, it is dated back by the difference (C13)."""
+    if replica.withheld:
+        return SILENCED
+    tick_ms, failover_ms = replica.options.limits.tick_ms, replica.zab.active.failover_ms
+    return now - (tick_ms - failover_ms) if 0 < failover_ms < tick_ms else now
 
 
 class Relay(ReaderProcesses):
