@@ -8,7 +8,7 @@ from zkpy.base.config_keys import KEYS
 from zkpy.base.errors import ConfigError
 from zkpy.config import etcd_flags
 from zkpy.config.etcd_flags import read_flags
-from zkpy.config.etcd_settings import load_flags, number_members, refuse_data_of_etcd
+from zkpy.config.etcd_settings import load_flags, refuse_data_of_etcd
 
 THREE = "--name=b --initial-cluster=a=http://a:2380,b=http://b:2380,c=http://c:2380"
 SECURE = "--listen-client-urls=https://10.0.0.1:2379 --cert-file=s.crt --key-file=s.key"
@@ -73,12 +73,20 @@ def test_members_become_server_lines():
     assert not config.ensemble_autocreate
 
 
-def test_the_id_of_a_member_depends_on_its_name_alone():
-    names = ["infra2", "etcd-0", "north", "ip-10-0-0-254", "default"]
-    ids = number_members(names)
-    assert ids == {name: number_members([name])[name] for name in names}
-    assert (ids["infra2"], ids["etcd-0"]) == (2, 0)
-    assert number_members(["b-1", "a-1"]) == number_members(["a-1", "b-1"]) == {"a-1": 1, "b-1": 2}
+def load_member(name, *names):
+    return load(f"--name={name} --initial-cluster=" + ",".join(f"{n}=http://{n}:1" for n in names))
+
+
+@pytest.mark.parametrize("pattern", ["cp-{}-1", "ip-10-0-{}-5", "etcd-{}", "n{}x", "{}"])
+def test_the_id_of_a_member_depends_on_its_name_alone(pattern):
+    names = [pattern.format(n) for n in (1, 2, 3)]
+    alone = [load_member(name, name).server_id for name in names]
+    assert alone == [load_member(name, *names).server_id for name in names]
+
+
+def test_two_names_with_one_id_are_refused():
+    with pytest.raises(ConfigError, match='"cp1" and "cp251" give the same server id: rename'):
+        load_member("cp1", "cp1", "cp251")
 
 
 def test_certificates_are_separate_files_of_any_name():

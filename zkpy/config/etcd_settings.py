@@ -63,20 +63,27 @@ def refuse_data_of_etcd(config: Config) -> None:
         )
 
 
-def number_members(names: Iterable[str]) -> dict[str, int]:
-    """The server id of each member: the number at the end of its name, or else a hash of the name.
+def number_member(name: str) -> int:
+    """A member's server id: a hash of its name, plus the number at the end of the name.
 
-    An id so depends neither on the order of the list nor on the other members, and stays when the
-    ensemble grows.  Only where two names give one number does the later name get the next one."""
-    ids: dict[str, int] = {}
-    for name in sorted(names):
-        ending = re.search(r"(?<![0-9])[0-9]{1,3}$", name)
-        number = int(ending[0]) if ending else zlib.crc32(name.encode(errors="replace")) % IDS + 1
-        number = number if number <= IDS else number % IDS
-        while number in ids.values():
-            number = number % IDS + 1
-        ids[name] = number
-    return ids
+    The id must not depend on the other members, since their lists may differ while an ensemble
+    grows.  Names that differ only in a small number at the end never get the same id."""
+    ending = re.search(r"[0-9]{0,9}$", name)
+    assert ending is not None
+    stem = name[: ending.start()].encode(errors="replace")
+    return (zlib.crc32(stem) + int(ending[0] or 0)) % IDS + 1
+
+
+def _number_members(names: Iterable[str], origin: Flag) -> dict[str, int]:
+    owners: dict[int, str] = {}
+    for name in names:
+        other = owners.setdefault(number_member(name), name)
+        if other != name:
+            raise origin.error(
+                f'the names "{other}" and "{name}" give the same server id: rename the one that '
+                "has no data yet, in its --name and in every member's --initial-cluster"
+            )
+    return {name: number for number, name in owners.items()}
 
 
 @attrs.define
@@ -119,7 +126,7 @@ class _Translation:
     def _join_members(self, member: Flag) -> Iterator[Setting]:
         cluster = self._left.pop("initial-cluster", None)
         members = {member.value: ()} if cluster is None else _read_cluster(cluster, member)
-        ids, own = number_members(members), members[member.value]
+        ids, own = _number_members(members, cluster or member), members[member.value]
         yield member.to_setting("serverId", str(ids[member.value]))
         yield from self._read_state()
         advertised = self._left.pop("initial-advertise-peer-urls", None)
@@ -224,8 +231,6 @@ def _read_cluster(cluster: Flag, member: Flag) -> dict[str, tuple[Url, ...]]:
         members[name] = members.get(name, ()) + _read_urls(Flag(url, cluster.where))
     if member.value not in members:
         raise cluster.error(f'it has no member "{member.value}" ({member.where})')
-    if len(members) > IDS:
-        raise cluster.error(f"an ensemble has at most {IDS} members")
     if len({url.tls for urls in members.values() for url in urls}) > 1:
         raise cluster.error("all members must use https, or all http")
     return members
