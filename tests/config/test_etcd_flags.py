@@ -6,9 +6,11 @@ import pytest
 
 from zkpy.base.config_keys import KEYS
 from zkpy.base.errors import ConfigError
+from zkpy.cli.etcd import build_config
 from zkpy.config import etcd_flags
 from zkpy.config.etcd_flags import read_flags
 from zkpy.config.etcd_settings import load_flags, refuse_data_of_etcd
+from zkpy.offline import bootstrap
 
 THREE = "--name=b --initial-cluster=a=http://a:2380,b=http://b:2380,c=http://c:2380"
 SECURE = "--listen-client-urls=https://10.0.0.1:2379 --cert-file=s.crt --key-file=s.key"
@@ -164,3 +166,25 @@ def test_a_directory_of_etcd_is_not_served_as_an_empty_one(tmp_path):
     (tmp_path / "d/member/snap/db").touch()
     with pytest.raises(ConfigError, match="holds etcd's data.*zkpy restore"):
         refuse_data_of_etcd(load("--data-dir=d"))
+
+
+def test_restored_data_does_not_begin_a_cluster_beside_the_one_that_it_is_to_join(tmp_path):
+    """kubeadm's first member serves alone, and the second has this flag."""
+    (tmp_path / "b.etcd").mkdir()
+    joining = (*THREE.split(), "--initial-cluster-state=existing")
+    config = build_config(joining)
+    bootstrap.mark_seed(config)
+    with pytest.raises(ConfigError, match="restored data.*every member the same --initial-cluster"):
+        build_config(joining)
+    assert build_config(tuple(THREE.split())).is_ensemble
+    bootstrap.mark_held(config)
+    assert build_config(joining).is_ensemble
+
+
+def test_a_member_that_may_have_lost_its_list_warns_before_it_begins_a_cluster(tmp_path):
+    flags = "--data-dir=. --initial-cluster=default=http://10.0.0.2:2380"
+    (warning,) = load(flags).warnings
+    assert "begins an empty cluster of its own" in warning
+    assert not load(flags.replace("10.0.0.2", "localhost")).warnings
+    (tmp_path / "identity").touch()
+    assert not load(flags).warnings

@@ -6,10 +6,11 @@ from functools import partial
 import click
 
 from zkpy import __version__
+from zkpy.base.errors import ConfigError
 from zkpy.cli.serve import add_logins, run_and_leave, run_server
 from zkpy.config import Config
 from zkpy.config.etcd_flags import read_flags
-from zkpy.config.etcd_settings import load_flags, refuse_data_of_etcd
+from zkpy.config.etcd_settings import SAME_LIST, load_flags, refuse_data_of_etcd
 from zkpy.config.log import read_log_variables
 from zkpy.server.startup_retry import retry_start
 
@@ -53,7 +54,22 @@ def load_config(arguments: tuple[str, ...]) -> Config:
 def build_config(flags: tuple[str, ...]) -> Config:
     config = load_config(flags)
     refuse_data_of_etcd(config)
+    refuse_second_cluster(config)
     return add_logins(config)
+
+
+def refuse_second_cluster(config: Config) -> None:
+    """Restored data begins a cluster even if the other members do not answer.  The first member of
+    kubeadm's cluster never answers while its list names only itself, and it serves meanwhile."""
+    from zkpy.offline.bootstrap import is_fresh_seed
+
+    if config.is_ensemble and not config.ensemble_autocreate and is_fresh_seed(config):
+        raise ConfigError(
+            f"{config.data_dir} holds restored data, which would begin a new cluster, but "
+            "--initial-cluster-state=existing says that this member joins one. First "
+            f"{SAME_LIST}. Then remove that flag from the one member that has the restored data, "
+            "and start the others with empty data directories"
+        )
 
 
 def show(config: Config) -> None:

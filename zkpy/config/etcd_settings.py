@@ -13,7 +13,7 @@ from typing import Final
 import attrs
 
 from zkpy.base.errors import ConfigError
-from zkpy.base.hosts import ANY_IPV4, join_address
+from zkpy.base.hosts import ANY_IPV4, is_loopback, join_address
 from zkpy.config.config import Config
 from zkpy.config.etcd_flags import KEYS_OF_FLAGS, REFUSED, SWITCHES, Flag, Flags
 from zkpy.config.files import from_settings, has_data
@@ -26,6 +26,7 @@ NAME: Final = Flag("default", "--name")
 CLIENT_URLS: Final = Flag("http://localhost:2379", "--listen-client-urls")
 IDS: Final = 250
 """Members get the numbers 1 to 250."""
+SAME_LIST: Final = "give every member the same --initial-cluster, with all members in it"
 AS_ALWAYS: Final = {
     "watch-progress-notify-interval": "5s",
     "host-whitelist": "*",
@@ -49,6 +50,11 @@ def load_flags(flags: Flags) -> Config:
     config = from_settings(settings.values(), SOURCE)
     unused = [*translation.find_unused(), *flags.unused]
     warnings = [f"these have no effect on zkpy: {', '.join(unused)}"] if unused else []
+    if translation.may_have_peers and not has_data(config.data_dir):
+        warnings.append(
+            "--initial-cluster names only this member, so it begins an empty cluster of its own. "
+            f"If it belongs to a larger one, stop it, empty {config.data_dir}, and {SAME_LIST}"
+        )
     return attrs.evolve(config, warnings=(*warnings, *config.warnings))
 
 
@@ -92,6 +98,9 @@ class _Translation:
     """The flags that have not become a setting yet."""
     _for_all_ports: dict[str, Flag] = attrs.Factory(dict)
     """The flags of TLS that concern both clients and members."""
+    may_have_peers: bool = False
+    """Whether the list names only this member, but at an address that other machines can reach.
+    etcd reads the list only once, so it may be outdated."""
 
     def to_settings(self) -> Iterator[Setting]:
         for name, value in AS_ALWAYS.items():
@@ -132,6 +141,7 @@ class _Translation:
         advertised = self._left.pop("initial-advertise-peer-urls", None)
         if cluster is None or len(members) == 1:
             self._left.pop("listen-peer-urls", None)
+            self.may_have_peers = not all(is_loopback(url.address.host) for url in own)
             return
         if advertised is not None and set(_read_urls(advertised)) != set(own):
             said = ",".join(map(str, own))

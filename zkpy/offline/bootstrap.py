@@ -71,6 +71,11 @@ def _read_seed(config: Config) -> Claim:
         return Claim.NONE
 
 
+def is_fresh_seed(config: Config) -> bool:
+    """Whether the data was restored, imported or planted, and has not begun its ensemble yet."""
+    return _read_seed(config) is Claim.TOLD
+
+
 def has_mark(config: Config, name: str) -> bool:
     return os.path.exists(join(config.data_dir, name))
 

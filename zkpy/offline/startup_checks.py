@@ -116,6 +116,11 @@ def refuse_members_data(config: Config, recovered: Recovered) -> None:
     voters = in_force.voters()
     if voters == [identity.server_id]:
         return
+    if "etcdName" in config.given.lines and not os.path.isfile(config.source):
+        raise ConfigError(
+            f"{config.data_dir}: the data belongs to a cluster of {len(voters)} members, but "
+            "--initial-cluster names no other member: zkpy needs the whole list at every start"
+        )
     lines = "one server line" if config.servers else "no server lines"
     raise ConfigError(
         f"{config.data_dir}: the data belongs to server {identity.server_id} of an ensemble with "

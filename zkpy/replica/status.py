@@ -33,7 +33,9 @@ ACLS_READ_MAX: Final = 10_000
 """Distinct ACLs among which a user is looked for: more would hold up clients."""
 WAITS_FOR_DATA: Final = (
     "this server has no data, and db.autocreate is false: it waits for a member that has the data. "
-    "To create a new ensemble, run `zkpy init` on each server"
+    "A member that runs alone does not answer: restart it with all members in its server.N lines "
+    "or its --initial-cluster. Only if no member has data, create a new ensemble: run `zkpy init` "
+    "on each server, or remove --initial-cluster-state=existing"
 )
 
 

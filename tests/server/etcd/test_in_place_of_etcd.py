@@ -1,6 +1,7 @@
 """`zkpy etcd` with kubeadm's flags: ports, probes, the list of members, HTTP/2 and WebSockets."""
 
 import json
+import re
 import shutil
 import subprocess
 from pathlib import Path
@@ -164,15 +165,25 @@ def test_one_member_grows_to_three_when_all_have_the_same_list(tmp_path):
     with Cluster(tmp_path, 3) as cluster:
         first, *others = cluster.members
         first.spawn([*ZKPY, *first.flags, f"--initial-cluster=north={first.peer_url}"])
-        for each in others:
-            each.spawn([*ZKPY, *each.flags, "--initial-cluster-state=existing"])
+        second, third = others
+        existing = "--initial-cluster-state=existing"
+        two = f"--initial-cluster=north={first.peer_url},east={second.peer_url}"
+        second.spawn([*ZKPY, *second.flags, existing, two])
+        third.spawn([*ZKPY, *third.flags, existing])
         first.wait()
         first.call("kv/put", key=A, value=B)
         for each in others:
             until(lambda each=each: each.probe("/livez")[0] == 200)
             assert each.probe("/readyz")[0] == 503
-        first.stop()
+        for each in (first, second):
+            each.stop()
         first.spawn([*ZKPY, *first.flags])
+        second.spawn([*ZKPY, *second.flags, existing])
         for each in others:
             each.wait()
             assert each.call("kv/range", key=A)["kvs"][0]["value"] == B
+        until(lambda: re.search(r"configuration changed.* voters \[\d+, ", first.log.read_text()))
+        first.stop()
+        first.spawn([*ZKPY, *first.flags, f"--initial-cluster=north={first.peer_url}"])
+        assert first.process.wait(60) == 1
+        assert "zkpy needs the whole list at every start" in first.log.read_text()
