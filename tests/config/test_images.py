@@ -120,3 +120,27 @@ def test_confluents_secure_port_is_the_only_one(load):
 def test_the_variables_of_clients_are_no_settings(load):
     config = load(ZOOKEEPER_SERVERS="zk1:2181,[fd00::1:2]:2181", ZOOKEEPER_HOSTS="zk1:2181")
     assert (config.servers, config.warnings) == ((), ())
+
+
+@pytest.mark.parametrize(
+    "variables",
+    [
+        {"ZOOKEEPER_HOST": "zk", "ZOOKEEPER_PORT": "2999", "ZOOKEEPER_URL": "zookeeper://zk:2999"},
+        {"ZOOKEEPER_HOME": "/opt/zk", "ZOOKEEPER_VERSION": "3.9.5", "ZOOKEEPER_DATA_DIR": "/zk"},
+        {"ZOOKEEPER_CLIENT_PORT": "tcp://10.0.0.1:2181", "ZOOKEEPER_SSL_CLIENT_AUTH": "yes"},
+        {"ZOOKEEPER_PORT": "tcp://10.0.0.1:2181", "ETCD_PORT": "tcp://10.0.0.1:2379"},
+        {"JVMFLAGS": "-Dzookeeper.skipACL=yes -Djava.security.auth.login.config=client.conf"},
+    ],
+)
+def test_the_shell_or_pod_of_a_client_changes_nothing(load, variables):
+    assert load(**variables) == load()
+
+
+def test_the_image_reads_options_for_the_jvm_without_other_variables(load):
+    assert load(ZKPY_DATA_DIR="/data", JVMFLAGS="-Dzookeeper.skipACL=yes").access.skip_acl
+
+
+def test_variables_that_a_file_replaces_do_not_stop_the_start(load, tmp_path):
+    (tmp_path / "zoo.cfg").write_text(f"dataDir={tmp_path}\nclientPort=2181\n")
+    config = load(file="zoo.cfg", ZOO_SERVERS="a=b", ZOO_CFG_EXTRA="c")
+    assert config.warnings[0].endswith("beside zoo.cfg: ZOO_CFG_EXTRA, ZOO_SERVERS")

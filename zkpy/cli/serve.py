@@ -158,8 +158,7 @@ def load_config(
 ) -> Config:
     """Options win over the variables of ZooKeeper's images."""
     zoo_cfg = zoo_cfg or images.find_file(os.environ)
-    variables = images.read_variables(os.environ)
-    variables = variables if zoo_cfg is None else variables.beside_a_file()
+    variables = images.read_variables(os.environ, has_file=zoo_cfg is not None)
     options = [*read_log_variables(os.environ), *map(configs.option_setting, properties)]
     flags = [] if port is None else [Setting("clientPort", str(port), "--port")]
     flags += [] if data_dir is None else [Setting("dataDir", data_dir, "--data-dir")]

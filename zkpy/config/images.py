@@ -56,6 +56,12 @@ REFUSED: Final = {
 }
 """Bitnami's switches that protect something and cannot be honoured, and what to do instead."""
 NO_SETTINGS: Final = ("CONF_DIR", "HOME", "VERSION", "PATH", "CLASSPATH", "HOSTS", "CONNECT")
+IDS: Final = ("MY_ID", "SERVER_ID")
+CONFLUENT_NEEDS: Final = (
+    "ZOOKEEPER_CLIENT_PORT",
+    "ZOOKEEPER_SECURE_CLIENT_PORT",
+    "ZOOKEEPER_SERVER_ID",
+)
 JVM_OPTIONS: Final = ("JVMFLAGS", "SERVER_JVMFLAGS", "KAFKA_OPTS")
 VOLUMES: Final = {
     "/bitnami/zookeeper": "/bitnami/zookeeper/data",
@@ -74,28 +80,36 @@ class Variables:
     unused: list[str] = attrs.Factory(list)
     """The variables that are no setting."""
 
-    def beside_a_file(self) -> "Variables":
-        """As in the official image, a zoo.cfg replaces all variables but the server's id."""
-        kept = [each for each in self.settings if each.key == "serverId"]
-        others = [each.where for each in self.settings if each.key != "serverId"]
-        return Variables(kept, list(dict.fromkeys([*others, *self.unused])))
 
+def read_variables(environment: Mapping[str, str], *, has_file: bool = False) -> Variables:
+    """As in the official image, a zoo.cfg replaces all variables but the server's id.
 
-def read_variables(environment: Mapping[str, str]) -> Variables:
-    """Raises ConfigError, which names the variable."""
+    Raises ConfigError, which names the variable."""
     found = Variables()
     keys = {_squeeze(key): key for key in (*IGNORED, *KEYS)}
-    for name, text in sorted(environment.items()):
-        value, match = text.strip(), _VARIABLE.fullmatch(name)
-        if not (match and value) or match[1] in NO_SETTINGS:
+    given = {
+        name: value
+        for name, text in sorted(environment.items())
+        if (value := text.strip()) and not etcd_flags.is_service_link(name, value)
+    }
+    is_confluents = _is_confluents(given)
+    for name, value in given.items():
+        match = _VARIABLE.fullmatch(name)
+        if not match or match[1] in NO_SETTINGS or _is_for_clients(name, given):
             continue
-        if not (etcd_flags.is_service_link(name, value) or _is_for_clients(name, environment)):
-            settings = _translate(match[1], Setting(match[1], value, name), keys)
-            found.settings += settings or []
-            found.unused += [name] if settings is None else []
-    is_confluents = any(each.where.startswith("ZOOKEEPER_") for each in found.settings)
-    for name in JVM_OPTIONS if is_confluents else JVM_OPTIONS[:2]:
-        found.settings += _read_jvm_options(environment.get(name, ""), name)
+        if name.startswith("ZOOKEEPER_") and not is_confluents:
+            continue
+        is_replaced = has_file and match[1] not in IDS
+        settings = None if is_replaced else _translate(match[1], Setting(name, value, name), keys)
+        found.settings += settings or []
+        found.unused += [name] if settings is None else []
+    if found.settings or "ZKPY_DATA_DIR" in given:  # elsewhere, the options may be a client's
+        for name in JVM_OPTIONS if is_confluents else JVM_OPTIONS[:2]:
+            words = _find_properties(given.get(name, ""))
+            if has_file:
+                found.unused += [name] if words else []
+            else:
+                found.settings += [attrs.evolve(option_setting(w), where=name) for w in words]
     for name, flag in etcd_flags.find_variables(environment):
         if name in etcd_flags.KNOWN:
             found.unused.append(f"{flag.where} (only `zkpy etcd` reads it)")
@@ -117,12 +131,19 @@ def find_data_dir(environment: Mapping[str, str]) -> str | None:
     return next(mounted, environment["ZKPY_DATA_DIR"])
 
 
-def _is_for_clients(name: str, environment: Mapping[str, str]) -> bool:
+def _is_confluents(given: Mapping[str, str]) -> bool:
+    """Clients have many variables that begin with `ZOOKEEPER_`, too.  Those variables describe a
+    server only beside one that Confluent's image requires."""
+    lists_members = "ZOOKEEPER_SERVERS" in given and not _is_for_clients("ZOOKEEPER_SERVERS", given)
+    return lists_members or any(name in given for name in CONFLUENT_NEEDS)
+
+
+def _is_for_clients(name: str, given: Mapping[str, str]) -> bool:
     """Clients keep their list of servers, host:2181, under one of Confluent's names."""
-    return (
+    return name == "ZOOKEEPER_PORT" or (
         name == "ZOOKEEPER_SERVERS"
-        and "ZOOKEEPER_SERVER_ID" not in environment
-        and not re.search(":[0-9]+:[0-9]+", re.sub(r"\[.*?\]", "", environment[name]))
+        and "ZOOKEEPER_SERVER_ID" not in given
+        and not re.search(":[0-9]+:[0-9]+", re.sub(r"\[.*?\]", "", given[name]))
     )
 
 
@@ -168,8 +189,7 @@ def _read_servers(text: str, where: str) -> Iterator[Setting]:
             yield Setting(f"server.{number}", entry, where)
 
 
-def _read_jvm_options(text: str, where: str) -> Iterator[Setting]:
-    """ZooKeeper's system properties among the options for the JVM."""
-    for word in text.split():
-        if word.startswith(f"-D{PREFIX}") or (word[:2] == "-D" and word[2:].split("=")[0] in KEYS):
-            yield attrs.evolve(option_setting(word[2:]), where=where)
+def _find_properties(options: str) -> list[str]:
+    """ZooKeeper's system properties among the options for the JVM, without their `-D`."""
+    words = [word[2:] for word in options.split() if word.startswith("-D")]
+    return [word for word in words if word.startswith(PREFIX) or word.split("=")[0] in KEYS]
