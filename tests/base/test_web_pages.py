@@ -38,10 +38,11 @@ def test_only_browsers_are_refused_under_a_foreign_name(headers, refused):
         *[(host, False) for host in ("box", "Box.Corp.Example.:80", "box.lan", "a.service.consul")],
         *[(host, False) for host in ("[::1]:80", "10.0.0.1", "proxy.example", "a.b.home.example")],
         *[(host, True) for host in ("box.page.example", "other.lan", "myhome.example", "a b")],
+        *[(host, True) for host in ("box.box", "box.app", "box.search")],
     ],
 )
 def test_a_browser_may_use_the_names_of_this_server(host, refused, tmp_path, monkeypatch):
-    (tmp_path / "hosts").write_text("10.0.0.1 box.corp.example box\n0.0.0.0 page.example\n")
+    (tmp_path / "hosts").write_text("10.0.0.1 box.corp.example box app\n0.0.0.0 page.example\n")
     (tmp_path / "resolv.conf").write_text("search lan  # page.example\n")
     monkeypatch.setattr(web_pages, "_NAME_FILES", [tmp_path / "hosts", tmp_path / "resolv.conf"])
     monkeypatch.setattr(socket, "gethostname", lambda: "box")

@@ -86,18 +86,22 @@ def _is_this_machine(named: str) -> bool:
     short, _, domain = named.partition(".")
     if short != own.partition(".")[0]:
         return False
-    return named == own or not domain or any({named, domain} & _read_words(p) for p in _NAME_FILES)
+    if named == own or not domain:
+        return True
+    hosts, resolver = map(_read_lines, _NAME_FILES)
+    return any(named in words and short in words for words in hosts) or any(
+        words[0] in ("search", "domain") and domain in words[1:] for words in resolver
+    )
 
 
-def _read_words(path: str) -> set[str]:
-    """The names on the lines that describe this machine or its domains."""
-    own = {"search", "domain", socket.gethostname().lower().partition(".")[0]}
+def _read_lines(path: str) -> list[list[str]]:
+    """The words of each line that has some."""
     try:
         with open(path, encoding="utf-8", errors="replace") as file:
             lines = [line.partition("#")[0].lower().split() for line in file]
     except OSError:
-        return set()
-    return {word.removesuffix(".") for words in lines if own & set(words) for word in words}
+        return []
+    return [[word.removesuffix(".") for word in words] for words in lines if words]
 
 
 def _is_address(text: str, kind: Callable[[str], object]) -> bool:
