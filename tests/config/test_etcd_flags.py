@@ -116,9 +116,10 @@ def test_a_file_replaces_flags_and_variables(tmp_path):
     assert config.warnings == ("these have no effect on zkpy: log-outputs in etcd.yml, ETCD_NAME",)
 
 
-def test_a_protection_in_the_file_stops_the_start(tmp_path):
-    (tmp_path / "etcd.yml").write_text("peer-transport-security:\n  allowed-cn: [etcd]\n")
-    with pytest.raises(ConfigError, match="peer-cert-allowed-cn in etcd.yml: this cannot be"):
+@pytest.mark.parametrize("side", ["peer", "client"])
+def test_a_protection_in_the_file_stops_the_start(tmp_path, side):
+    (tmp_path / "etcd.yml").write_text(f"{side}-transport-security:\n  allowed-cn: [etcd]\n")
+    with pytest.raises(ConfigError, match="allowed-cn in etcd.yml: this cannot be"):
         load("--config-file etcd.yml")
 
 

@@ -48,6 +48,7 @@ REFUSED: Final = {
     "auto-tls": f"{_OWN_CERTIFICATES} --cert-file and --key-file",
     "peer-auto-tls": f"{_OWN_CERTIFICATES} --peer-cert-file and --peer-key-file",
     "client-cert-allowed-hostname": f"{_OWN_AUTHORITY} --trusted-ca-file",
+    "allowed-cn": f"{_OWN_AUTHORITY} --trusted-ca-file",  # only in etcd's file
     "peer-cert-allowed-cn": f"{_OWN_AUTHORITY} --peer-trusted-ca-file",
     "peer-cert-allowed-hostname": f"{_OWN_AUTHORITY} --peer-trusted-ca-file",
     "client-crl-file": f"{_REVOKED} ssl.crl=true",
