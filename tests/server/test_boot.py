@@ -11,7 +11,7 @@ from zkpy.base.effects import DiskBatch, Identity, Recovered, WriteIdentity
 from zkpy.base.errors import ConfigError
 from zkpy.base.limits import Limits
 from zkpy.config import parse, read_properties
-from zkpy.offline.data import open_storage
+from zkpy.offline.data import find_server_id, open_storage
 from zkpy.offline.startup_checks import refuse_hopeless, refuse_without_room
 from zkpy.replica.zookeeper.digest_md5 import secret_of
 from zkpy.server.boot import (
@@ -79,6 +79,16 @@ def test_a_server_alone_refuses_the_data_of_a_member(tmp_path, me, lines, has):
         f"{tmp_path}: the data belongs to server {me} of an ensemble with voters 1 2 3, but "
         f"zoo.cfg has {has}: add a server.N line for each voter"
     )
+
+
+def test_an_id_that_does_not_fit_the_data_is_blamed_on_its_setting(tmp_path):
+    """There is no file `myid` that the operator could correct."""
+    config = alone_with(tmp_path, 2, "\nserverId=2")
+    leave_data_of(config, 1, VoterSet.of([1]))
+    storage, recovered = open_storage(config)
+    storage.close()
+    with pytest.raises(ConfigError, match=r"zoo.cfg:\d makes this server 2, .* to server 1: set"):
+        find_server_id(config, recovered)
 
 
 def alone_with(data, me, more):

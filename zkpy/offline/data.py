@@ -71,6 +71,13 @@ def find_server_id(config: Config, recovered: Recovered) -> int:
     known = recovered.identity.server_id if recovered.identity is not None else None
     if config.server_id is None:
         return SERVER_ID if known is None else known
+    named = config.given.lines.get("serverId")
+    if known not in (None, config.server_id) and named is not None:
+        raise ConfigError(
+            f"{named.where} makes this server {config.server_id}, but the data in "
+            f"{config.data_dir} belongs to server {known}: set the value with which this data was "
+            "made. Empty the directory only if it was copied from another member"
+        )
     if known not in (None, config.server_id):
         raise ConfigError(
             f"{config.data_dir}/myid: it says {config.server_id}, but the data belongs to server "
