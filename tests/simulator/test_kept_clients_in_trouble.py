@@ -27,6 +27,21 @@ def test_a_member_that_is_cut_off_disconnects_its_clients_within_synclimit(setup
     assert stage.world.now - begun < 10_100 * MS
 
 
+def test_a_member_that_its_leader_does_not_hear_disconnects_its_clients_with_the_link():
+    stage = begin_with_clients()
+    client, begun = stage.clients["a"], stage.world.now
+    play(stage, f"block {client.server}>{leader_of(stage).sid}")
+    stage.world.run_until(begun + 30 * SECOND, stop=lambda: client.server is None)
+    assert stage.world.now - begun < 11_200 * MS
+
+
+def test_a_member_that_its_leader_hears_again_keeps_its_clients():
+    stage = begin_with_clients()
+    play(stage, f"block {stage.clients['a'].server}>{leader_of(stage).sid}", "run 7s", "heal")
+    play(stage, "run 2s", "kill leader", "run 1s", "ask a set /x 1")
+    assert len(connections_of(stage, "a")) == 1
+
+
 def test_a_leader_that_has_stopped_to_serve_clients_serves_them_as_a_follower():
     stage = begin(voters=1, strangers=1, leader_serves=0, **KEEPING)
     play(stage, "client a 1 super", "ask a reconfig +2", "run 3s", "until equal")

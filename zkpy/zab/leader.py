@@ -762,7 +762,10 @@ class Leading(ActiveRole):
             self._agree_on_terms(now)
 
     def _agree_on_terms(self, now: int) -> None:
-        """Find the failover time, and tell the learners whose terms have changed."""
+        """Find the failover time, and tell the learners whose terms have changed.
+
+        A learner that has been silent for half of syncLimit may keep no clients.  It may still hear
+        this leader, and cannot know otherwise that their sessions are running out."""
         said = [each.failover_ms for each in self.progress.values() if each.failover_ms is not None]
         if not said:
             return
@@ -771,8 +774,10 @@ class Leading(ActiveRole):
         if failover_ms != self.failover_ms:
             self.failover_ms, self._pulse_at, self._is_cut_off = failover_ms, now, False
             self._silence = Silence(failover_ms, now) if failover_ms else None
-        terms = Terms(failover_ms, self.keeps_clients, self._is_cut_off)
+        lately = now - self.member.options.sync_ms // 2
         for sid, progress in self.progress.items():
+            keeps_clients = self.keeps_clients and progress.heard >= lately
+            terms = Terms(failover_ms, keeps_clients, self._is_cut_off)
             if progress.terms is not None and progress.terms != terms:
                 progress.terms = terms
                 self.member.send(sid, terms)

@@ -203,8 +203,8 @@ class Learning(ActiveRole):
             self.member.send(self.leader, Joined())
 
     @property
-    def silent_at(self) -> int | None:
-        return self._heard + self.member.options.sync_ms
+    def keep_until(self) -> int | None:
+        return self._heard + self.member.options.sync_ms if self.keeps_clients else self._heard
 
     def deadline(self) -> int:
         due = self._link_deadline()

@@ -45,8 +45,8 @@ class ActiveRole:
         return None
 
     @property
-    def silent_at(self) -> int | None:
-        """When a learner's leader will have been silent for syncLimit, if nothing more comes."""
+    def keep_until(self) -> int | None:
+        """Until when a learner may keep its clients if its leader sends nothing more."""
         return None
 
     @property

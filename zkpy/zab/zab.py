@@ -114,9 +114,9 @@ class Zab:
         """Why the last leader was given up, for the operator's log."""
         self.lost: Lost | None = None
         """The last leader with which this member served; None before."""
-        self.silent_at: int | None = None
-        """When the lost leader has been silent for syncLimit; None while this member serves, and if
-        it was the leader itself."""
+        self.keep_until: int | None = None
+        """Until when clients may wait after the loss of a leader; None while this member serves,
+        and if it was the leader itself."""
         self.election = Election(self.member)
         self.active: ActiveRole = Looking(self.member, self.election, {})
         self._counts = Counts()
@@ -387,7 +387,7 @@ class Zab:
                 self.why_looking = active.failed
             if self.serving and self.leader is not None:
                 self.lost = Lost(self.leader, now, self.why_looking)
-                self.silent_at = active.silent_at
+                self.keep_until = active.keep_until
             self._look(now)
         leader = self.election.decide(now)
         if leader is not None:
@@ -395,7 +395,7 @@ class Zab:
             return
         self._show()
         if self.serving and self._idle_since is not None:
-            idle_ms, self._idle_since, self.silent_at = now - self._idle_since, None, None
+            idle_ms, self._idle_since, self.keep_until = now - self._idle_since, None, None
             self.member.timings.unavailable.add(idle_ms)
             self.active.time_return(idle_ms, now)
             if 0 < self._served_epoch < self.epoch:
