@@ -8,6 +8,7 @@ import pytest
 from tests.etcd.scene import Scene
 from tests.server.all_ports import serving
 from zkpy.base.audit_lines import VALUE_MAX, audit_line
+from zkpy.base.data_limits import DataLimits
 from zkpy.etcd.audit import CHANGES
 from zkpy.etcd.methods import METHODS
 from zkpy.state.keys.keyspaces import CONSUL
@@ -66,6 +67,26 @@ async def test_changes_of_etcds_keys(tmp_path, take):
             "user= operation=Put key=won result=failure",
             "user= operation=Put key=lost result=success",
             "user= operation=DeleteRange key=a range_end=b deleted=1 result=success",
+        ]
+
+
+async def test_the_keys_of_a_lease_or_session_that_a_client_ends(tmp_path, take):
+    async with serving(tmp_path, "audit.enable=true") as clients:
+        await clients.etcd("lease/grant", ID=0xAB, TTL=60)
+        await clients.etcd("kv/put", key=b"a", lease=0xAB)
+        await clients.etcd("lease/revoke", ID=0xAB)
+        await clients.etcd("kv/compaction", revision=2)
+        assert sorted(take("etcd")[2:]) == [
+            "operation=leaseEnd lease=ab key=a result=success",
+            "user= operation=Compact revision=2 result=success",
+            "user= operation=LeaseRevoke lease=ab result=success",
+        ]
+        session = (await clients.consul("PUT", "session/create", {"TTL": "1h"}))["ID"]
+        await clients.consul("PUT", f"kv/b?acquire={session}", b"")
+        await clients.consul("PUT", f"session/destroy/{session}")
+        assert sorted(take("consul")[2:]) == [
+            f"operation=sessionEnd session={session} key=b result=success",
+            f"user= operation=destroy-session session={session} result=success",
         ]
 
 
@@ -147,4 +168,13 @@ def test_the_keys_of_an_expired_lease_or_session():
         "protocol=etcd operation=leaseExpiry lease=ab key=a result=success",
         f"protocol=consul operation=sessionExpiry session={session} result=success",
         f"protocol=consul operation=sessionExpiry session={session} key=b result=success",
+    ]
+
+
+def test_a_compaction_by_the_leader():
+    scene = Scene(audited=True, data=DataLimits(retention="10s"))
+    scene.ask("Put", PutRequest(key=b"a"))
+    scene.advance(30_000)
+    assert list(scene.solo.replica.take_audit()) == [
+        "protocol=etcd\toperation=autoCompaction\trevision=2\tresult=success"
     ]

@@ -1,6 +1,7 @@
-"""The lines of the audit log for etcd's leases and Consul's sessions that the leader has ended.
+"""The lines of the audit log for the changes of etcd's and Consul's data that no request names.
 
-No client has asked for such a change, so every member logs it, as it does for ephemeral znodes.
+They are the keys that end with a lease or a session, and the leader's own expiries and compactions.
+Every member logs them, as it does for ephemeral znodes.
 """
 
 from zkpy.base.audit_lines import SUCCESS, Pair, audit_line, key_text
@@ -10,26 +11,32 @@ from zkpy.state.keys.keyspaces import CONSUL, ETCD
 from zkpy.state.keys.row import LEASE, key_of, number_of
 
 
-def describe_expiry(space: int, keys: Keyspace, revision: int) -> list[str]:
-    """The lines for the leader's transaction that the keyspace has just applied: one for each lease
-    that it has ended, and one for each key of that lease.  `revision` is the one before."""
-    lines: list[str] = []
+def describe_effects(
+    space: int, keys: Keyspace, revision: int, compacted: int, by_leader: bool
+) -> list[str]:
+    """The lines for the transaction that the keyspace has just applied.  `revision` and `compacted`
+    are those before it.  A client's request has its own line, so only its keys get one here."""
+    lines: list[list[Pair]] = []
+    if by_leader and space == ETCD and keys.compacted != compacted:
+        what = ("operation", "autoCompaction"), ("revision", str(keys.compacted))
+        lines.append([("protocol", "etcd"), *what])
+    how = "Expiry" if by_leader else "End"
     for lease, _ in keys.ended:
         held = _keys_of(keys, lease, revision)
+        # The first byte of one of Consul's rows says whether it is a session or a key of the API.
+        sessions = [key[1:] for key in held if key.startswith(SESSIONS)]
         head: list[Pair]
         if space == ETCD:
-            head = [("protocol", "etcd"), ("operation", "leaseExpiry"), ("lease", f"{lease:x}")]
-        elif space == CONSUL and held:
-            # The first byte of a stored key says whether it is a session or a key of the API.
-            session = next(key[1:] for key in held if key.startswith(SESSIONS))
+            head = [("protocol", "etcd"), ("operation", f"lease{how}"), ("lease", f"{lease:x}")]
+        elif space == CONSUL and sessions:
             held = [key[1:] for key in held if not key.startswith(SESSIONS)]
-            head = [("protocol", "consul"), ("operation", "sessionExpiry")]
-            head.append(("session", key_text(session)))
+            head = [("protocol", "consul"), ("operation", f"session{how}")]
+            head.append(("session", key_text(sessions[0])))
         else:
             continue
-        lines.append(audit_line([*head, ("result", SUCCESS)]))
-        lines += [audit_line([*head, ("key", key_text(key)), ("result", SUCCESS)]) for key in held]
-    return lines
+        lines += [head] if by_leader else []
+        lines += [[*head, ("key", key_text(key))] for key in held]
+    return [audit_line([*pairs, ("result", SUCCESS)]) for pairs in lines]
 
 
 def _keys_of(keys: Keyspace, lease: int, revision: int) -> list[bytes]:
