@@ -148,6 +148,18 @@ async def test_services_are_listed_once_and_the_worst_come_first(tmp_path):
         assert (await ask(clients, "uses", below="/"))["uses"] == [], "znodes do not tell health"
 
 
+async def test_a_service_on_a_failing_node_has_the_output_of_the_nodes_check(tmp_path):
+    async with serving(tmp_path) as clients:
+        checks = [
+            {"CheckID": "disk", "Status": "critical", "Output": "full"},
+            {"CheckID": "ping", "Status": "warning", "Output": "slow", "ServiceID": "db"},
+        ]
+        entity = {"Node": "n", "Address": "127.0.0.1", "Service": {"Service": "db"}}
+        await clients.consul("PUT", "catalog/register", {**entity, "Checks": checks})
+        (row,) = (await ask(clients, "consul/services", find="db"))["rows"]
+        assert (row["status"], row["output"]) == ("critical", "Node n: full")
+
+
 @both
 async def test_unsound_arguments_get_a_reason(tmp_path, store):
     async with serving(tmp_path) as clients:

@@ -17,6 +17,9 @@ VALUE_SHOWN: Final = 100
 OUTPUT_SHOWN: Final = 200
 """Characters of a check's output in the list of all services."""
 
+Outputs = dict[tuple[str, str, str], str]
+"""(status, service, "") or (status, "", node) -> the output of one of its checks in this status."""
+
 
 class ConsulApi:
     """A `KeyStore`, and the other lists of Consul.  `user` is `user:password`, Consul's token."""
@@ -165,20 +168,22 @@ class ConsulApi:
                 "tags": each["Tags"] or [],
                 "instances": each["InstanceCount"],
                 "checks": {one: each[f"Checks{one.title()}"] for one in STATUSES},
-                "output": outputs.get(each["Name"], ""),
+                "output": _find_output(outputs, worst, each),
             }
             for worst, each in found[:size]
         ]
         return {"rows": rows, "found": len(found), "counts": counts}
 
-    async def _read_failures(self, statuses: Sequence[str]) -> dict[str, str]:
-        """Service -> the name and the output of its worst check."""
-        outputs: dict[str, str] = {}
+    async def _read_failures(self, statuses: Sequence[str]) -> Outputs:
+        outputs: Outputs = {}
         for status in STATUSES[:-1]:
             checks = await self._call("GET", f"health/state/{status}") if status in statuses else ()
             for check in checks:
                 said = check["Output"].strip()[:OUTPUT_SHOWN] or f"{check['Name']} has no output"
-                outputs.setdefault(check["ServiceName"], said)
+                if check["ServiceName"]:
+                    outputs.setdefault((status, check["ServiceName"], ""), said)
+                else:
+                    outputs.setdefault((status, "", check["Node"]), f"Node {check['Node']}: {said}")
         return outputs
 
     async def read_service(self, name: str, size: int) -> Document:
@@ -187,6 +192,12 @@ class ConsulApi:
         rows = sorted(map(_describe_instance, entries), key=_rank)
         counts = {each: sum(row["status"] == each for row in rows) for each in STATUSES}
         return {"rows": rows[:size], "found": len(rows), "counts": counts}
+
+
+def _find_output(outputs: Outputs, status: str, service: Document) -> str:
+    """Why the service has this status: a check of its own, or one of a node that it runs on."""
+    places = [(service["Name"], ""), *(("", node) for node in service["Nodes"])]
+    return next(filter(None, (outputs.get((status, *place)) for place in places)), "")
 
 
 def _rank(described: Document) -> int:
