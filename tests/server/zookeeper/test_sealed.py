@@ -3,10 +3,12 @@
 import asyncio
 import ssl
 from contextlib import suppress
+from types import SimpleNamespace
 
 import pytest
 
 from tests.server.authority import Authority, lines_of, read_tls
+from zkpy.admin.metrics import Metrics
 from zkpy.base.limits import Limits
 from zkpy.server.certificates.contexts import build_context
 from zkpy.server.members import links as peers
@@ -140,6 +142,7 @@ class Links:
     def __init__(self):
         self.limits = Limits()
         self.dropped = []
+        self.driver = SimpleNamespace(metrics=Metrics())
 
     def drop(self, link):
         self.dropped.append(link)

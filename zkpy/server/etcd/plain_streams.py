@@ -44,6 +44,9 @@ class PlainStreams(OtherStreams):
         self._origin = origin
         self._on_output = on_output
         self._reading: dict[int, tuple[Request, bytearray]] = {}
+        self._refusals: dict[int, Response] = {}
+        """The answers to requests whose bodies are read and dropped.  An earlier answer would need
+        a reset of the stream, and curl then loses the answer."""
         self._answering: dict[int, asyncio.Task[None]] = {}
         self._flowed = asyncio.Event()
 
@@ -61,11 +64,17 @@ class PlainStreams(OtherStreams):
         if number not in self._reading:
             return
         request, body = self._reading[number]
-        body += event.data
-        self._hub.bodies_bytes += len(event.data)
-        refusal = self._refuse_body(request, len(body))
-        if refusal is not None or event.ended:
-            request = attrs.evolve(request, body=b"" if refusal else bytes(body))
+        refusal = self._refusals.get(number)
+        if refusal is None:
+            body += event.data
+            self._hub.bodies_bytes += len(event.data)
+            refusal = self._refuse_body(request, len(body))
+        if refusal is not None:
+            self._refusals[number] = refusal
+            self._hub.bodies_bytes -= len(body)
+            body.clear()
+        if event.ended:
+            request = attrs.evolve(request, body=bytes(body))
             self._forget(number)
             task = self._hub.loop.create_task(self._answer(number, request, refusal))
             self._answering[number] = task
@@ -88,6 +97,7 @@ class PlainStreams(OtherStreams):
         return None
 
     def _forget(self, number: int) -> None:
+        self._refusals.pop(number, None)
         if number in self._reading:
             self._hub.bodies_bytes -= len(self._reading.pop(number)[1])
         if number in self._answering:
