@@ -1,4 +1,4 @@
-"""`Barrier`: holds clients until a client lifts it; `DoubleBarrier`: begin and end together.
+"""A `Barrier` holds clients until it is lifted; a `DoubleBarrier` lets them begin and end together.
 
 kazoo's `Barrier.wait` and `DoubleBarrier` wait for a single event, and so for ever if the
 connection breaks and the watch with it; its `DoubleBarrier.enter` treats errors as success.
@@ -18,7 +18,8 @@ READY = "ready"
 
 
 class Barrier:
-    """Closed while the node at its path exists; the node outlives the session that created it."""
+    """A barrier that is closed while the znode at its path exists.  The znode outlives the session
+    that created it."""
 
     def __init__(self, client: KazooClient, path: str) -> None:
         self._client, self._path = client, path
@@ -79,7 +80,8 @@ class DoubleBarrier:
     def enter(self, timeout: float | None = None) -> bool:
         """Wait until all members are there; False if they are not within `timeout` seconds.
 
-        This member has then left again; without a connection, it leaves as soon as there is one."""
+        After a timeout, this member has left the barrier, or leaves it as soon as it has a
+        connection."""
         entered = False
         with Wait(self._client, timeout) as wait:
             try:
@@ -120,7 +122,7 @@ class DoubleBarrier:
         """Leave, and wait until all have left; False if they have not within `timeout` seconds.
 
         This member has left in either case, or leaves as soon as there is a connection.  It may
-        enter again only after True."""
+        enter again only after `leave` has returned True."""
         removal = self._withdraw()
         with Wait(self._client, timeout) as wait:
             removal.link(wait.wake)

@@ -49,7 +49,7 @@ class Leadership:
     """One term of a leader."""
 
     guard: Guard
-    """For writes that fail unless this candidate still leads."""
+    """Makes writes that take effect only while this candidate leads."""
     _over: threading.Event
 
     @property
@@ -120,7 +120,8 @@ class Election:
         return self._lock.held
 
     def leader(self) -> Leader | None:
-        """The candidate that leads, or is about to; a moment later it may be another."""
+        """Return the candidate that leads or is about to lead.  The answer can be out of date at
+        once."""
         candidates = self.candidates()
         return Leader(candidates[0].identifier, candidates[0].token) if candidates else None
 
@@ -138,7 +139,8 @@ class LeaderWatch:
 
     `told` runs in this object's own thread, and may block.  Without a connection `leader` keeps its
     last value, and `certain` is false; leaders that come and go meanwhile are not reported.  The
-    same holds while the path has nodes of another format, with which the order is undefined."""
+    same holds while the path has znodes of another format, because the order of the candidates is
+    then undefined."""
 
     def __init__(
         self,

@@ -107,9 +107,9 @@ class Queue:
     Do not use it in kazoo's own threads."""
 
     def __init__(self, client: KazooClient, path: str, *, attempts: int | None = None) -> None:
-        """`attempts` limits how often an item is handed out: after so many claims, a free item is
-        moved to PATH/dead instead of being given to this object's takers.  A claim also counts if
-        its taker had timed out before the server made it.  None sets no limit."""
+        """`attempts` limits how often an item is handed out: after that number of claims, a free
+        item is moved to PATH/dead instead of being given to this object's takers.  A claim also
+        counts if its taker had timed out before the server made it.  None sets no limit."""
         if attempts is not None and attempts < 1:
             raise ValueError(f"attempts must be at least 1, or None, not {attempts}")
         self.client, self.path = client, path.rstrip("/")
@@ -161,8 +161,8 @@ class Queue:
     # --- take ---------------------------------------------------------------------------------
 
     def take(self, timeout: float | None = None, *, on_change: OnChange = nothing) -> "Item":
-        """Claim the first free item and return it.  Waits for one; with a timeout of 0, only for
-        the server's answers.
+        """Claim the first free item and return it.  The call waits up to `timeout` seconds for an
+        item.  With a timeout of 0, it waits only for the server's answers.
 
         `on_change` gets each HoldState of the item at once: HELD in this thread, before `take`
         returns, RELEASED in the thread that calls `done` or `release`, the others in kazoo's
@@ -331,8 +331,8 @@ class Item:
     # --- done, or not ---------------------------------------------------------------------------
 
     def done(self, also: Fill = nothing) -> None:
-        """Delete the item, as its work is complete.  `also` adds writes to the same multi, so that
-        they are carried out once for the item, and only by its owner:
+        """Delete the item because its work is complete.  `also` adds writes to the same
+        transaction, so that they are carried out once for the item, and only by its owner:
 
             item.done(lambda writes: writes.create("/sent/" + number))
 

@@ -66,8 +66,8 @@ class Job:
     task: str
     payload: Any
     token: int
-    """1 when the task is handed out first, and larger each time: pass it to stores that can refuse
-    a smaller one."""
+    """The fencing token.  It starts at 1, and grows each time the task is handed out.  Pass it to
+    stores that can refuse a smaller token."""
     claim: str
     """The id of the worker's claim, which its report repeats."""
 

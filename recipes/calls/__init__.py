@@ -1,4 +1,4 @@
-"""Calls to services, for HTTP clients: an instance for each, and what happens after a failure.
+"""HTTP calls to services by name: the choice of an instance, and what happens after a failure.
 
 `recipes.calls.httpx`, `recipes.calls.requests` and `recipes.calls.aiohttp` are the transports, each
 of which needs the client of its name.

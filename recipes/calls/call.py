@@ -75,7 +75,7 @@ class Attempt:
     timeout: float | None = None
     """The seconds that are left until the call's deadline."""
     choice: Choice | None = None
-    """The instance, and why it was chosen. None if there was none."""
+    """The instance and why it was chosen, or None if no instance could be called."""
     headers: dict[str, str] = attrs.field(factory=dict)
     """Headers that observers add to the request, such as the trace that it belongs to."""
     duration: float = 0.0
@@ -85,9 +85,9 @@ class Attempt:
     """The response object of the HTTP client."""
     error: BaseException | None = None
     fault: Fault | None = None
-    """What the error says, if there is one."""
+    """What `error` tells about the attempt, if there is an error."""
     ejected: bool = False
-    """Whether this failure was one too many: the instance gets no calls for a while."""
+    """Whether this failure has ejected the instance, which then gets no calls for a while."""
     pause: float | None = None
     """The seconds until the next attempt; None if this was the last one."""
 
@@ -185,7 +185,8 @@ class Call:
         is_replayable: bool,
         client: Client,
     ) -> None:
-        """`is_replayable`: whether the body can be sent again."""
+        """One call to a service, with all its attempts.  `is_replayable` says whether the body of
+        the request can be sent again."""
         self.service, self.scheme = service.consumer.name, scheme
         self.method, self.path = method, path
         self.strategy = options.strategy or service.strategy

@@ -40,11 +40,11 @@ class Calls:
         tls_by_address: bool = False,
         dice: random.Random | None = None,
     ) -> None:
-        """`services` are called by their names, those of `hosts` by any others. `strategy`: for
-        calls without one of their own (`options`). `failures`: the statuses that count as failures.
-        `retry_share`: how much of the calls retries may add, beside one a second.
-        `tls_by_address`: whether certificates have the instances' addresses, instead of the names
-        by which the services are called."""
+        """The host in a URL is the name of one of `services`, or a key of `hosts`.  `strategy`
+        applies to calls for which `options` names none.  `failures` are the statuses that count as
+        failures.  The budget for retries is one a second, plus the share `retry_share` of all
+        calls.  With `tls_by_address`, a certificate must carry the instance's address instead of
+        the service's name."""
         self._services: dict[str, Service] = {}
         for name, consumer in [*((each.name, each) for each in services), *(hosts or {}).items()]:
             host = host_of(name)

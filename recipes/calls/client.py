@@ -32,7 +32,7 @@ class Client:
     """Finds the fault for one of its errors."""
     no_instance: type[NoInstanceError]
     not_admitted: type[NotAdmittedError]
-    """These errors are also the client's own, so that programs which catch those catch them."""
+    """The errors are subclasses of the HTTP client's own, so existing handlers catch them."""
     sleep_async: Callable[[float], Awaitable[object]] = asyncio.sleep
 
 

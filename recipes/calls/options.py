@@ -30,14 +30,14 @@ def options(
     idempotent: bool | None = None,
     **attributes: str,
 ) -> Iterator[None]:
-    """Settings for all calls in the block, in this thread or task. An inner block keeps those that
-    it does not name.
+    """Apply settings to all calls that this thread or task makes in the block. An inner block
+    inherits the settings that it does not name.
 
         with options(FailBack(), key="customer 7", tag="gray"):
             http.post("http://orders/items", json=order)
 
-    `key`: for ConsistentHash. `idempotent`: whether the calls may be repeated, whatever their
-    method. `attributes`: for the rules of the service."""
+    ConsistentHash chooses the instance by `key`. `idempotent` says whether the calls may be
+    repeated, whatever their method. The rules of the service can test `attributes`."""
     outer = _current.get()
     inner = Options(
         strategy or outer.strategy,

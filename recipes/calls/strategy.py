@@ -36,8 +36,8 @@ class Strategy:
     longest: float = attrs.field(default=10.0, validator=_is_positive)
     """The upper bound of any pause, in seconds."""
     deadline: float | None = attrs.field(default=None, validator=_is_positive)
-    """Seconds for the whole call, pauses included. Without it, a call gives up when it would have
-    to pause for `longest`."""
+    """The seconds for the whole call, pauses included.  Without a deadline, a call gives up when it
+    would have to pause for `longest`."""
     explains: bool = False
     """Whether the caller gets a CallFailedError instead of the client's own error."""
 

@@ -27,8 +27,8 @@ from zkpy.recipes.config.schema import Schema
 T = TypeVar("T")
 
 MAX_BYTES: Final = 500_000
-"""A publish carries the document twice, in one request of less than 1 MiB (a server's default for
-jute.maxbuffer)."""
+"""The largest size of a document. A publish carries the document twice, in one request of less than
+1 MiB (a server's default for jute.maxbuffer)."""
 FORMAT: Final = 1
 HISTORY: Final = "history"
 

@@ -117,8 +117,9 @@ class ConfigPublisher(Generic[T]):
         """Publish a value; returns its revision.
 
         With `expected`, the value is published only if that revision is in force (0: none yet),
-        else ConflictError is raised. Raises InvalidConfigError, TooLargeError, and
-        OutcomeUnknownError: read the configuration, then decide."""
+        else ConflictError is raised.  Also raises InvalidConfigError, TooLargeError and
+        OutcomeUnknownError.  After an unknown outcome, read the configuration before you publish
+        again."""
         draft = Draft(self._accept(value), self._by, note, expected)
         return self._call(lambda wait: self._attempt(wait, draft))
 

@@ -26,7 +26,8 @@ Reader = Callable[[Any, str], Any]
 
 
 class Schema(Generic[T]):
-    """`kind` is an attrs class. Raises TypeError for a field of an unsupported type."""
+    """Converts the values of the attrs class `kind` to and from JSON.  Raises TypeError for a field
+    of an unsupported type."""
 
     def __init__(self, kind: type[T]) -> None:
         if not attrs.has(kind):
@@ -40,8 +41,8 @@ class Schema(Generic[T]):
         return value
 
     def write(self, value: T) -> dict[str, Any]:
-        """Raises InvalidConfigError, also if the plain form would be read as another value: an
-        attribute may hold a value that its annotation does not allow."""
+        """Return a value's form in JSON.  Raises InvalidConfigError if that form is invalid or
+        would be read back as another value, as when an attribute does not match its annotation."""
         if not isinstance(value, self.kind):
             raise InvalidConfigError([f"not a {self.kind.__name__}"])
         plain: dict[str, Any] = plain_of(value)

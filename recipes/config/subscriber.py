@@ -43,7 +43,7 @@ class Freshness(enum.Enum):
     STALE = "stale"
     """The last good configuration. Another may be in force, but was refused or cannot be read."""
     CURRENT = "current"
-    """In force, as of the server's last word; a watch reports the next change."""
+    """The value was in force when the server last answered, and a watch reports the next change."""
 
 
 @attrs.frozen
@@ -123,8 +123,8 @@ class ConfigSubscriber(Generic[T]):
     def wait(
         self, *, revision: int = 1, freshness: Freshness | None = None, timeout: float | None = None
     ) -> Published[T]:
-        """Wait for that revision, or a later one, and for that freshness, if given. Raises TimeUp,
-        and CancelledError after `stop`. Listeners must not call this."""
+        """Wait until the subscriber has `revision` or a later one, and has `freshness` if that is
+        given.  Raises TimeUp, and CancelledError after `stop`.  Listeners must not call this."""
 
         def holds() -> bool:
             enough = self.revision >= revision
@@ -134,8 +134,8 @@ class ConfigSubscriber(Generic[T]):
         return self.published
 
     def wait_read(self, timeout: float | None = None) -> None:
-        """Wait until `was_read`, for programs that can run without a configuration. Raises the
-        errors of `wait`."""
+        """Wait until the server has answered once.  Use this method in a program that can run
+        without a configuration.  Raises the errors of `wait`."""
         self._loop.wait(lambda: self.was_read, timeout)
 
     def add_listener(self, told: Callable[[Published[T]], object]) -> None:

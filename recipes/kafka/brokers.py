@@ -38,9 +38,9 @@ class BrokerRegistration(Worker):
         on_epoch: Callable[[int | None], None] | None = None,
         on_rival: Callable[[int | None], None] | None = None,
     ) -> None:
-        """`on_epoch` is called with each new epoch, and with None when it ends; `on_rival` with the
-        session of another broker that has our id, and with None when it has left.  Both must not
-        block."""
+        """`on_epoch` is called with each new epoch, and with None when the epoch ends.  `on_rival`
+        is called with the session of another broker that has the same id, and with None when that
+        broker has left.  Neither function may block."""
         super().__init__(client, f"broker {broker.broker_id}")
         now_ms = int(time.time() * 1000)
         self.broker = attrs.evolve(broker, timestamp_ms=broker.timestamp_ms or now_ms)
@@ -86,8 +86,8 @@ class BrokerRegistration(Worker):
         return {self.path: encode_broker(self.broker)}
 
     def wait(self, timeout_s: float | None = None, after: int = -1) -> bool:
-        """Wait until the broker is registered with an epoch above `after`.  False after the timeout
-        or a stop."""
+        """Wait until the broker is registered with an epoch above `after`.  Returns False after the
+        timeout or a stop."""
         return self.wait_until(lambda: (self.epoch or -1) > after, timeout_s)
 
     def note_session(self, session: int) -> None:

@@ -141,8 +141,8 @@ class Consumer(Worker):
 
         A partition that is not released in time, for example because the connection broke, stays
         claimed until the end of the session; another `stop` tries again.  A request that was
-        already sent, such as a commit in `on_revoked`, may be carried out later; no other follows
-        it."""
+        already sent, such as a commit in `on_revoked`, may be carried out later, but no further
+        request is sent."""
         self.leave(self._resign, timeout_s)
         with self._lock:
             self._owned = {}
@@ -163,8 +163,8 @@ class Consumer(Worker):
     # Offsets.
 
     def commit(self, where: TopicPartition, offset: int) -> None:
-        """Commit the next offset to read.  After NotOwner, another consumer may be reading
-        already."""
+        """Commit the next offset to read.  Raises NotOwner if this consumer has lost the partition,
+        which another consumer may be reading already."""
         exists = True
         while True:
             with self._lock:

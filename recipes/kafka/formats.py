@@ -193,7 +193,7 @@ class Topic:
 
     partitions: Mapping[int, Replicas]
     topic_id: str | None = None
-    """22 characters, see `new_uuid`; None before Kafka 2.8."""
+    """The topic's id of 22 characters, or None before Kafka 2.8."""
     version: int = 3
 
     @classmethod
@@ -366,8 +366,8 @@ INTERNAL_TOPICS: Final = frozenset(["__consumer_offsets", "__transaction_state"]
 
 @attrs.frozen
 class Subscription:
-    """The number of streams for each topic, or, unless the pattern is STATIC, for one regular
-    expression."""
+    """What a consumer reads.  `streams` gives the number of streams for each topic.  If `pattern`
+    is not STATIC, its one key is a regular expression for topics."""
 
     streams: Mapping[str, int]
     pattern: str = STATIC

@@ -54,8 +54,8 @@ class Route:
 
 
 def choose(metadata: Metadata, topic: str, key: bytes | None = None, turn: int = 0) -> Route:
-    """The partition and broker for a record; `turn` counts records without a key.  Raises
-    NoLeader."""
+    """Choose the partition and the broker for a record.  For records without a key, pass a counter
+    as `turn`, which spreads them over the partitions.  Raises NoLeader."""
     leaders = metadata.leaders.get(topic, {})
     numbers = sorted(leaders)
     if key is None:

@@ -166,8 +166,8 @@ def _write_topic(zk: Znodes, name: str, data: bytes, config: bytes) -> None:
 
 
 def add_partitions(zk: Znodes, name: str, partitions: int) -> Topic:
-    """Let a topic grow to that many partitions.  The new ones are placed as if the topic had been
-    created with them."""
+    """Let a topic grow to a total of `partitions` partitions.  The new ones are placed as if the
+    topic had been created with them."""
     racks = {each.broker_id: each.rack for each in list_brokers(zk).values()}
 
     def grow(topic: Topic) -> Topic:
@@ -232,13 +232,14 @@ def delete_topic(zk: Znodes, name: str) -> None:
 
 
 def request_moves(zk: Znodes, moves: Moves) -> None:
-    """Request other replicas for partitions.  NodeExistsError while an earlier request is open."""
+    """Request other replicas for partitions.  Raises NodeExistsError while an earlier request is
+    open."""
     _request(zk, paths.REASSIGN_PARTITIONS, encode_reassignment(moves))
 
 
 def request_preferred(zk: Znodes, partitions: Iterable[TopicPartition]) -> None:
-    """Request that the first replica of each partition leads.  NodeExistsError while an earlier
-    request is open."""
+    """Request that the first replica of each partition leads.  Raises NodeExistsError while an
+    earlier request is open."""
     _request(zk, paths.PREFERRED_ELECTION, encode_partitions(partitions))
 
 
@@ -261,8 +262,8 @@ def change_isr(
 ) -> Leadership:
     """Write the replicas in sync, as the partition's leader, and notify the controller.
 
-    As in Kafka, this ends the recovery from an unclean election.  StaleLeader if another broker
-    leads, or the same one with another epoch.
+    As in Kafka, this ends the recovery from an unclean election.  Raises StaleLeader if another
+    broker leads, or if the leader's epoch has changed.
     """
     path = paths.state(where)
     while True:

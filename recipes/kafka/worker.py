@@ -40,7 +40,7 @@ class Worker:
     PAUSE_S: Final = RETRY_S
     """The pause after a step that failed."""
     calm_s: float = 0.0
-    """The delay between a wake-up and the step, so that changes meanwhile need no other step."""
+    """The seconds for which this object waits after a change, to handle further changes with it."""
 
     def __init__(self, client: KazooClient, name: str) -> None:
         self.client, self.name = client, name
@@ -71,7 +71,7 @@ class Worker:
         """Called when the worker is stopped, in the thread that stops it."""
 
     def wait_until(self, holds: Callable[[], object], timeout_s: float | None = None) -> bool:
-        """False after the timeout or a stop."""
+        """Wait until `holds()` is true.  Returns False after the timeout or a stop."""
         try:
             self._loop.wait(holds, timeout_s)
         except (TimeUp, CancelledError):
@@ -82,11 +82,11 @@ class Worker:
 
     @property
     def failure(self) -> BaseException | None:
-        """The error of the last step, unless the connection was the reason."""
+        """The error of the last background step, unless a lost connection caused it."""
         return self._loop.failure
 
     def start(self) -> None:
-        """Start the thread; this is also possible after a stop.  RuntimeError while it runs."""
+        """Start the background thread, also after a stop.  Raises RuntimeError if it is running."""
         if self._loop.is_running or (self._leaving and not self._leaving.done()):
             raise RuntimeError(f"{self.name} runs already, or has not ended yet")
         if self._loop.stopping:

@@ -49,7 +49,7 @@ class Znode:
 
 
 class Znodes:
-    """Reads and transactions over one client, until `close`."""
+    """Reads and writes Kafka's znodes through one client, until `close` is called."""
 
     def __init__(self, client: KazooClient, stopping: Callable[[], bool] = bool) -> None:
         self.client = client
@@ -57,8 +57,8 @@ class Znodes:
         self._closed = False
 
     def close(self) -> None:
-        """Send no further requests, not even those that follow an expected answer: they raise
-        InterruptedError."""
+        """Send no further requests.  A call in progress raises InterruptedError at its next
+        request."""
         self._closed = True
 
     def _check_open(self) -> None:
@@ -91,8 +91,8 @@ class Znodes:
         return self.read_all([path], watch)[path]
 
     def read_all(self, names: Iterable[str], watch: Watch | None = None) -> dict[str, Znode | None]:
-        """Read many znodes at once.  The watch is set on those that exist; if only one is read,
-        also if it is missing."""
+        """Read many znodes at once.  The watch is set on the znodes that exist.  If there is only
+        one name, the watch is set even if that znode is missing."""
         wanted = list(dict.fromkeys(names))
         found: dict[str, Znode | None] = {}
         for part in chunks(wanted, MOST_IN_FLIGHT):
@@ -122,11 +122,12 @@ class Znodes:
     # Writes.
 
     def transaction(self) -> TransactionRequest:
+        """Begin a transaction, which `commit` sends."""
         return self.client.transaction()
 
     def commit(self, transaction: TransactionRequest) -> list[Any]:
-        """The results of a transaction, with exceptions among them if it was refused.  After
-        ConnectionLoss it may have been carried out or not."""
+        """Send a transaction and return its results, which include exceptions if it was refused.
+        After ConnectionLoss it may have been carried out or not."""
         self._check_open()
         return list(transaction.commit())
 

@@ -58,28 +58,31 @@ class BaseLock:
 
     @property
     def held(self) -> bool:
-        """Whether it is held, as far as this client knows."""
+        """Whether the lock is held, as far as this client knows."""
         return self._hold is not None and self._hold.known is HoldState.HELD
 
     @property
     def token(self) -> int:
-        """The fencing token.  Raises NotHeldError."""
+        """The fencing token.  Raises NotHeldError if the lock is not held."""
         return self.guard().token
 
     def guard(self) -> Guard:
-        """For writes that fail unless it is still held.  Raises NotHeldError."""
+        """Return a guard, whose writes take effect only while the lock is held.  Raises
+        NotHeldError if the lock is not held."""
         if self._hold is None:
             raise NotHeldError(f"{self.path} is not held")
         return Guard(self._hold)
 
     def add_listener(self, told: OnChange) -> None:
-        """Call `told` at once with each new HoldState.
+        """Call `told` with the new HoldState as soon as the state changes.
 
-        The first HELD is reported in the thread that acquires, RELEASED in the one that releases,
-        other states in kazoo's threads.  `told` must not block, and must not use this client."""
+        The first HELD is reported in the thread that acquires the lock, and RELEASED in the thread
+        that releases it.  All other states are reported in kazoo's threads.  `told` must not block,
+        and must not use this client."""
         self._listeners.append(told)
 
     def remove_listener(self, told: OnChange) -> None:
+        """Stop calling `told`."""
         self._listeners.remove(told)
 
     def _on_change(self, state: HoldState) -> None:
@@ -89,13 +92,14 @@ class BaseLock:
     # --- acquire and release ----------------------------------------------------------------
 
     def acquire(self, blocking: bool = True, timeout: float | None = None) -> bool:
-        """Acquire it; False if other contenders are before this one.
+        """Acquire the lock, and return whether it is now held.
 
-        Without `blocking`, or with a timeout of 0, False comes at once, that is after the server's
-        answer; otherwise after `timeout` seconds.
+        The call waits for earlier contenders for up to `timeout` seconds.  With `blocking=False` or
+        a timeout of 0, it waits only for the server's answer.
 
-        Raises CancelledError after `cancel`, MixedContendersError, and those of kazoo's errors that
-        a retry does not cure (NoAuthError, ConnectionClosedError ...)."""
+        Raises CancelledError after `cancel`, and MixedContendersError if the path has znodes of
+        another format.  Also raises any error of kazoo that a retry does not cure, such as
+        NoAuthError or ConnectionClosedError."""
         blocking = blocking and timeout != 0
         return self._acquire(Wait(self.client, timeout if blocking else None), blocking)
 
@@ -133,7 +137,8 @@ class BaseLock:
         return self._hold is not None
 
     def release(self) -> None:
-        """Release it, and wait until the node is deleted.  Raises NotHeldError.
+        """Release the lock, and wait until its znode is deleted.  Raises NotHeldError if the lock
+        is not held.
 
         Without a connection this returns at once; the node is then deleted with the next
         connection, or with the session."""
@@ -271,7 +276,7 @@ class BaseLock:
     # --- the other clients' view ------------------------------------------------------------
 
     def contenders(self) -> list[Queued]:
-        """All present contenders, the first one first; a moment later they may be others."""
+        """Return the holders and the waiters, in order.  The list can be out of date at once."""
         with Wait(self.client) as wait:
             return wait.persist(lambda: self._read_contenders(wait))
 

@@ -34,9 +34,9 @@ class HoldState(enum.Enum):
     SUSPENDED = "suspended"
     """The lock may be held or lost: do nothing that only the holder may do."""
     LOST = "lost"
-    """Another client may hold it by now."""
+    """The lock or item is lost, and another client may hold it by now."""
     RELEASED = "released"
-    """The holder has given it back."""
+    """The holder has given the lock or item back."""
 
 
 class Event(enum.Enum):

@@ -38,7 +38,7 @@ class QueuedLock(BaseLock):
         reentrant: bool = False,
         format: Format = "kazoo",
     ) -> None:
-        """`identifier` is a label for people; `contenders` shows it.
+        """`identifier` is a label for people, which `contenders` shows.
 
         With `reentrant`, the thread that holds the lock may acquire it again, and must release it
         as often.  `format` selects the nodes' names: the path can be shared with kazoo's locks or

@@ -49,7 +49,7 @@ class ClusterMember:
         self.wait(timeout)
 
     def update(self, metadata: Mapping[str, Any]) -> None:
-        """Replace the metadata; `wait` until others see them."""
+        """Replace the metadata.  Call `wait` to wait until observers can see the change."""
         self._wanted = encode_member(self.name, self.incarnation, metadata)
         self._loop.wake()
 

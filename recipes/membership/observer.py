@@ -19,9 +19,9 @@ class ClusterObserver(LiveView[Event, Member | None, Presence]):
     def __init__(
         self, client: KazooClient, path: str, *, grace: float = GRACE_S, share: float = SHARE
     ) -> None:
-        """`grace`: seconds for which a missing member is only suspect. `share`: if more than this
-        share of the members is suspect at the same time, none of them is declared to have left
-        (1.0: off)."""
+        """A missing member is suspect for `grace` seconds before it counts as having left. While
+        more than `share` of the members are suspect, none of them counts as having left.
+        `share=1.0` switches that protection off."""
         path = path.rstrip("/")
         self._view = View(round(grace * 1000), share)
         self._departures = Departures(client, f"{path}/{DEPARTED}")
@@ -38,7 +38,7 @@ class ClusterObserver(LiveView[Event, Member | None, Presence]):
 
     @property
     def members(self) -> dict[str, Presence]:
-        """By name: the member, and whether it is alive or suspect."""
+        """The members by name, each with its status: alive or suspect."""
         self._loop.warn_of_fork()
         return self._shown
 

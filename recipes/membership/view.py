@@ -32,7 +32,7 @@ class Member:
 
     name: str
     incarnation: str
-    """A new one for each start of the program, so a change means a restart."""
+    """An id that is new at each start of the program, so a change means a restart."""
     joined: int
     """The znode's czxid, which is larger for each later member."""
     metadata: dict[str, Any]
@@ -50,7 +50,7 @@ class Kind(enum.Enum):
 
     JOINED = "joined"
     CHANGED = "changed"
-    """Its metadata have changed."""
+    """The member's metadata have changed."""
     SUSPECT = "suspect"
     RETURNED = "returned"
     """A suspect member of the same incarnation is back, perhaps with a new session."""
@@ -67,7 +67,7 @@ class Event:
 
     kind: Kind
     member: Member | None = None
-    """None for STALE and FRESH."""
+    """The member that the event concerns, or None for STALE and FRESH."""
 
 
 @attrs.frozen

@@ -44,20 +44,20 @@ class Call:
     """The data of a call that a balancer may use."""
 
     now_ms: int = 0
-    """From a clock that never goes back."""
+    """The time in milliseconds, from a clock that never goes back."""
     key: str = ""
-    """For ConsistentHash: calls with the same key go to the same instance."""
+    """ConsistentHash sends calls with the same key to the same instance."""
     active: Mapping[str, int] = attrs.field(factory=dict)
-    """Calls in progress, by id."""
+    """The number of calls in progress, by the id of the instance."""
 
 
 class Reason(enum.Enum):
     """Why an instance got a call."""
 
     BALANCED = "balanced"
-    """The balancer chose it among those that work."""
+    """The balancer chose the instance from the working ones."""
     TRIAL = "trial"
-    """It had failed, and this call tests it."""
+    """The instance had failed, and this call tests it."""
     ALL_FAILED = "all failed"
     """All instances have failed lately, so one of them is tried."""
 

@@ -13,7 +13,7 @@ class Chooser:
 
     def __init__(self, balancer: Balancer, ejection: Ejection) -> None:
         self.active: dict[str, int] = {}
-        """Calls in progress, by id."""
+        """The number of calls in progress, by the id of the instance."""
         self._balancer, self._ejection = balancer, ejection
         # Reentrant, since a balancer may call `is_out`.
         self._mutex = threading.RLock()
@@ -52,7 +52,8 @@ class Chooser:
             return not was_out and self._ejection.is_out(id, now)
 
     def is_out(self, id: str) -> bool:
-        """Whether that instance gets no calls at present because it has failed too often."""
+        """Whether the instance with this id gets no calls at present because it has failed too
+        often."""
         with self._mutex:
             return self._ejection.is_out(id, now_ms())
 
@@ -64,7 +65,8 @@ class Chooser:
     def _sound(
         self, candidates: Sequence[Candidate], known: Collection[str], now: int
     ) -> list[Candidate]:
-        """Those that have not failed too often; a new list, as balancers may change theirs."""
+        """The candidates that have not failed too often, in a new list that a balancer may
+        change."""
         if self._ejection.is_idle:
             return list(candidates)
         self._ejection.keep(known)

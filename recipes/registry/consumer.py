@@ -63,7 +63,7 @@ class _Admitted:
     attributes: Mapping[str, Attributes]
     """By id, for routes."""
     candidates: list[Candidate]
-    """Those with a weight."""
+    """The instances that have a weight."""
     until_ms: float
     """The wall clock's time until which the weights hold: new instances warm up."""
 
@@ -87,11 +87,14 @@ class ServiceConsumer:
         window: float = WINDOW_S,
         share: float = SHARE,
     ) -> None:
-        """`me`: this consumer's attributes for rules, such as host, application, zone; `interface`
-        says which service of a Dubbo application it calls. `failures`: the errors by which a call
-        shows that the instance is at fault; any other error counts as an answer. `dubbo`: the root
-        of Dubbo's znodes, such as "/dubbo", to obey the routes and overrides published there as
-        well (needs PyYAML). `window`, `share`: see ServiceView."""
+        """`me` has the attributes of this consumer that rules can test, such as `host`,
+        `application` and `zone`.  Its entry `interface` says which service of a Dubbo application
+        to call.
+
+        `failures` are the errors that show that an instance is at fault.  Any other error counts as
+        an answer.  With `dubbo="/dubbo"`, the consumer also obeys the routes and overrides below
+        that root of Dubbo's znodes, for which it needs PyYAML.  ServiceView explains `window` and
+        `share`."""
         self.name, self.me = name, dict(me or {})
         self.view = ServiceView(
             client,
@@ -103,7 +106,7 @@ class ServiceConsumer:
             interface=self.me.get("interface"),
         )
         self.config = ConfigSubscriber(client, f"{rules.rstrip('/')}/{name}", ServiceRules)
-        """The rules' configuration, with its revision and a refused one."""
+        """The subscriber to the rules, which tells their revision and whether one was refused."""
         self._dubbo = None if dubbo is None else DubboRules(client, dubbo)
         self._chooser = Chooser(
             RandomChoice() if balancer is None else balancer,
@@ -185,8 +188,8 @@ class ServiceConsumer:
 
     @contextlib.contextmanager
     def use(self, *, key: str = "", **attributes: str) -> Iterator[ServiceInstance]:
-        """One call, in the body of the block. An error in the body shows whether the instance is at
-        fault.
+        """Choose an instance for one call, which the body of the `with` block makes.  If the body
+        raises one of `failures`, the instance has failed.
 
         Raises NoInstanceError, NotAdmittedError."""
         instance = self.begin(attributes, key=key).instance
@@ -194,12 +197,13 @@ class ServiceConsumer:
             yield instance
 
     def candidates(self, **attributes: str) -> list[ServiceInstance]:
-        """The instances that could be chosen for such a call if none had failed. Raises
-        NotAdmittedError."""
+        """Return the instances that a call with these attributes could go to if none had failed.
+        Raises NotAdmittedError."""
         return [each.instance for each in self._candidates(attributes)]
 
     def is_out(self, id: str) -> bool:
-        """Whether that instance gets no calls at present because it has failed too often."""
+        """Whether the instance with this id gets no calls at present because it has failed too
+        often."""
         return self._chooser.is_out(id)
 
     # --- for clients whose calls are no functions ---------------------------------------------
@@ -223,7 +227,7 @@ class ServiceConsumer:
         return self._chooser.end(id, answered)
 
     def has_others(self, attributes: Mapping[str, str], tried: Collection[str]) -> bool:
-        """Whether such a call could go to an instance that is not in `tried`."""
+        """Whether a call with these attributes could go to an instance that is not in `tried`."""
         return any(each.id not in tried for each in self._candidates(attributes))
 
     # --- steps --------------------------------------------------------------------------------

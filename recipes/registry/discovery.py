@@ -65,10 +65,11 @@ class ServiceView(LiveView[Event, Node, ServiceInstance]):
         interface: str | None = None,
     ) -> None:
         """If more than `share` of all instances, and at least two, disappear within `window`
-        seconds, all of them are kept (share 1.0: off).
+        seconds, the view keeps all of them. `share=1.0` switches that protection off.
 
-        `dubbo`: the root of Dubbo's znodes. `interface`: which one of a Dubbo application's
-        services to show, with its parameters; without it, those that all services share."""
+        `dubbo` is the root of Dubbo's znodes. `interface` selects one service of a Dubbo
+        application, whose parameters the instances then show. Without it, they show the parameters
+        that all their services share."""
         path = f"{base.rstrip('/')}/{check_name(name)}"
         self._view = Instances(round(window * 1000), share)
         self.unreadable: dict[str, str] = {}
@@ -86,7 +87,7 @@ class ServiceView(LiveView[Event, Node, ServiceInstance]):
 
     @property
     def instances(self) -> dict[str, ServiceInstance]:
-        """By id, with those that are out of service."""
+        """All instances by id, including the instances that are out of service."""
         self._loop.warn_of_fork()
         return self._shown
 
@@ -97,7 +98,8 @@ class ServiceView(LiveView[Event, Node, ServiceInstance]):
 
     @property
     def stale(self) -> bool:
-        """Also true until the first read after a break."""
+        """Whether the view may be out of date. After a lost connection, it stays stale until the
+        instances have been read again."""
         return super().stale or self._read_after != self._loop.breaks
 
     def stop(self) -> None:
@@ -138,7 +140,7 @@ class ServiceView(LiveView[Event, Node, ServiceInstance]):
 
 
 def in_service(instances: Mapping[str, ServiceInstance]) -> list[ServiceInstance]:
-    """Those that may get calls, ordered by id."""
+    """The instances that may get calls, ordered by id."""
     return [instances[name] for name in sorted(instances) if instances[name].is_in_service]
 
 
@@ -194,7 +196,7 @@ def find(
     """Read a service once. `since` is the `zxid` of an earlier answer, and `changed` then has the
     later changes. A change at the same moment may be reported twice, but is never missed.
 
-    `dubbo`, `interface`: see ServiceView. Raises TimeUp."""
+    ServiceView explains `dubbo` and `interface`. Raises TimeUp."""
     path = f"{base.rstrip('/')}/{check_name(name)}"
     with Wait(client, timeout) as wait:
         return wait.persist(lambda: _find(wait, path, since, Parameters(dubbo, interface)))

@@ -86,14 +86,15 @@ class ServiceInstance:
     payload: Any = None
     """Any value that JSON can hold."""
     registered_at: int = 0
-    """The registering program's clock, in ms; 0: the registration fills it in."""
+    """The time of the registration in milliseconds, by the registering program's clock.  If it is
+    0, the registration fills it in."""
     kind: ServiceType = ServiceType.DYNAMIC
     uri: str | None = attrs.field()
-    """The pattern of its URI."""
+    """The pattern of the instance's URI."""
     enabled: bool = True
     parameters: Mapping[str, str] = attrs.field(factory=dict, hash=False, kw_only=True)
-    """Those of its services in Dubbo (`recipes.registry.dubbo.parameters`); another znode has them,
-    so `encode` leaves them out."""
+    """The parameters of the instance's services in Dubbo.  They are stored in another znode, so
+    `encode` leaves them out."""
 
     _metadata: Mapping[str, str] = attrs.field(init=False, eq=False, repr=False)
     """Kept, since balancers and rules read them at each call."""
@@ -108,11 +109,13 @@ class ServiceInstance:
 
     @property
     def metadata(self) -> Mapping[str, str]:
-        """Its own, and the parameters of its services, which take precedence, as in Dubbo."""
+        """The instance's own metadata, together with the parameters of its services.  As in Dubbo,
+        the parameters take precedence."""
         return {**self._metadata}
 
     def with_metadata(self, **values: str | float | None) -> "ServiceInstance":
-        """The instance with these metadata added; None removes one."""
+        """Return a copy of the instance with these metadata added.  The value None removes an
+        entry."""
         known = {**metadata_of(self.payload), **values}
         metadata = {key: str(value) for key, value in known.items() if value is not None}
         payload = with_metadata(self.payload, self.id, self.name, metadata)
@@ -124,8 +127,8 @@ class ServiceInstance:
         return self.enabled and is_in_service(self.metadata)
 
     def put_in_service(self, flag: bool) -> "ServiceInstance":
-        """The same instance, in or out of service. Consumers do not call one that is out of
-        service."""
+        """Return a copy of the instance that is in or out of service.  Consumers do not call one
+        that is out of service."""
         changed = attrs.evolve(self, enabled=flag)
         if self.payload is None and flag:
             return changed
@@ -137,20 +140,22 @@ class ServiceInstance:
 
     @property
     def endpoint(self) -> str:
-        """Address and port."""
+        """The address and the port, as `HOST:PORT`."""
         port = self.ssl_port if self.port is None else self.port
         host = _in_brackets(self.address or "")
         return f"{host}:{port}" if port is not None else self.address or ""
 
     @property
     def weight(self) -> int:
-        """The weight in its metadata; without one 100, or 1 if Spring registered the instance."""
+        """The weight from the metadata.  The default is 100, or 1 if Spring registered the
+        instance."""
         return weight_of(self.metadata, self.payload, self.id)
 
     @property
     def url(self) -> str:
-        """The instance's URI, with https if it has an SSL port. Variables that Curator does not
-        know stay as they are. Dubbo writes no pattern; its protocol is the scheme."""
+        """The instance's URI, with https if it has an SSL port.  Variables that Curator does not
+        know stay as they are.  An instance of Dubbo has no pattern, and its protocol serves as the
+        scheme."""
         protocol = protocol_of(self.metadata) if self.uri is None else None
         known = {
             "scheme": "http" if self.ssl_port is None else "https",

@@ -118,7 +118,8 @@ class ServiceRegistration:
         return is_known and is_now and not self._leaving
 
     def wait(self, timeout: float | None = None) -> None:
-        """Wait until it is present. Raises TimeUp, and CancelledError after `deregister`."""
+        """Wait until the instance is present.  Raises TimeUp, and CancelledError after
+        `deregister`."""
         self._loop.wait(lambda: self.present, timeout)
 
     # --- what it is to be ---------------------------------------------------------------------
@@ -141,7 +142,8 @@ class ServiceRegistration:
             raise SomebodyElseError(self.path, rival)
 
     def update(self, instance: ServiceInstance) -> None:
-        """Change the instance in place; `wait` until others see it."""
+        """Change the registered instance.  Call `wait` to wait until other clients can see the
+        change."""
         with self._loop.change():
             if (instance.name, instance.id) != (self._instance.name, self._instance.id):
                 raise ValueError("name and id cannot change: register a new instance")

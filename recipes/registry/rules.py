@@ -68,7 +68,8 @@ class Route:
 
 @attrs.frozen
 class Access:
-    """Addresses, networks (10.0.0.0/8) and names; `*` stands for any text, as in routes.
+    """Lists of allowed and denied addresses, networks (10.0.0.0/8) and names.  `*` stands for any
+    text, as in routes.
 
     An entry of `deny` keeps out all that it matches.  If `allow` has entries, it keeps out all that
     none of them matches."""
@@ -77,6 +78,7 @@ class Access:
     deny: tuple[str, ...] = attrs.field(default=(), converter=names, validator=_are_entries)
 
     def admits(self, address: str | None, name: str | None) -> bool:
+        """Whether the lists admit an instance or a consumer with this address and name."""
         if any(is_entry_of(each, address, name) for each in self.deny):
             return False
         return not self.allow or any(is_entry_of(each, address, name) for each in self.allow)
@@ -106,7 +108,7 @@ def network_of(text: str) -> ipaddress.IPv4Network | ipaddress.IPv6Network | Non
 
 @attrs.frozen
 class ServiceRules:
-    """The values of a configuration (`recipes.config`), which publishers and consumers check."""
+    """The rules of one service.  Publish them with a ConfigPublisher of `zkpy.recipes.config`."""
 
     weights: dict[str, int] = attrs.field(factory=dict, validator=_are_weights)
     """The weight of each instance by its id.  An instance with the weight 0 gets no new calls."""

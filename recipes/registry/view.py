@@ -39,7 +39,7 @@ class Event:
 
     kind: Kind
     instance: ServiceInstance | None = None
-    """Its present or last form; None for STALE and FRESH."""
+    """The instance in its present or last form, or None for STALE and FRESH."""
 
 
 INSTANCE: Final = "instance"

@@ -66,13 +66,13 @@ class LiveView(Generic[E, T, V]):
 
     @property
     def stale(self) -> bool:
-        """Whether the view may be outdated: there is no connection, or too many znodes have gone
-        at once.  Readers then get the last view before that."""
+        """Whether the view may be outdated: there is no connection, or too many znodes have gone at
+        once.  The object then shows the last view from before that event."""
         return self._stale or not self._loop.follows
 
     def wait(self, condition: Callable[[dict[str, V]], object], timeout: float | None) -> None:
-        """Wait until `condition` holds for what is shown. Raises TimeUp, and CancelledError after
-        `stop`."""
+        """Wait until `condition` is true for the present members or instances.  Raises TimeUp, and
+        CancelledError after `stop`."""
         self._loop.wait(lambda: bool(condition(self._shown)), timeout)
 
     def add_listener(self, told: Callable[[E], object]) -> None:
@@ -80,12 +80,14 @@ class LiveView(Generic[E, T, V]):
         self._listeners.add(told)
 
     def accept(self) -> None:
-        """Treat all missing znodes as gone: this ends a stale view after a real loss."""
+        """Treat all missing znodes as gone.  Call this method to end a stale view when many
+        programs have really ended at once."""
         # The loop calls the listeners: they may stop the loop, which here could wait for itself.
         self._change(self._model.accept)
         self._loop.wake()
 
     def start(self) -> None:
+        """Begin to follow the znodes, in a thread of this object's own."""
         self._loop.start()
 
     def stop(self) -> None:

@@ -59,7 +59,7 @@ class Loop:
         self._stopping = self._started = False
         self._told_breaks = 0
         self.failure: BaseException | None = None
-        """The error of the last step, unless the connection was the reason."""
+        """The error of the last background step, unless a lost connection caused it."""
         self._problem = ""
         """Why a call may wait for ever, as last logged."""
         self._thread = threading.Thread(target=self._run, name=name, daemon=True)

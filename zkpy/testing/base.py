@@ -44,9 +44,10 @@ class ZooKeeper:
         return f"{self.address}{self.chroot}"
 
     def client(self, hosts: str = "", **options: Any) -> KazooClient:
-        """A kazoo client that is connected, and is closed with the server.
+        """Return a connected kazoo client, which is closed together with the server.
 
-        `options` are those of KazooClient.  `hosts` leads elsewhere, such as to a proxy.
+        `options` are those of KazooClient.  With `hosts`, the client connects to another address,
+        such as that of a proxy.
         """
         self.check_begun()
         client = KazooClient(hosts or self.hosts, **{"connection_retry": RETRIES, **options})
@@ -60,8 +61,8 @@ class ZooKeeper:
     def expire(self, client: KazooClient | tuple[int, bytes]) -> None:
         """End a client's session at once, as if its timeout had passed.
 
-        Returns when the client knows, and is connected with a new session.  Clients other than
-        kazoo's are named by session id and password; they are not waited for.
+        For a kazoo client, the call returns when the client has a new session.  For any other
+        client, pass the id and the password of its session; the call then does not wait.
         """
         if isinstance(client, tuple):
             self._end(*client)
@@ -80,7 +81,8 @@ class ZooKeeper:
             pass
 
     def faults(self, most: int = 500) -> Iterator[Run]:
-        """Runs of a block of code, each with another fault; see `zkpy.testing.faults`."""
+        """Yield one run for each fault that a block of code can meet.  See
+        docs/guides/programs/testing.md."""
         return runs(self, most)
 
     @contextlib.contextmanager

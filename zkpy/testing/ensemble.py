@@ -21,13 +21,14 @@ STEP_MS: Final = TICK_MS // 2
 
 
 class Ensemble(ZooKeeper):
-    """Voters on free ports of 127.0.0.1, running in a `with` block.
+    """An ensemble of `size` voters on free ports of 127.0.0.1, which runs in a `with` block.
 
     Each of `servers` is a `Server`, which can be stopped, killed, frozen and cut off from clients.
     `settings` are more lines for every zoo.cfg.
 
-    A change of leader disconnects all clients, as in ZooKeeper.  With `keeps_clients` it goes as on
-    a zkpy server with default settings: quickly, and unnoticed by the clients of the other members.
+    A change of leader disconnects all clients, as in ZooKeeper.  With `keeps_clients`, the ensemble
+    behaves as zkpy does by default: it replaces the leader quickly, and the clients of the other
+    members stay connected.
     """
 
     def __init__(self, size: int = 3, settings: str = "", keeps_clients: bool = False) -> None:
@@ -89,7 +90,7 @@ class Ensemble(ZooKeeper):
         """Cut these servers off from the others until `heal`, or the end of a `with` block.
 
         They still reach each other, and their clients.  A leader that is isolated from a majority
-        gives up after 3 s; with `keeps_clients`, the majority replaces it after 1.5 s.
+        gives up after 3 s; with `keeps_clients`, the majority replaces it after `failoverTimeout`.
         """
         inside = [each.number for each in servers]
         outside = [each.number for each in self.servers if each not in servers]
@@ -101,7 +102,8 @@ class Ensemble(ZooKeeper):
         return stack
 
     def heal(self) -> None:
-        """End all that was done to the servers and between them, and wait until all serve."""
+        """End all faults of the servers and of the network between them, and wait until all
+        serve."""
         if self._isolated:
             self._thread.call(self._links.heal)
             self._isolated.clear()

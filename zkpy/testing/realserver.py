@@ -65,7 +65,7 @@ class RealServer:
     number: int = 0
     """N of `server.N`; 0 for a standalone server."""
     tick_ms: int = 2000
-    """A session's timeout is at least twice that."""
+    """The server's `tickTime`.  A session's timeout is at least twice as long."""
     more: str = ""
     """More lines for zoo.cfg."""
     port: int = attrs.field(factory=lambda: free_ports(1)[0])

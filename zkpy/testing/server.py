@@ -61,7 +61,7 @@ class Server(ZooKeeper, RealServer):
 
     @property
     def etcd(self) -> str:
-        """Where etcd's clients connect."""
+        """The address for etcd's clients."""
         return f"{HOST}:{self.etcd_port}"
 
     def expire(self, client: KazooClient | tuple[int, bytes]) -> None:
@@ -89,7 +89,7 @@ class Server(ZooKeeper, RealServer):
             self._line = None
 
     def freeze(self) -> contextlib.ExitStack:
-        """Let the process stand still until `heal`, or the end of a `with` block."""
+        """Freeze the process until `heal`, or the end of a `with` block."""
         self._running().send_signal(signal.SIGSTOP)
         self._frozen = True
         return self._until_healed()
@@ -140,10 +140,10 @@ class Server(ZooKeeper, RealServer):
     def advance(self, seconds: float, silent: bool = False) -> None:
         """Move the server's clock, and wait until it has done what was due by then.
 
-        Sessions without a connection expire if their timeout has passed, and TTL znodes go.  So
-        that all of them have, the clock moves by another half a second.
-        Connected clients keep their sessions, as if they had sent their pings; with `silent`, they
-        count as hung, and their sessions expire, too.
+        Sessions without a connection and TTL znodes expire if their time has passed.  To make sure
+        that all of them do, the clock moves up to half a second further.  Connected clients keep
+        their sessions, as if they had sent their pings; with `silent`, they count as hung, and
+        their sessions expire, too.
         """
         if seconds < 0:
             raise ValueError(f"a clock is not set back, so seconds must not be negative: {seconds}")

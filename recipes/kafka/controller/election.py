@@ -113,7 +113,8 @@ class Controller(Worker):
     def report_deleted(
         self, where: TopicPartition, broker: int, *, failed: bool = False
     ) -> Future[None]:
-        """Report a broker's answer to a StopReplica that deletes; each needs one report."""
+        """Report a broker's answer to an order to delete a replica.  Each order needs one
+        report."""
         return self._ask(lambda active: active.replica_deleted(where, broker, failed))
 
     def resign(self) -> Future[None]:
