@@ -53,15 +53,15 @@ TOPICS = {
     "Basics": r"tickTime|dataDir|dataLogDir|clientPort$|readers",
     OTHER: r"$",
     "Members": r"(server|group|weight)\.N|(init|sync)Limit|peerType|quorumListen|db\.|reconfig"
-    r"|standalone|dynamicConfig|leader|electionAlg",
+    r"|standalone|dynamicConfig|leader|electionAlg|serverId|failover",
     "Storage": r"maxData|datadir\.|snap|preAlloc|fsync|autopurge|znode\.|extendedTypes"
     r"|enforceQuota",
     "etcd": r"etcd",
     "Consul and DNS": r"catalog|consul",
     "Authentication and ACLs": r"skipACL|enforce\.|.*AuthenticationProvider|.*(?i:sasl)|superUser"
     r"|java\.|kerberos|security|ensembleAuth|zookeeperPasswords|authProvider|quorum\.auth",
-    "TLS": r"ssl|secureClient|client\.|portUnification|netty|electionKeyFile",
-    "Admin server, metrics and logs": r"admin\.|metricsProvider|4lw|audit|log",
+    "TLS": r"tls\.|ssl|secureClient|client\.|portUnification|netty|electionKeyFile",
+    "Admin server, metrics and logs": r"admin\.|metricsProvider|4lw|audit|log|httpHostNames",
 }
 """Heading -> how the names of its keys begin.  A key that fits no heading stands under OTHER."""
 
@@ -114,6 +114,7 @@ def describe(keys, docstring):
     defaults = {key.name: key.default for key in keys if key.default}
     if "tickTime" in defaults:
         defaults["tickTime"] = files.ZOOKEEPER_TICK.value
+    defaults.pop("db.autocreate", None)  # Its docstring tells how leaving it out differs from true.
     notes = [
         f"Default{f' of `{name}`' if len(keys) > 1 else ''}: `{value}`."
         for name, value in defaults.items()

@@ -83,8 +83,8 @@ def import_(
 def export(zoo_cfg: str | None, data_dir: str | None, target: str, keep_sessions: bool) -> None:
     """Write the data as a snapshot of Apache ZooKeeper.
 
-    ZooKeeper 3.5 to 3.9 starts from it. Without --keep-sessions, all sessions end, and their
-    ephemeral znodes with them.
+    ZooKeeper 3.5 to 3.9 starts from it, but cannot serve the keys of etcd's and Consul's clients.
+    Without --keep-sessions, all sessions end, and their ephemeral znodes with them.
 
     Beside a running server, this makes a backup, which `zkpy restore` reads.
     """

@@ -119,9 +119,9 @@ class Config:
 
     host_names: tuple[str, ...] = key("httpHostNames", config_values.host_names, unset=())
     """Further names by which a browser may reach the HTTP ports, such as that of a proxy;
-    `*.example.org` stands for all names in a domain.  The server refuses browsers under other
-    names than its own, since any web page can point its name at this machine.  Programs may use
-    any name."""
+    `*.example.org` stands for all names in a domain. The server refuses a browser that uses any
+    other name than these or its own, since any web page can point its name at this machine.
+    Programs may use any name."""
 
     server_id: int | None = key("serverId", config_values.whole(0, SERVER_ID_MAX))
     """The number N of this server's line `server.N`, in place of the file `myid`."""
@@ -154,7 +154,7 @@ class Config:
     its own `server.N` line is not an address of the machine, as behind NAT or in a container."""
     quorum_host: str | None = key("quorumListenAddress", config_values.listen_host)
     """The address on which this server listens for the other members, if it is not the host in its
-    line `server.N`, as behind a translation of addresses."""
+    line `server.N`, as behind NAT."""
     ensemble_autocreate: bool = key("db.autocreate", config_values.system_property, "true")
     """Decides when servers without data create a new ensemble. If the key is not set, they wait
     until all voters are present, so an absent server's data cannot be overlooked. With `true`, a

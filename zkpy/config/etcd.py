@@ -20,10 +20,11 @@ METRICS: Final = "etcdMetricsUrls"
 @attrs.frozen
 class Etcd:
     address: ClientAddress | None = listen("etcdPort", "etcdAddress", "", LOOPBACK)
-    """The port for etcd's clients, with gRPC and JSON.  Anyone may write there until users are
-    switched on, so the address is loopback by default, and all addresses with `etcdTls`."""
+    """The port and the address on which the server listens for etcd's clients, with gRPC and JSON.
+    Any client may write there until etcd's users are switched on, so the default address is
+    loopback. With `etcdTls` or `tls.certFile`, the default is all addresses."""
     tls: bool = key("etcdTls", config_values.flag, "false")
-    """`etcdPort` takes only TLS, with the certificate for clients."""
+    """If true, `etcdPort` accepts only TLS, with the stores `ssl.*`."""
     urls: tuple[Url, ...] = key(LISTEN, parse_urls, unset=())
     """Several addresses for etcd's clients, as in etcd's `--listen-client-urls`:
     `https://127.0.0.1:2379,https://10.0.0.1:2379`.  It replaces `etcdPort`, `etcdAddress` and
@@ -37,7 +38,7 @@ class Etcd:
     name: str = key("etcdName", config_values.unicode, unset="")
     """The name of this server in the list of members; `server.N` by default."""
     certificate_users: bool = key("etcdCertificateUsers", config_values.flag, "true")
-    """A client without a token acts as the user in the common name of its certificate."""
+    """If true, a client without a token acts as the user in the common name of its certificate."""
 
     @property
     def has_secure_metrics(self) -> bool:

@@ -140,8 +140,8 @@ class Catalog:
     path: str = key("catalogPath", config_values.znode, "/services")
     """The znode below which the instances of all services are stored."""
     networks: tuple[str, ...] = key("catalogCheckNetworks", config_values.networks, unset=())
-    """The networks that HTTP and TCP health checks may call, such as `10.0.0.0/8,fd00::/8`. Without
-    this key, a check may call only the machine that registered it."""
+    """The networks that HTTP, TCP and gRPC health checks may call, such as `10.0.0.0/8,fd00::/8`.
+    Without this key, a check may call only the machine that registered it."""
     datacenter: str = key("catalogDatacenter", config_values.datacenter, "dc1")
     """The name of this ensemble's data centre in Consul's API and in DNS."""
     datacenters: Mapping[str, tuple[ClientAddress, ...]] = key(

@@ -41,8 +41,8 @@ def parse_format(text: str) -> str:
 @attrs.frozen
 class Log:
     level: int = key("log.level", parse_level, "info")
-    """The least important lines that the log has: `debug`, `info`, `warning` or `error`.  The audit
-    log is written at every level.  The variable `ZKPY_LOG_LEVEL` wins over the file."""
+    """The lowest level that the server logs: `debug`, `info`, `warning` or `error`. The audit log
+    is written at every level. The variable `ZKPY_LOG_LEVEL` wins over the file."""
     format: str = key("log.format", parse_format, "text")
     """`text`, or `json` for one object on each line.  The variable `ZKPY_LOG_FORMAT` wins over the
     file."""

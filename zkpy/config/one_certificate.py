@@ -35,9 +35,9 @@ def parse_client_auth(text: str) -> bool:
 @attrs.frozen
 class OneCertificate:
     certificate: str | None = key(CERTIFICATE, config_values.string)
-    """A PEM file with this server's certificate, followed by those of intermediate authorities.
-    With it, the ports for clients, HTTP and other members take only TLS.  A key `ssl.*` or a port's
-    own switch wins over it.  The server reads the files again when they change."""
+    """A PEM file with this server's certificate, followed by those of intermediate authorities. If
+    it is set, the ports for clients, HTTP and other members accept only TLS. The keys `ssl.*` and
+    the switches of single ports override it. The server reads the files again when they change."""
     private_key: str | None = key(KEY, config_values.string)
     """A PEM file with the private key, unless `tls.certFile` contains it."""
     authority: str | None = key(AUTHORITY, config_values.string)
