@@ -83,7 +83,7 @@ class Journey:
             zkpy.start(wait=False)
             wait_for_line(zkpy, "stop ZooKeeper")
             complaints = self.switch("to zkpy", zookeeper, zkpy)
-            late = Holder(zkpy.base.hosts, timeouts[0], "kazoo-later")
+            late = Holder(zkpy.hosts, timeouts[0], "kazoo-later")
             stack.callback(late.stop)
             self.holders.append(late)
             back = self.server(again, self.java())
