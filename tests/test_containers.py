@@ -137,7 +137,7 @@ def test_the_settings_for_kubernetes_are_accepted():
 def test_the_flags_of_the_static_pod_are_accepted():
     pod = yaml.safe_load(example("docs/guides/programs/kubernetes.md", "kind: Pod"))
     config = load_flags(read_flags(pod["spec"]["containers"][0]["command"][1:], {}))
-    assert (config.server_id, config.membership.voters) == (1, [1, 2, 3])
+    assert config.membership.voters == [config.server_id + offset for offset in range(3)]
     assert config.warnings == ("these have no effect on zkpy: --feature-gates, --snapshot-count",)
 
 

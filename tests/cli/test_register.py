@@ -13,7 +13,7 @@ from kazoo.security import make_acl
 
 from tests.waiting import until
 from zkpy.cli import register as module
-from zkpy.cli.register import register
+from zkpy.cli.main import zkpy
 from zkpy.testing.realserver import free_ports
 
 pytestmark = pytest.mark.served
@@ -86,7 +86,7 @@ def test_a_program_is_registered_while_it_is_healthy(zookeeper, tmp_path):
     ],
 )
 def test_a_mistake_is_told_before_anything_runs(options, code, why):
-    done = CliRunner().invoke(register, ["--name", "orders", *options])
+    done = CliRunner().invoke(zkpy, ["register", "--name", "orders", *options])
     assert done.exit_code == code and why in done.output
 
 

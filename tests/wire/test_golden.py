@@ -1,7 +1,8 @@
 """Messages between members, byte for byte as the oldest supported release writes them.
 
-golden/messages.txt was written by commit 067abe6.  A changed line is a member that cannot be
-updated while the ensemble runs: see "Versions" in `wire.peer` for how to add to the protocol.
+golden/messages.txt was written by commit 067abe6, apart from Login, Terms and Successor, which
+came later.  A changed line is a member that cannot be updated while the ensemble runs: see
+"Versions" in `wire.peer` for how to add to the protocol.
 """
 
 from pathlib import Path
@@ -11,7 +12,14 @@ import pytest
 from tests.wire import test_forwarding, test_peer
 from zkpy.wire import forwarding
 from zkpy.wire.link import PeerConnection, Side
-from zkpy.wire.peer import Hello, decode_notification, encode_message, encode_notification
+from zkpy.wire.peer import (
+    Hello,
+    Successor,
+    Terms,
+    decode_notification,
+    encode_message,
+    encode_notification,
+)
 from zkpy.zab.quorum import Members, Voter, VoterSet
 
 GOLDEN = Path(__file__).parent / "golden" / "messages.txt"
@@ -28,9 +36,11 @@ def name(number, message):
     return f"{type(message).__name__} {number}"
 
 
+# Later messages go to the end, so that the first release's lines keep their numbers.
+CASES = sorted(test_peer.CASES, key=lambda case: isinstance(case[1], Terms | Successor))
 LINK = {
     name(number, message): (side, message)
-    for number, (side, message) in enumerate([(Side.LEADER, test_peer.HELLO), *test_peer.CASES])
+    for number, (side, message) in enumerate([(Side.LEADER, test_peer.HELLO), *CASES])
 }
 REPLICA = {name(n, message): message for n, message in enumerate(test_forwarding.MESSAGES)}
 VOTER_SETS = {"joint": CHANGED, "final": CHANGED.leave().at(0x200000006), "plain": VoterSet.of([1])}
