@@ -5,6 +5,7 @@ import os
 import random
 import socket
 import ssl
+import sys
 import warnings
 from collections.abc import Callable
 from contextlib import suppress
@@ -332,6 +333,9 @@ async def test_a_session_is_not_resumed_after_its_certificate_expired(
     assert "the client resumes a session whose certificate has expired" in caplog.text
 
 
+@pytest.mark.skipif(
+    sys.version_info >= (3, 14), reason="OpenSSL keeps closed sessions there: see the page on TLS"
+)
 @pytest.mark.parametrize("tickets", [True, False])
 @pytest.mark.parametrize("server_ends", [True, False])
 async def test_openssl_keeps_no_closed_sessions(bench, authority, ann, server_ends, tickets):

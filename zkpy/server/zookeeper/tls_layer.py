@@ -11,7 +11,8 @@ buffer never shrinks while the connection is open, so data passes through it in 
 OpenSSL keeps thousands of TLS 1.2 sessions for hours, and Python cannot switch that off.  It does
 not keep a session that ends without `close_notify`, so with TLS 1.2 this layer never sends one.
 The protocols above know where their messages end.  (Asking which sessions have a number, and so are
-kept, would leak 5 KiB each time: `session` of CPython 3.11.)
+kept, would leak 5 KiB each time: `session` of CPython 3.11.)  With Python 3.14 and later,
+OpenSSL keeps closed sessions nevertheless, up to its own limit of 20,480.
 """
 
 import asyncio
