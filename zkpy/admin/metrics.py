@@ -25,7 +25,7 @@ class Metrics:
     sync: Samples = field(default_factory=Samples)
     """Time to write one batch to the log and sync it."""
     sync_buckets: Durations = field(default_factory=Durations)
-    """The same as a histogram, which etcd's dashboards need."""
+    """The times of `sync` as a histogram, which etcd's dashboards need."""
     slow_syncs: int = 0
     """Batches that took `fsync.warningthresholdms` or longer."""
     batch_entries: Samples = field(default_factory=Samples)

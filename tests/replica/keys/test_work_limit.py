@@ -29,7 +29,7 @@ def txn(*operations, **fields):
 
 
 def limited(world):
-    """The same data, on a member with a low limit.  Its log is replayed whatever the limit is."""
+    """Open the data on a member with a low limit.  The limit does not apply to replaying a log."""
     return KeysClient(Solo(recovered=world.recovered(), request_work_max=LIMIT))
 
 

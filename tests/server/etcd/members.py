@@ -57,7 +57,7 @@ class Member:
 
     @property
     def flags(self):
-        """Those of kubeadm 1.34's static pod."""
+        """The flags of kubeadm 1.34's static pod."""
         home, members = self.cluster.directory, self.cluster.members
         return [
             f"--advertise-client-urls={self.url}",

@@ -332,7 +332,7 @@ class Catalog:
         return self._find(tree, _CHECK, machines, id)
 
     def find_on_node(self, tree: DataTree, node: str, id: str, *, is_check: bool) -> Service | None:
-        """The same for what `catalog/register` has put on a node."""
+        """Find a service or check that `catalog/register` has put on a node."""
         path = self._places.get((_CHECK if is_check else _SERVICE, f"node {node}"), {}).get(id)
         return None if path is None else self.record(tree, path)
 
