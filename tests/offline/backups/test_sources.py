@@ -100,9 +100,9 @@ def test_a_backup_has_no_deleted_data_that_clients_cannot_read(read):
     assert read(data).state.keys.count == state.keys.count
 
 
-def tar_of(name, data):
+def tar_of(name, data, kind=tarfile.REGTYPE, target=""):
     member, out = tarfile.TarInfo(name), io.BytesIO()
-    member.size = len(data)
+    member.size, member.type, member.linkname = len(data), kind, target
     with tarfile.open(fileobj=out, mode="w:gz") as tar:
         tar.addfile(member, io.BytesIO(data))
     return out.getvalue()
@@ -123,3 +123,33 @@ def tar_of(name, data):
 def test_another_file_is_named(read, data, why):
     with pytest.raises(StorageError, match=why):
         read(data)
+
+
+@pytest.mark.parametrize(
+    ("kind", "target"),
+    [
+        (tarfile.SYMTYPE, "missing"),
+        (tarfile.SYMTYPE, "state.bin"),
+        (tarfile.LNKTYPE, "missing"),
+        (tarfile.DIRTYPE, ""),
+        (tarfile.CHRTYPE, ""),
+        (tarfile.FIFOTYPE, ""),
+    ],
+    ids=["dangling link", "link to itself", "hard link", "directory", "device", "pipe"],
+)
+def test_an_archive_whose_state_is_no_file_is_refused(read, kind, target):
+    with pytest.raises(StorageError, match="state.bin in this tar archive is no plain file"):
+        read(tar_of("state.bin", b"", kind, target))
+
+
+def test_an_empty_state_is_not_taken_for_one_of_a_real_consul(read):
+    with pytest.raises(StorageError, match="state.bin in this tar archive is empty"):
+        read(tar_of("state.bin", b""))
+
+
+@pytest.mark.parametrize("size", [-tarfile.BLOCKSIZE, 1 << 80])
+def test_an_archive_with_an_impossible_size_is_refused(read, size):
+    first, second = tarfile.TarInfo("meta.json"), tarfile.TarInfo("state.bin")
+    second.size = size
+    with pytest.raises(StorageError, match="the archive is cut short or damaged"):
+        read(first.tobuf() + second.tobuf(tarfile.GNU_FORMAT) + bytes(1024))

@@ -40,6 +40,10 @@ REAL_CONSUL: Final = (
 _GZIP: Final = b"\x1f\x8b"
 _TAR: Final = slice(257, 262)
 _PACKED: Final = "it is packed with {}: unpack it first"
+_NO_FILE: Final = (
+    f"{archive.CONSUL_STATE} in this tar archive is no plain file, but a link, a directory or the "
+    "like: name the file that `consul snapshot save` wrote, or the backup itself"
+)
 _OTHER_FILES: Final = {
     b"ZKSN": "it is a snapshot of Apache ZooKeeper: put it into a directory version-2 under its "
     "name snapshot.ZXID, and name that directory",
@@ -132,15 +136,29 @@ def _copied(source: IO[bytes] | gzip.GzipFile) -> Iterator[IO[bytes]]:
 
 def _state_in(file: IO[bytes]) -> IO[bytes]:
     """Return the backup inside the archive of `consul snapshot save`."""
-    packed = tarfile.TarFile(fileobj=file)
-    names = packed.getnames()
-    state = packed.extractfile(archive.CONSUL_STATE) if archive.CONSUL_STATE in names else None
+    try:
+        packed = tarfile.TarFile(fileobj=file)
+        member = _find_state(packed)
+    except (ValueError, OverflowError) as why:  # tarfile does not check the numbers in a header.
+        raise tarfile.ReadError(why) from why
+    state = packed.extractfile(member) if member.isfile() else None
     if state is None:
-        raise StorageError(_PACKED.format("tar"))
+        raise StorageError(_NO_FILE)
+    if not member.size:
+        raise CorruptionError(f"{archive.CONSUL_STATE} in this tar archive is empty")
     if state.read(len(archive.FAMILY)) != archive.FAMILY:
         raise StorageError(REAL_CONSUL)
     state.seek(0)
     return state
+
+
+def _find_state(packed: tarfile.TarFile) -> tarfile.TarInfo:
+    for member in packed:
+        if member.size < 0:  # tarfile would go back, and read the same header for ever.
+            raise tarfile.ReadError(f"{member.name!r} has a negative size")
+    if archive.CONSUL_STATE not in packed.getnames():
+        raise StorageError(_PACKED.format("tar"))
+    return packed.getmember(archive.CONSUL_STATE)
 
 
 def _read_directory(path: str) -> Backup:
