@@ -62,7 +62,7 @@ def test_a_request_within_the_limit_is_answered(keys, request_):
 @pytest.mark.parametrize(
     "request_",
     [
-        pb.RangeRequest(**EVERY, sort_order=pb.SortOrder.DESCEND, limit=1),
+        pb.RangeRequest(**EVERY, sort_order=pb.SortOrder.DESCEND),
         pb.RangeRequest(**EVERY, min_mod_revision=5),
         txn(*[pb.RangeRequest(**EVERY)] * 4),
         txn(*[txn(pb.RangeRequest(**EVERY))] * 4),
@@ -153,3 +153,17 @@ def test_a_page_in_the_order_of_keys_is_not_counted_as_a_sort(keys):
     answer = keys.read(pb.RangeRequest(**EVERY, sort_order=pb.SortOrder.ASCEND, limit=10))
     assert answer == keys.read(pb.RangeRequest(**EVERY, limit=10))
     assert (len(answer.kvs), answer.more, answer.count) == (10, True, COUNT)
+
+
+def test_a_page_of_descending_keys_costs_only_its_own_rows(keys):
+    request = pb.RangeRequest(**EVERY, sort_order=pb.SortOrder.DESCEND, limit=10)
+    answer = keys.read(request)
+    assert answer.kvs == keys.read(pb.RangeRequest(**EVERY)).kvs[::-1][:10]
+    assert (answer.more, answer.count) == (True, COUNT)
+    assert keys.read(txn(request, request)).header
+
+
+@pytest.mark.parametrize("more", [{"min_mod_revision": 5}, {"sort_target": pb.SortTarget.MOD}])
+def test_the_refusal_says_when_a_limit_does_not_help(keys, more):
+    answer = keys.read(pb.RangeRequest(**EVERY, sort_order=pb.SortOrder.DESCEND, limit=1, **more))
+    assert is_too_much(answer) and "only a read that has no filter and is sorted" in answer.message

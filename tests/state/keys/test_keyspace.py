@@ -317,6 +317,27 @@ def test_a_range_is_sorted_by_values(order, limit):
     assert found.more == bool(limit)
 
 
+def test_a_page_of_descending_keys_is_the_end_of_the_whole_range_at_any_revision(rng):
+    def draw_key():
+        return b"%03d" % rng.randrange(4 * BLOCK)
+
+    keys = Keyspace()
+    for step in range(6 * BLOCK):
+        change = pb.DeleteRangeRequest if rng.random() < 0.2 else pb.PutRequest
+        etcd_rules.apply(keys, change(key=draw_key()))
+        asked = {
+            "key": rng.choice([b"\0", draw_key()]),
+            "range_end": rng.choice([b"", b"\0", draw_key(), draw_key()]),
+            "revision": rng.choice([0, max(1, keys.revision - rng.randrange(step % 90 + 1))]),
+        }
+        limit = rng.choice([1, 2, rng.randrange(1, 2 * BLOCK), 2**63 - 1])
+        whole = etcd_rules.read(keys, pb.RangeRequest(**asked))
+        request = pb.RangeRequest(**asked, limit=limit, sort_order=pb.SortOrder.DESCEND)
+        page = etcd_rules.read(keys, request)
+        assert page.kvs == whole.kvs[::-1][:limit]
+        assert (page.count, page.more) == (whole.count, whole.count > limit)
+
+
 @pytest.mark.parametrize("step", [1, 2, BLOCK // 5, BLOCK // 4, BLOCK // 3, BLOCK + 1])
 def test_rows_are_removed_however_far_apart_they_are(step):
     table, rows = (

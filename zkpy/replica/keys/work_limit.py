@@ -15,7 +15,7 @@ from typing import Final
 
 from zkpy.base.compiled import COMPILED
 from zkpy.state.keys import consul_rules
-from zkpy.state.keys.etcd_rules import end_of, is_sorted, rows_needed
+from zkpy.state.keys.etcd_rules import end_of, first_key_needed, is_sorted, rows_needed
 from zkpy.state.keys.keyspace import Keyspace
 from zkpy.state.keys.refusals import RESOURCE_EXHAUSTED, Refusal
 from zkpy.state.keys.row import SHARED_ROW_BYTES
@@ -110,8 +110,9 @@ class _Estimate:
         if self._work > self._limit:
             raise Refusal(
                 RESOURCE_EXHAUSTED,
-                "zkpy: the request goes through too many keys at once: use smaller ranges or a "
-                f"limit, or raise maxRequestWork, which is {self._limit}",
+                "zkpy: the request goes through too many keys at once: use smaller ranges, or "
+                f"raise maxRequestWork, which is {self._limit}. A limit helps only a read that "
+                "has no filter and is sorted by key",
             )
 
     def _add_rows(
@@ -145,19 +146,20 @@ class _Estimate:
         weight = EXAMINED if request.keys_only else LISTED
         if is_sorted(request):
             weight = SORTED
-        end = end_of(request.key, request.range_end)
+        start, end = first_key_needed(keys, request), end_of(request.key, request.range_end)
+        self._add(keys.table.number(request.key, start) // BLOCK)  # These keys are only counted.
         is_alone = not self._operations
         if request.sort_target == SortTarget.VALUE:
-            self._add_rows(request.key, end, weight, 1 if is_alone else ENCODED, most)
+            self._add_rows(start, end, weight, 1 if is_alone else ENCODED, most)
         elif request.keys_only:
-            self._add_rows(request.key, end, weight, 0, most)
+            self._add_rows(start, end, weight, 0, most)
         elif is_alone:
-            self._add_rows(request.key, end, weight, 0, most)
+            self._add_rows(start, end, weight, 0, most)
             returned = request.limit if 0 < request.limit < most else most
-            rows = keys.table.between(request.key, end, returned)
+            rows = keys.table.between(start, end, returned)
             self._add(sum([min(len(row), SHARED_ROW_BYTES) for row in rows]) // BYTES_A_UNIT)
         else:
-            self._add_rows(request.key, end, weight, ENCODED, most)
+            self._add_rows(start, end, weight, ENCODED, most)
 
     def add_delete(self, request: DeleteRangeRequest) -> None:
         if not self._is_cheap(request.range_end):

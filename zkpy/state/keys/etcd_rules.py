@@ -121,12 +121,14 @@ def _range(keys: Keyspace, request: RangeRequest) -> RangeResponse:
     key, revision = request.key, request.revision
     end = end_of(key, request.range_end)
     limit = request.limit if request.limit > 0 else ALL
-    most = rows_needed(request)
+    start, most = first_key_needed(keys, request), rows_needed(request)
     if 0 < revision < keys.present:
-        count, rows = read_at(keys.table, keys.history, key, end, most, revision)
+        count, rows = read_at(keys.table, keys.history, start, end, most, revision)
+        if start != key:
+            count, _ = read_at(keys.table, keys.history, key, end, 0, revision)
     elif request.range_end:
         count = keys.table.number(key, end)
-        rows = keys.read(key, end, min(most, count))
+        rows = keys.read(start, end, min(most, count))
     else:
         row = keys.table.get(key)
         rows = [] if row is None else [row]
@@ -149,8 +151,20 @@ def is_sorted(request: RangeRequest) -> bool:
     return _has_filter(request) or not is_as_stored
 
 
+def first_key_needed(keys: Keyspace, request: RangeRequest) -> bytes:
+    """The key at which a request begins to read.  A page of descending keys needs only the last
+    rows of its range, and one more row to tell whether another page follows."""
+    descends = request.sort_order == SortOrder.DESCEND and not request.sort_target
+    if not descends or request.limit <= 0 or _has_filter(request):
+        return request.key
+    count = request.limit + 1
+    if request.revision > 0:  # Each later change may have added one of the last rows.
+        count += len(keys.history) - keys.since(request.revision + 1)
+    return keys.table.start_of_last(request.key, end_of(request.key, request.range_end), count)
+
+
 def rows_needed(request: RangeRequest) -> int:
-    """How many rows from the start of its range a request needs for its answer."""
+    """How many rows from `first_key_needed` on a request needs for its answer."""
     if request.count_only:
         return 0
     if request.limit <= 0:

@@ -184,6 +184,15 @@ class SortedRows:
             at += 1
         return found
 
+    def start_of_last(self, start: bytes, end: bytes | None, count: int) -> bytes:
+        """The first key of the last `count` rows of a range, or `start` if it has fewer rows."""
+        at = len(self._lasts) if end is None else bisect_left(self._lasts, end)
+        place = self._before(end, at) - count
+        while place < 0 < at:
+            at -= 1
+            place += len(self._blocks[at].rows)
+        return start if place < 0 else max(start, key_of(self._blocks[at].rows[place]))
+
     def number(self, start: bytes, end: bytes | None) -> int:
         """How many rows `between` would find: a look at each of their blocks, not at each row."""
         if end is not None and end <= start:
