@@ -6,7 +6,8 @@ from zkpy.base.errors import ConfigError
 from zkpy.config import option_setting, parse
 from zkpy.config.http import PROMETHEUS
 
-PORTS = f"clientPort=2181 etcdPort=2379 catalogPort=8500 metricsProvider.className={PROMETHEUS}"
+METRICS = f"metricsProvider.className={PROMETHEUS}"
+PORTS = f"clientPort=2181 etcdPort=2379 catalogPort=8500 {METRICS}"
 MEMBERS = "serverId=1 server.1=a:1:2 server.2=b:1:2"
 FILES = "tls.certFile=c tls.keyFile=k tls.caFile=a"
 
@@ -42,6 +43,29 @@ def test_a_port_that_stays_open_is_named(line):
     config = load("clientPort=2181", FILES, line)
     assert config.client.port == 2181
     assert config.warnings == ("-D: tls.certFile leaves the port 2181 open to clients without TLS",)
+
+
+@pytest.mark.parametrize(
+    ("lines", "port"),
+    [
+        ("etcdListenUrls=https://a:2379,http://a:2378,http://b:2378", 2378),
+        ("etcdPort=2379 etcdTls=false", 2379),
+        ("etcdPort=2379 etcdMetricsUrls=http://a:2381", 2381),
+        ("catalogPort=8500 catalogHttps=false", 8500),
+        ("admin.portUnification=true", 8080),
+        (f"{METRICS} metricsProvider.httpPort=7000 metricsProvider.httpsPort=7001", 7000),
+        (f"{METRICS} metricsProvider.httpPort=7001 metricsProvider.httpsPort=7001", 7001),
+    ],
+)
+def test_every_other_port_that_stays_open_is_named(lines, port):
+    warning = f"-D: tls.certFile leaves the port {port} open to clients without TLS"
+    assert load("clientPort=2181", FILES, lines).warnings == (warning,)
+
+
+@pytest.mark.parametrize("line", ["sslQuorum=false", "portUnification=true"])
+def test_an_open_port_for_members_is_named(line):
+    warning = "-D: tls.certFile leaves the port for other members open without TLS"
+    assert warning in load("clientPort=2181", MEMBERS, FILES, line).warnings
 
 
 @pytest.mark.parametrize(

@@ -75,6 +75,7 @@ def parse(settings: Iterable[Setting], source: str, server_id: int | None = None
         log=given.read(Log),
     )
     config = check_ports(config, own)
+    one_certificate.warn_of_plain_ports(config)
     return attrs.evolve(
         config, warnings=tuple(sorted(given.warnings, key=lambda each: LOUD in each))
     )

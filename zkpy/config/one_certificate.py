@@ -37,7 +37,9 @@ class OneCertificate:
     certificate: str | None = key(CERTIFICATE, config_values.string)
     """A PEM file with this server's certificate, followed by those of intermediate authorities. If
     it is set, the ports for clients, HTTP and other members accept only TLS. The keys `ssl.*` and
-    the switches of single ports override it. The server reads the files again when they change."""
+    the switches of single ports override it, and so does `http://` in a URL for etcd's clients. A
+    warning names each port that stays open without TLS. The server reads the files again when they
+    change."""
     private_key: str | None = key(KEY, config_values.string)
     """A PEM file with the private key, unless `tls.certFile` contains it."""
     authority: str | None = key(AUTHORITY, config_values.string)
@@ -70,7 +72,6 @@ def secure_clients(config: Config) -> Config:
         return config
     if config.secure is None and "client.portUnification" not in given.lines:
         return attrs.evolve(config, client=None, secure=config.client)
-    given.warn(CERTIFICATE, f"leaves the port {config.client.port} open to clients without TLS")
     return config
 
 
@@ -79,6 +80,24 @@ def secure_metrics(given: Given, admin: Admin) -> Admin:
     if CERTIFICATE not in given.lines or admin.secure_metrics is not None:
         return admin
     return attrs.evolve(admin, metrics=None, secure_metrics=admin.metrics)
+
+
+def warn_of_plain_ports(config: Config) -> None:
+    """Name each port that other settings keep open without TLS in spite of `tls.certFile`."""
+    given, admin, catalog, etcd = config.given, config.admin, config.catalog, config.etcd
+    if CERTIFICATE not in given.lines:
+        return
+    plain = [
+        config.client,
+        *(url.address for url in (*etcd.urls, *etcd.metrics_urls) if not url.tls),
+        None if catalog.only_https else catalog.address,
+        None if admin.only_https else admin.address,
+        admin.secure_metrics if admin.metrics_unified else admin.metrics,
+    ]
+    for port in dict.fromkeys(each.port for each in plain if each is not None):
+        given.warn(CERTIFICATE, f"leaves the port {port} open to clients without TLS")
+    if config.is_ensemble and (config.members_unified or not config.ssl_quorum):
+        given.warn(CERTIFICATE, "leaves the port for other members open without TLS")
 
 
 def _lacks_authority(given: Given, *, is_ensemble: bool) -> ConfigError:
