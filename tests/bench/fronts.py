@@ -7,9 +7,30 @@ which member a connection comes.  A cut holds streams and drops datagrams, as lo
 
 import asyncio
 import contextlib
+import time
 from pathlib import Path
 
 from zkpy.testing.realserver import HOST, free_ports
+
+RETRY_S = 0.5
+"""ZooKeeper's followers try a port that refuses them five times, 100 ms apart."""
+
+
+async def connect(port):
+    """Connect to a member, and try again for a moment if it refuses.
+
+    A new leader of ZooKeeper opens its port only after the election.  A follower that comes too
+    early tries again if it is refused.  But the relay has accepted it already, and a follower whose
+    connection is closed begins another election, while the leader waits for it for `initLimit`.
+    """
+    deadline = time.monotonic() + RETRY_S
+    while True:
+        try:
+            return await asyncio.open_connection(HOST, port)
+        except ConnectionRefusedError:
+            if time.monotonic() > deadline:
+                raise
+            await asyncio.sleep(0.01)
 
 
 def find_owner(pids, port):
@@ -69,7 +90,7 @@ class Fronts:
         return self._cut not in (member, self._fronts[sender_port][0])
 
     async def _carry(self, member, port, reader, writer):
-        far_reader, far_writer = await asyncio.open_connection(HOST, port)
+        far_reader, far_writer = await connect(port)
         with contextlib.closing(far_writer):
             source = writer.get_extra_info("peername")[1]
             ends = member, await asyncio.to_thread(find_owner, dict(self.pids), source)
