@@ -1,4 +1,4 @@
-"""Time and memory of backup and restore: `python -m tests.bench.backup`.
+"""Time and memory of backup and restore: `python tests/bench/backup.py`.
 
 Each entry has a name of 17 bytes and a value of 100.  Times are processor time, which other
 programs on the machine change little.  With `--etcd DIR`, the programs etcd, etcdctl and etcdutl in
@@ -15,6 +15,8 @@ import time
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[2]))  # behind the installed zkpy
 
 from tests.bench.etcd import start_etcd
 from tests.json_clients import Etcd

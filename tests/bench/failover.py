@@ -23,7 +23,7 @@ import time
 import urllib.request
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
+sys.path.append(str(Path(__file__).resolve().parents[2]))  # behind the installed zkpy
 
 from tests.bench.fronts import Fronts
 from tests.differential.servers import MAIN_CLASS

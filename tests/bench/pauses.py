@@ -1,6 +1,6 @@
 """How long a real server lets a client wait while others do something large.
 
-    python -m tests.bench.pauses [--runs N] [CASE ...]
+    python tests/bench/pauses.py [--runs N] [CASE ...]
 
 Each run starts the zkpy that is installed.  A process of its own pings all the time, and the figure
 is its longest wait.  That includes the kernel and the event loop, which `steps.py` leaves out, and
@@ -14,12 +14,15 @@ import signal
 import socket
 import statistics
 import struct
+import sys
 import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[2]))  # behind the installed zkpy
 
 from tests.bench import peers
 from tests.bench.big import Session, creating
@@ -72,8 +75,8 @@ class Run:
     def start(self, settings=None, voters=1):
         self.peer = peers.Peer(peers.zkpy(), self.directory, voters)
         self.stack.enter_context(peers.removed_after(self.peer))
-        admin = {"admin.serverPort": self.admin} if voters == 1 else {"admin.enableServer": "false"}
-        self.peer.start({**admin, **(settings or {})})
+        admin = {"admin.enableServer": "true", "admin.serverPort": self.admin}
+        self.peer.start((admin if voters == 1 else {}) | (settings or {}))
         self.port = self.peer.servers[0].port
 
     def session(self):

@@ -1,7 +1,8 @@
 """Start and stop zkpy and Apache ZooKeeper for a measurement: one server or an ensemble, on
 loopback.
 
-Both have the same zoo.cfg and fresh directories on the same disk, and both sync their logs.
+Both have the same zoo.cfg and fresh directories on the same disk, and both sync their logs.  The
+admin server is off, because its port is fixed.
 """
 
 import contextlib
@@ -32,6 +33,7 @@ syncLimit=15
 maxClientCnxns=0
 clientPortAddress=127.0.0.1
 4lw.commands.whitelist=*
+admin.enableServer=false
 """
 
 
@@ -48,10 +50,7 @@ def zkpy() -> Kind:
 
 
 def zookeeper(classes: str, heap: str) -> Kind:
-    """ZooKeeper with its default settings, but without the admin server, which needs a fixed
-    port."""
-    java = ("java", f"-Xmx{heap}", "-Dzookeeper.admin.enableServer=false")
-    return Kind(ZOOKEEPER, (*java, "-cp", classes, MAIN_CLASS))
+    return Kind(ZOOKEEPER, ("java", f"-Xmx{heap}", "-cp", classes, MAIN_CLASS))
 
 
 class DoesNotServe(Exception):

@@ -57,16 +57,12 @@ def memory_mib(pids: Sequence[int]) -> float:
     return sum(int(line.split()[1]) for line in lines) / 1024
 
 
-def measure_loads(
-    alone: Peer, shared: Peer, generator: Generator, seconds: float, pairs: int
-) -> dict[str, list[dict[str, dict[str, Any]]]]:
-    """Load -> pairs of runs, each with its reports and the processor time per request."""
-    found: dict[str, list[dict[str, dict[str, Any]]]] = {name: [] for name in COMPARED}
-    for number in range(pairs):
-        order = [(ALONE, alone), (SHARED, shared)][:: 1 if number % 2 else -1]
-        for name, runs in found.items():
-            runs.append({which: _run(peer, generator, name, seconds) for which, peer in order})
-    return found
+def measure_pair(
+    number: int, alone: Peer, shared: Peer, generator: Generator, name: str, seconds: float
+) -> dict[str, dict[str, Any]]:
+    """Run one load on both servers.  The order changes from pair to pair."""
+    order = [(ALONE, alone), (SHARED, shared)][:: 1 if number % 2 else -1]
+    return {which: _run(peer, generator, name, seconds) for which, peer in order}
 
 
 def _run(peer: Peer, generator: Generator, name: str, seconds: float) -> dict[str, Any]:

@@ -88,7 +88,7 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     add("--quick", action="store_true", help="one pair of one second, as a check that all works")
     add("--servers", type=int, choices=(1, 3, 5, 7), default=1, help="voting members (1)")
     add("--observers", type=int, default=0, help="observers (0)")
-    add("--loads", type=load_names, default=list(DEFAULT_LOADS), help="names from below: A,B")
+    add("--loads", type=load_names, help="names from below: A,B")
     add("--warm", type=float, default=10.0, help="seconds of load before the first run (10)")
     sized: dict[str, Any] = {"type": positive, "nargs": "?", "metavar": "N"}
     add("--million", const=1_000_000, **sized, help="instead: a server with N znodes (1,000,000)")
@@ -110,6 +110,10 @@ def settled(parser: argparse.ArgumentParser, options: argparse.Namespace) -> arg
         parser.error("--consul goes with one server")
     if options.observers and options.servers == 1:
         parser.error("--observers needs --servers 3 or more")
+    if options.loads is None:
+        options.loads = list(readers.COMPARED if options.readers else DEFAULT_LOADS)
+    elif options.etcd or options.consul or options.million or options.ephemerals:
+        parser.error("--etcd, --consul, --million and --ephemerals have their own loads")
     if options.quick:
         options.pairs, options.seconds, options.warm = 1, 1.0, 2.0
     if options.million and options.heap == "1000m":
@@ -266,9 +270,15 @@ class Bench:
             alone.start()
             shared.start({"readers": str(options.readers)})
             self._warm([alone, shared])
-            found = readers.measure_loads(
-                alone, shared, self._generator, options.seconds, options.pairs
-            )
+            found: dict[str, list[Pair]] = {name: [] for name in options.loads}
+            for number in range(options.pairs):
+                for name, runs in found.items():
+                    say(f"pair {number + 1} of {options.pairs}, {name}")
+                    runs.append(
+                        readers.measure_pair(
+                            number, alone, shared, self._generator, name, options.seconds
+                        )
+                    )
         self._results |= {"loads": found}
         self._report("readers", figures.table(readers.HEADINGS, readers.load_rows(found)))
 

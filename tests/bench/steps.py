@@ -1,4 +1,4 @@
-"""The longest steps of the core under large requests: `python -P tests/bench/steps.py`.
+"""The longest steps of the core under large requests: `python tests/bench/steps.py`.
 
 The event loop serves no other client during a step.  With ordinary sizes, none should take longer
 than about 50 ms.  The largest requests that a server admits must stay well below the time after

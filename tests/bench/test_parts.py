@@ -128,6 +128,8 @@ def test_options_have_defaults() -> None:
     assert options.loads == ["get-1x1", "set-64x1"]
     assert (options.million, options.ephemerals, options.heap) == (None, None, "1000m")
     assert run.parse(["--quick"]).pairs == 1
+    assert run.parse(["--readers", "2"]).loads == list(readers.COMPARED)
+    assert run.parse(["--readers", "2", "--loads", "get-1x1"]).loads == ["get-1x1"]
     assert run.parse(["--million"]).million == 1_000_000
     assert run.parse(["--million", "5,000"]).heap == run.MILLION_HEAP
     assert run.parse(["--ephemerals", "--servers", "3"]).ephemerals == 200_000
@@ -141,6 +143,7 @@ def test_options_have_defaults() -> None:
         ("--loads get-1x1,got", "no load got"),
         ("--million --servers 3", "goes with one server"),
         ("--million --ephemerals", "not with --ephemerals"),
+        ("--etcd --loads get-1x1", "have their own loads"),
         ("--observers 1", "--servers 3 or more"),
     ],
 )
