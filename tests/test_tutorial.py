@@ -3,10 +3,8 @@
 import os
 import re
 import signal
-import socket
 import subprocess
 import sys
-from contextlib import ExitStack, suppress
 
 import pytest
 
@@ -15,16 +13,6 @@ from tests.waiting import LIMIT_S, until
 from zkpy.testing.realserver import HOST, free_ports
 
 PAGE = "docs/tutorial.md"
-
-
-def find_four_ports():
-    """The first of four free ports in a row."""
-    while True:
-        (first,) = free_ports(1)
-        with ExitStack() as stack, suppress(OSError):
-            for port in range(first, first + 4):
-                stack.enter_context(socket.create_server((HOST, port)))
-            return first
 
 
 class Terminal:
@@ -72,7 +60,7 @@ class Reader:
     """Types the commands of the page, with free ports in place of 2181 to 2184."""
 
     def __init__(self, directory):
-        self.directory, self.first = directory, find_four_ports()
+        self.directory, self.first = directory, free_ports(4)[0]
         self.typed, self.terminals = set(), []
         for each in examples(PAGE):
             if each.language == "python":
