@@ -30,6 +30,7 @@ def log_until(last, directory, *options, **variables):
 @pytest.mark.served
 def test_the_level_leaves_out_lines_but_none_of_the_audit_log(tmp_path):
     options = ("-Daudit.enable=true", "-Dlog.format=json", "-DleaderServes=no")
+    options += ("-Dfsync.warningthresholdms=60000",)  # A slow disk must not add a line.
     lines = log_until("serverStart", tmp_path, *options, ZKPY_LOG_LEVEL="WARN")
     warning, start, stop = map(json.loads, lines)
     assert (warning["level"], warning["logger"]) == ("warning", "zkpy.server")

@@ -15,8 +15,10 @@ pytestmark = [pytest.mark.served, pytest.mark.slow]
 
 @pytest.fixture(scope="module", params=["", "readers=1\n"], ids=["alone", "readers"])
 def servers(request):
-    """Clients wait three times the failover time, which is enough on a busy machine."""
-    with Ensemble(settings=f"failoverTimeout=2000\n{request.param}", keeps_clients=True) as started:
+    """Clients are kept for three times `failoverTimeout`, but not beyond `syncLimit`, which is 8 s
+    here.  So the election after a frozen leader has 6 s."""
+    settings = f"failoverTimeout=2000\nsyncLimit=16\n{request.param}"
+    with Ensemble(settings=settings, keeps_clients=True) as started:
         yield started
 
 
@@ -64,7 +66,7 @@ def test_moving_the_clocks_causes_no_election(ensemble):
     leader = ensemble.leader
     client, states = ensemble.client(timeout=30), []
     client.add_listener(states.append)
-    ensemble.advance(5)
+    ensemble.advance(10)
     assert client.sync("/") and not states and ensemble.leader is leader
 
 

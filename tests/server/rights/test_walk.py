@@ -1,4 +1,4 @@
-"""Every method and route of all ports, asked by clients without the right to it (K5).
+"""Every method and route of all ports, asked by clients without the right to it.
 
 The clients are a stranger, a user with rights to other keys, and a user whose rights have just been
 revoked.  They ask a member that is current, one that has not heard of the revocation, and one that
@@ -20,7 +20,7 @@ from kazoo.security import make_digest_acl, make_digest_acl_credential
 from websockets.sync.client import connect
 
 from tests.server.etcd.members import ask
-from tests.server.rights import rules
+from tests.server.rights import patient_server, rules
 from tests.server.rights.rules import CHECK, KEY, LEASE, NODE, PATH, SERVICE, May
 from tests.waiting import until
 from zkpy.admin.commands import COMMANDS
@@ -33,12 +33,12 @@ from zkpy.replica.zookeeper.optable import OPS
 from zkpy.server.http.console import ON_TREE
 from zkpy.simulator.malformed_input import packet
 from zkpy.testing import Ensemble
-from zkpy.testing.realserver import HOST, free_ports
+from zkpy.testing.realserver import HOST, RealServer, free_ports
 from zkpy.wire.codes import ErrorCode, OpCode
 from zkpy.wire.etcd import WatchResponse
 from zkpy.wire.records import AuthPacket, ConnectRequest
 
-pytestmark = pytest.mark.served
+pytestmark = [pytest.mark.served, pytest.mark.patches]
 
 STRANGER, LIMITED, REVOKED = "", "limited", "revoked"
 LIMIT_S = 60
@@ -91,7 +91,7 @@ class Owner:
     def __init__(self, ensemble, ports):
         leader = ensemble.leader
         self.etcd_port, self.consul_port = leader.etcd_port, ports[leader.number][0]
-        self.zk = ensemble.client(leader.address, auth_data=[("digest", "root:pw")])
+        self.zk = ensemble.client(leader.address, auth_data=[("digest", "root:pw")], timeout=40)
         self.tokens = {"root": ""}
         self.secrets = 0
         self.etcd("lease/grant", ID=LEASE, TTL=3600)
@@ -319,8 +319,10 @@ def scene():
     for server in ensemble.servers:
         consul, admin = ports[server.number]
         server.more += f"catalogPort={consul}\nadmin.enableServer=true\nadmin.serverPort={admin}\n"
-    with ensemble:
-        yield ensemble, Owner(ensemble, ports), ports
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(RealServer, "_spawn", patient_server.spawn)
+        with ensemble:
+            yield ensemble, Owner(ensemble, ports), ports
 
 
 def can_read(intruder):
@@ -356,8 +358,7 @@ def test_no_client_gets_more_than_its_rights(scene, condition):
         def walk(name, *ways):
             return [(name, *request) for way in ways for request in way(intruders[name])]
 
-        # The admin port takes 64 connections, so only one client can wait there.  Each WebSocket
-        # begins with a round trip, and those of all clients would outlast the member's patience.
+        # The admin port takes 64 connections, so only one client can wait there.
         first = STRANGER if condition == "empty" else REVOKED
         held = walk(first, Intruder.ask_websockets, Intruder.ask_console)
         for name in names:
