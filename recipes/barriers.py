@@ -25,17 +25,18 @@ class Barrier:
         self._client, self._path = client, path
 
     def put(self) -> None:
-        """Close the barrier; do nothing if it is closed."""
+        """Close the barrier, unless it is closed already."""
         with Wait(self._client) as wait:
             wait.persist(lambda: wait.ensure(self._path))
 
     def lift(self) -> None:
-        """Open the barrier; do nothing if it is open."""
+        """Open the barrier, unless it is open already."""
         with Wait(self._client) as wait:
             wait.persist(lambda: wait.delete(self._path))
 
     def wait(self, timeout: float | None = None) -> bool:
-        """Wait until the barrier is open; False if it is still closed after `timeout` seconds."""
+        """Wait until the barrier is open.  Returns False if it is still closed after `timeout`
+        seconds."""
         with Wait(self._client, timeout) as wait:
             try:
                 wait.persist(lambda: self._await(wait))
@@ -60,7 +61,8 @@ def wait_for_change(wait: Wait, path: str) -> bool:
 
 
 class DoubleBarrier:
-    """A barrier for `size` members, each with its own object; it can be used again and again.
+    """A barrier for `size` members, each of which has its own object.  It can be used for any
+    number of rounds.
 
     If a member's session ends while it waits to enter, it joins again by itself.  If the session of
     a member that has entered ends, the others see it as having left.  A member that comes while the
@@ -78,7 +80,8 @@ class DoubleBarrier:
         self._node = SessionNode(client, self._path, data=identifier.encode())
 
     def enter(self, timeout: float | None = None) -> bool:
-        """Wait until all members are there; False if they are not within `timeout` seconds.
+        """Wait until all members have entered.  Returns False if they have not within `timeout`
+        seconds.
 
         After a timeout, this member has left the barrier, or leaves it as soon as it has a
         connection."""
@@ -119,7 +122,8 @@ class DoubleBarrier:
         return removal
 
     def leave(self, timeout: float | None = None) -> bool:
-        """Leave, and wait until all have left; False if they have not within `timeout` seconds.
+        """Leave, and wait until all members have left.  Returns False if they have not within
+        `timeout` seconds.
 
         This member has left in either case, or leaves as soon as there is a connection.  It may
         enter again only after `leave` has returned True."""

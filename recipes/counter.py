@@ -1,4 +1,4 @@
-"""`Counter`: a whole number that many clients add to; each addition counts exactly once.
+"""A `Counter` is an integer to which many clients add.  Each addition counts exactly once.
 
     counter = Counter(client, "/orders")
     number = counter.add(1)
@@ -19,16 +19,16 @@ from zkpy.recipes.shared.wait import UnknownOutcomeError, Wait, raise_first
 
 
 class Counter:
-    """A whole number at one path.  Threads may share an object; `start` is the first value."""
+    """An integer at one path, which begins at `start`.  Threads may share an object."""
 
     def __init__(self, client: KazooClient, path: str, start: int = 0) -> None:
         self._client, self._path, self._start = client, path.rstrip("/"), start
         self._once = Once(client, self._path)
 
     def value(self) -> int:
-        """The present value; `start` if nothing was added yet.
+        """Return the current value, which is `start` if nothing has been added yet.
 
-        Raises ValueError if the znode does not hold a whole number."""
+        Raises ValueError if the znode does not hold an integer."""
         with Wait(self._client) as wait:
             return wait.persist(lambda: self._read(wait)[0])
 

@@ -54,11 +54,12 @@ class Leadership:
 
     @property
     def epoch(self) -> int:
-        """The number of this term: larger for each later leader."""
+        """The number of this term, which grows with each leader."""
         return self.guard.token
 
     def wait(self, timeout: float | None = None) -> bool:
-        """Wait up to `timeout` seconds; True if the leadership is lost, or is asked to end.
+        """Wait up to `timeout` seconds.  Returns True if the leadership is lost, or if `resign` was
+        called.
 
         A lost connection does not end the leadership, but suspends it: call `check` before you
         act."""
@@ -75,7 +76,8 @@ class Election:
     def __init__(
         self, client: KazooClient, path: str, identifier: str = "", *, format: Format = "kazoo"
     ) -> None:
-        """`identifier` is the name that observers see; `format` is explained in Lock."""
+        """`identifier` is the name that other clients see.  `format` has the same meaning as for a
+        Lock."""
         self._lock = Lock(client, path, identifier, format=format)
         self._lock.add_listener(self._on_change)
         self._runs: dict[threading.Event, None] = {}
@@ -104,14 +106,15 @@ class Election:
             del self._runs[over]
 
     def resign(self) -> None:
-        """Ask this candidate's leadership to end, now or as soon as it begins: `wait` returns True.
+        """Ask the function `lead` to return, by making `Leadership.wait` return True.  If the
+        candidate is not elected yet, this happens as soon as it is.
 
-        This applies to every present call of `run`, and to no later one."""
+        This applies to every call of `run` in progress, and to no later one."""
         for over in list(self._runs):
             over.set()
 
     def cancel(self) -> None:
-        """Withdraw the candidacy, if not elected yet."""
+        """Withdraw this candidate, unless it has been elected already."""
         self._lock.cancel()
 
     @property
@@ -126,7 +129,7 @@ class Election:
         return Leader(candidates[0].identifier, candidates[0].token) if candidates else None
 
     def candidates(self) -> list[Queued]:
-        """All candidates, in the order in which they will lead."""
+        """Return all candidates, in the order in which they will lead."""
         return self._lock.contenders()
 
     def _on_change(self, state: HoldState) -> None:
@@ -153,6 +156,7 @@ class LeaderWatch:
         self._path, self._told = path.rstrip("/"), told
         self._family = MUTEX_FAMILIES[format]
         self.leader: Leader | None = None
+        """The last leader that this object has seen, or None while there is no leader."""
         self._is_known = False
         self._read_after = -1
         """The number of breaks before the last read that had a result."""

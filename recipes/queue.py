@@ -1,4 +1,4 @@
-"""`Queue`: many clients put items, many take them, and each item is done once.
+"""A `Queue` holds items that many clients put and take.  Each item is done once.
 
     queue = Queue(client, "/mail")
     queue.put(b"to a@example.org")
@@ -104,7 +104,7 @@ def nothing(*ignored: object) -> None:
 class Queue:
     """A queue at one path.  All threads of a process may share one object.
 
-    Do not use it in kazoo's own threads."""
+    Do not call a queue from kazoo's own threads."""
 
     def __init__(self, client: KazooClient, path: str, *, attempts: int | None = None) -> None:
         """`attempts` limits how often an item is handed out: after that number of claims, a free
@@ -130,11 +130,11 @@ class Queue:
     def put_all(
         self, values: Iterable[bytes], priority: int = 100, *, timeout: float | None = None
     ) -> None:
-        """Put all values or none, in this order, and each once, even if answers are lost.  They are
-        sent in one request, of at most a million bytes.
+        """Put all values or none, in this order.  No value is put twice, even if an answer is lost.
+        They are sent in one request, of at most a million bytes.
 
-        Raises UnknownOutcomeError if the session ended during the put, and TimeUp.  After either
-        error the values may have been put or not."""
+        Raises UnknownOutcomeError if the session ended during the put, and TimeUp after `timeout`
+        seconds.  After either error the values may have been put or not."""
         kept = list(values)
         check_put(kept, priority, self.path)
 
@@ -164,9 +164,10 @@ class Queue:
         """Claim the first free item and return it.  The call waits up to `timeout` seconds for an
         item.  With a timeout of 0, it waits only for the server's answers.
 
-        `on_change` gets each HoldState of the item at once: HELD in this thread, before `take`
-        returns, RELEASED in the thread that calls `done` or `release`, the others in kazoo's
-        threads. It must not block. Raises TimeUp, and CancelledError after `cancel`."""
+        `on_change` is called with each new HoldState of the item, and must not block.  It gets HELD
+        in this thread before `take` returns, RELEASED in the thread that calls `done` or `release`,
+        and the other states in kazoo's threads.  Raises TimeUp, and CancelledError after
+        `cancel`."""
         blocking = timeout != 0
         with Wait(self.client, timeout if blocking else None) as wait:
             self._waits[wait] = None
@@ -187,7 +188,7 @@ class Queue:
             wait.cancel()
 
     def size(self) -> int:
-        """The number of items that are not done: free or taken."""
+        """Return the number of items that are not done, whether they are free or taken."""
         with Wait(self.client) as wait:
             return wait.persist(lambda: len(wait.children(f"{self.path}/entries") or []))
 
@@ -302,14 +303,19 @@ class Queue:
 
 
 class Item:
-    """An item in the hands of one taker.
+    """An item that one taker holds.
 
-    A context manager: calls `done` at the end of the block, or `release` if the block raises."""
+    As a context manager, it calls `done` at the end of the block, or `release` if the block
+    raises."""
 
     def __init__(self, queue: Queue, name: str, value: bytes, token: int) -> None:
-        self.name, self.value, self.token = name, value, token
-        """The token is 1 when the item is handed out first, and grows each time: pass it to stores
-        that can refuse a smaller one."""
+        self.name = name
+        """The name of the item's znode, which is unique in the queue."""
+        self.value = value
+        """The bytes that were put."""
+        self.token = token
+        """The fencing token.  It starts at 1, and grows each time the item is handed out.  Pass it
+        to stores that can refuse a smaller token."""
         self._queue, self._client = queue, queue.client
         entry, taken = f"{queue.path}/entries/{name}", f"{queue.path}/taken/{name}"
         self.claim = Claim(queue.client, entry, taken, value, token)
@@ -336,14 +342,14 @@ class Item:
 
             item.done(lambda writes: writes.create("/sent/" + number))
 
-        `also` is called each time that the multi has to be sent, and must not call `put` or `done`
-        of the same queue (RuntimeError).
+        `also` is called each time that the transaction has to be sent.  It gets a RuntimeError if
+        it calls `put` or `done` of the same queue.
 
-        Waits for a connection. Raises ItemLostError if this taker has lost the item. Raises
-        UnknownOutcomeError if the session ended during the call, and the item is gone: this taker
-        or another one completed it. Raises kazoo's error if a write of `also` fails, and ValueError
-        if the writes are too large for one request: then nothing was written, and the item is still
-        held."""
+        The call waits for a connection.  Raises ItemLostError if this taker has lost the item.
+        Raises UnknownOutcomeError if the session ended during the call, and the item is gone, so
+        that either this taker or another one has completed it.  Raises kazoo's error if a write of
+        `also` fails, and ValueError if the writes are too large for one request.  In these two
+        cases nothing was written, and the item is still held."""
         if self.state in (HoldState.LOST, HoldState.RELEASED):
             raise ItemLostError(f"{self.claim.entry} is {self.state.value}: it cannot be done here")
         self._ending = True
@@ -389,10 +395,10 @@ class Item:
         return wait.result(self._client.exists_async(self.claim.entry)) is not None
 
     def release(self) -> None:
-        """Free the item for other takers; do nothing if it is not held.
+        """Free the item for other takers, if this taker still holds it.
 
-        Waits until the item is free.  Without a connection this returns at once, and the item is
-        free with the next connection, or when the session ends."""
+        The call waits until the item is free.  Without a connection this returns at once, and the
+        item is free with the next connection, or when the session ends."""
         giving = self._give_back()
         with Wait(self._client) as wait:
             wait.done(giving)

@@ -54,7 +54,7 @@ class Outcome:
 
     ok: bool
     result: Any
-    """The result of the work; if not `ok`, the text of the error."""
+    """The result of the work, or the text of the error if `ok` is false."""
     worker: str
     token: int
 
@@ -120,7 +120,8 @@ class TaskBoard:
         self.client, self.path = client, path.rstrip("/")
 
     def submit(self, payload: Any, *, timeout: float | None = None) -> str:
-        """Submit a task, once even if answers are lost, and return its name.
+        """Submit a task, and return its name.  If an answer is lost, the call looks for the task
+        before it submits it again.
 
         Raises TypeError or ValueError if JSON cannot hold the payload, or if it is too large.
         After TimeUp the task may have been submitted or not."""
@@ -192,7 +193,8 @@ class TaskWorker:
         self._loop.start()
 
     def stop(self, timeout: float | None = None) -> bool:
-        """Stop after the present task, if any, and its report, which waits for a connection.
+        """Stop once the current task, if any, is done and reported.  The report waits for a
+        connection.
 
         Returns False if that takes longer than `timeout` seconds.  The worker then takes no other
         task, and ends after this one, or when the client is stopped."""

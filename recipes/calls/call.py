@@ -193,6 +193,7 @@ class Call:
         self.host = host
         """The name by which the caller knows the service."""
         self.attempts: list[Attempt] = []
+        """The attempts so far, in order."""
         self.began = service.clock()
         self.duration = 0.0
         self._service, self._client = service, client
@@ -202,7 +203,7 @@ class Call:
         if is_idempotent is None:
             is_idempotent = method.upper() in IDEMPOTENT or KEY_HEADER in headers
         self.is_repeatable = is_idempotent and is_replayable
-        """Whether the call may happen twice."""
+        """Whether the call is safe to carry out twice."""
         self._rests: dict[str, float] = {}
         """The instances that failed, by id, with the time from which they may be tried again."""
 
@@ -212,7 +213,7 @@ class Call:
             tell(observer.on_call, self)
 
     def next(self) -> Attempt:
-        """The next attempt. Raises NoInstanceError, NotAdmittedError."""
+        """The next attempt.  Raises NoInstanceError or NotAdmittedError."""
         while True:
             with self._pause() as pause:
                 if pause:

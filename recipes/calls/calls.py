@@ -21,8 +21,8 @@ from zkpy.recipes.calls.target import PORTS
 from zkpy.recipes.registry import ServiceConsumer
 
 FAILURES: Final = (502, 503, 504)
-"""The statuses by which an instance, or a proxy before it, says that it cannot do its work.  500 is
-not among them, because it is an answer of the program."""
+"""The statuses by which an instance, or a proxy in front of it, says that it cannot do its work.
+500 is not among them, because it shows that the program runs."""
 
 
 class Calls:

@@ -22,7 +22,7 @@ class Fault(enum.Enum):
     LATE = "too late"
     """The instance did not answer in the time that the caller had for the whole call."""
     OWN = "not the instance's"
-    """The error says nothing about the instance: the client's pool is full, the call was
+    """The error says nothing about the instance, as when the client's pool is full or the call was
     cancelled."""
 
 

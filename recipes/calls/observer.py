@@ -17,16 +17,16 @@ class Observer:
     not reach the caller."""
 
     def on_call(self, call: "Call") -> None:
-        """A call begins."""
+        """Called when a call begins."""
 
     def on_attempt(self, attempt: "Attempt") -> None:
-        """An attempt begins, or has found no instance (`choice` is None)."""
+        """Called when an attempt begins.  If it has found no instance, its `choice` is None."""
 
     def on_attempt_end(self, attempt: "Attempt") -> None:
-        """An attempt has ended. Another one may follow, after `pause`."""
+        """Called when an attempt has ended.  Another attempt may follow, after `pause`."""
 
     def on_call_end(self, call: "Call") -> None:
-        """The call has ended like its last attempt, or was interrupted in a pause."""
+        """Called when a call has ended with its last attempt, or was interrupted during a pause."""
 
 
 def tell(method: Callable[[T], object], event: T) -> None:

@@ -26,7 +26,7 @@ def _is_positive(instance: object, field: "attrs.Attribute[Any]", value: float |
 
 @attrs.frozen(kw_only=True)
 class Strategy:
-    """The base of the four strategies."""
+    """The base class of the four strategies, which differ only in their defaults."""
 
     retries: int = attrs.field(default=0, validator=_is_positive)
     """How many other attempts follow the first one."""
@@ -48,7 +48,7 @@ class Strategy:
 
 @attrs.frozen(kw_only=True)
 class FailFast(Strategy):
-    """Raise the first failure."""
+    """After a failure, return the answer or raise the client's error, without another attempt."""
 
 
 @attrs.frozen(kw_only=True)
@@ -60,7 +60,8 @@ class FailOver(Strategy):
 
 @attrs.frozen(kw_only=True)
 class FailBack(Strategy):
-    """Raise CallFailedError, which says whether the request was sent, and where."""
+    """After a failure, raise CallFailedError, which says whether the request was sent, and
+    where."""
 
     explains: bool = True
 

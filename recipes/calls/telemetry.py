@@ -1,4 +1,4 @@
-"""`Telemetry`: metrics and traces of calls, through OpenTelemetry's API and by its conventions.
+"""`Telemetry` reports metrics and traces of calls, with OpenTelemetry's API and conventions.
 
     calls = Calls(orders, observers=[Telemetry()])
 
@@ -77,7 +77,7 @@ class Telemetry(Observer):
         tracer_provider: TracerProvider | None = None,
         meter_provider: MeterProvider | None = None,
     ) -> None:
-        """Uses the program's global providers if none are given."""
+        """Without arguments, it uses the program's global providers."""
         self._tracer = get_tracer(__name__, tracer_provider=tracer_provider)
         meter = get_meter(__name__, meter_provider=meter_provider)
         self._duration = meter.create_histogram(

@@ -1,4 +1,4 @@
-"""Configurations: typed, checked, published atomically, with history and a last good copy."""
+"""Typed configurations that are published atomically, with a history and a copy on disk."""
 
 from zkpy.recipes.config.document import MAX_BYTES, Published
 from zkpy.recipes.config.errors import (

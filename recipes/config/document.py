@@ -42,7 +42,7 @@ class Header:
     id: str
     """The id of this publish, which finds it again if its answer was lost."""
     at: int
-    """The publisher's clock, in ms."""
+    """The time of the publish in milliseconds, by the publisher's clock."""
     by: str
     note: str
 
@@ -69,7 +69,7 @@ class Published(Generic[T]):
     value: T
     revision: int
     at: int
-    """The publisher's clock, in ms."""
+    """The time of the publish in milliseconds, by the publisher's clock."""
     by: str
     note: str
 

@@ -12,12 +12,12 @@ class InvalidConfigError(ConfigError):
 
     def __init__(self, problems: Iterable[str]) -> None:
         self.problems = list(problems)
-        """One text per value, with its place: `pools[2].size: not an int`."""
+        """One message for each invalid value, such as `pools[2].size: not an int`."""
         super().__init__("; ".join(self.problems))
 
 
 class FormatError(ConfigError):
-    """The znode's data were not written by a publisher."""
+    """The znode's data was not written by a publisher."""
 
 
 class ConflictError(ConfigError):
@@ -33,8 +33,8 @@ class TooLargeError(ConfigError):
 
 
 class NotPublishedError(ConfigError):
-    """There is no revision, or the revision is not in history."""
+    """There is no revision, or the revision is not in the history."""
 
 
 class OutcomeUnknownError(ConfigError):
-    """The answer to a publish was lost, and its revision is not in history any more."""
+    """The answer to a publish was lost, and its revision is no longer in the history."""

@@ -83,9 +83,9 @@ class ConfigPublisher(Generic[T]):
     ) -> None:
         """`kind` is the attrs class of the values (see Schema).
 
-        `check` is called before each publish; if it raises, the values are refused. `keep` is the
-        number of revisions in history, with the one in force. `by` is a name for people to read.
-        `timeout` limits each call, in seconds; a call then raises TimeUp."""
+        `check` is called before each publish; if it raises, the values are refused.  `keep` is the
+        number of revisions in the history, including the one in force.  `by` names the publisher in
+        each revision.  `timeout` limits each call, in seconds; a call then raises TimeUp."""
         if keep < 1:
             raise ValueError("keep must be at least 1")
         self.client, self.path, self.schema = client, path.rstrip("/"), Schema(kind)
@@ -95,38 +95,40 @@ class ConfigPublisher(Generic[T]):
     # --- reading --------------------------------------------------------------------------
 
     def current(self) -> Published[T] | None:
-        """The revision in force; None before the first publish. Raises FormatError, and
-        InvalidConfigError if it was published with another schema."""
+        """Return the revision in force, or None before the first publish.  Raises FormatError if no
+        publisher wrote the znode, and InvalidConfigError if the revision does not fit the
+        schema."""
         data = self._read(self.path)
         return published(decode(data), self.schema) if data else None
 
     def at(self, revision: int) -> Published[T]:
-        """A revision from history. Raises NotPublishedError, FormatError, InvalidConfigError."""
+        """Return a revision from the history.  Raises NotPublishedError if it is not there, and the
+        errors of `current`."""
         data = self._read(f"{self._history}/{history_name(revision)}")
         if not data:
             raise NotPublishedError(f"{self.path} has no revision {revision} in its history")
         return published(decode(data), self.schema)
 
     def history(self) -> list[int]:
-        """The revisions that `at` can return, the oldest first."""
+        """Return the numbers of the revisions that `at` can return, the oldest first."""
         return kept_revisions(self._call(self._names))
 
     # --- publishing -------------------------------------------------------------------------
 
     def publish(self, value: T, *, expected: int | None = None, note: str = "") -> int:
-        """Publish a value; returns its revision.
+        """Publish a value, and return the number of its revision.
 
-        With `expected`, the value is published only if that revision is in force (0: none yet),
-        else ConflictError is raised.  Also raises InvalidConfigError, TooLargeError and
-        OutcomeUnknownError.  After an unknown outcome, read the configuration before you publish
-        again."""
+        With `expected`, the value is published only if that revision is in force, and otherwise the
+        call raises ConflictError.  `expected=0` means that nothing has been published yet.  The
+        call also raises InvalidConfigError, TooLargeError and OutcomeUnknownError.  After an
+        unknown outcome, read the configuration before you publish again."""
         draft = Draft(self._accept(value), self._by, note, expected)
         return self._call(lambda wait: self._attempt(wait, draft))
 
     def change(self, edit: Callable[[T], T], *, note: str = "") -> int:
-        """Publish the value that `edit` makes of the value in force. If another client publishes in
-        the meantime, `edit` is called again with the newer value. Raises the errors of `publish`,
-        and NotPublishedError."""
+        """Call `edit` with the value in force, and publish the value that it returns.  If another
+        client publishes in the meantime, `edit` is called again with the newer value.  Raises the
+        errors of `publish`, and NotPublishedError."""
         while True:
             now = self.current()
             if now is None:
@@ -137,8 +139,8 @@ class ConfigPublisher(Generic[T]):
                 log.debug("%s: edit is repeated: %s", self.path, why)
 
     def rollback(self, revision: int, *, note: str = "") -> int:
-        """Publish the values of an earlier revision again, as a new revision, with this program's
-        checks. Raises the errors of `at` and `publish`."""
+        """Publish the values of an earlier revision again, as a new revision.  They must pass this
+        publisher's schema and `check`.  Raises the errors of `at` and `publish`."""
         return self.publish(self.at(revision).value, note=note or f"rollback to {revision}")
 
     def _accept(self, value: T) -> dict[str, Any]:

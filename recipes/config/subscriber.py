@@ -48,7 +48,7 @@ class Freshness(enum.Enum):
 
 @attrs.frozen
 class Refused:
-    """The revision in force, which was refused."""
+    """A revision that is in force, but that the subscriber has refused, with the reason."""
 
     node: Node
     problem: str
@@ -69,9 +69,10 @@ class ConfigSubscriber(Generic[T]):
         file: Path | str | None = None,
         accept: Callable[[T], object] | None = None,
     ) -> None:
-        """`file` holds the last good copy; each subscriber needs its own. Without a file, a restart
-        begins empty. `accept` is called with each new value first, and refuses it by raising. It
-        can try the value out (open the pool, load the model)."""
+        """`file` holds the last good copy; each subscriber needs its own.  Without a file, a
+        program that restarts has no value until a server answers.  `accept` is called with each new
+        value first, and refuses it by raising.  It can try the value out, for example by opening a
+        connection pool."""
         self.client, self.path, self.schema = client, path.rstrip("/"), Schema(kind)
         self._file, self._accept = None if file is None else Path(file), accept
         self._listeners: list[Callable[[Published[T]], object]] = []
@@ -140,8 +141,8 @@ class ConfigSubscriber(Generic[T]):
 
     def add_listener(self, told: Callable[[Published[T]], object]) -> None:
         """Call `told` with each new revision, in order, and at once with the present one, if any.
-        If revisions follow each other quickly, only the last is reported. Waits while another
-        listener is being called."""
+        If revisions follow each other quickly, only the last is reported.  This method waits while
+        another listener is being called."""
         with self._telling:
             self._listeners.append(told)
             good = self._good

@@ -45,6 +45,7 @@ class BrokerRegistration(Worker):
         now_ms = int(time.time() * 1000)
         self.broker = attrs.evolve(broker, timestamp_ms=broker.timestamp_ms or now_ms)
         self.epoch: int | None = None
+        """The epoch of the registration, or None while the broker is not registered."""
         self.rival: int | None = None
         """The session of another broker that is registered with this id."""
         self._on_epoch, self._on_rival = on_epoch, on_rival
@@ -58,7 +59,7 @@ class BrokerRegistration(Worker):
     def start(self) -> None:
         """Register the broker, and keep it registered.
 
-        Raises SomebodyElse if the id is taken; nothing is started then."""
+        Raises SomebodyElse, and starts nothing, if another broker has the id."""
         self._set_rival(None)
         super().start()
         with self._loop.change():
@@ -144,7 +145,7 @@ class BrokerRegistration(Worker):
 
 
 def list_brokers(zk: Znodes, watch: Callable[..., None] | None = None) -> dict[int, Broker]:
-    """The live brokers by id, without those whose registration cannot be decoded."""
+    """Return the live brokers by id, without those whose registration cannot be decoded."""
     brokers: dict[int, Broker] = {}
     for broker_id, node in read_brokers(zk, watch).items():
         try:

@@ -72,7 +72,8 @@ def make_id(group: str) -> str:
 
 
 class Consumer(Worker):
-    """One member of a group.  Several may share a client, and then lose their session together."""
+    """One member of a consumer group.  Several consumers may share a client, and then lose their
+    session together."""
 
     def __init__(
         self,
@@ -87,8 +88,8 @@ class Consumer(Worker):
         on_revoked: Told | None = None,
         on_lost: Told | None = None,
     ) -> None:
-        """`calm_s` is the delay between a change and the rebalance, so that several changes cause
-        only one.
+        """`strategy` is "range" or "roundrobin", as in Kafka.  `calm_s` is the delay between a
+        change and the rebalance, so that several changes cause only one.
 
         `on_revoked` is called before partitions are released, also by `stop`, so that the program
         can commit its offsets.  It runs in a thread of this consumer, and only with a connection;
@@ -126,13 +127,13 @@ class Consumer(Worker):
 
     @property
     def owned(self) -> Owners:
-        """The owned partitions, and their streams."""
+        """The partitions that this consumer owns, each with the stream that reads it."""
         with self._lock:
             return dict(self._owned)
 
     @property
     def active(self) -> bool:
-        """Whether the owned partitions may be consumed: false without a connection."""
+        """Whether the program may consume its partitions.  It is false without a connection."""
         return bool(self.client.connected)
 
     def stop(self, timeout_s: float | None = LEAVE_S) -> None:
@@ -202,7 +203,7 @@ class Consumer(Worker):
         return why
 
     def offset(self, where: TopicPartition) -> int | None:
-        """The last offset that any consumer of the group has committed."""
+        """Return the last offset that any consumer of the group has committed."""
         found = Znodes(self.client).read(paths.offset(self.group, where))  # also after a stop
         return decode_offset(found.data) if found is not None and found.data else None
 

@@ -81,7 +81,7 @@ class Broker:
 
     @classmethod
     def at(cls, broker_id: int, host: str, port: int, rack: str | None = None) -> "Broker":
-        """A broker with one plain listener."""
+        """Return a broker with one PLAINTEXT listener."""
         return cls(broker_id, (Endpoint(PLAINTEXT, host, port),), rack)
 
     @property
@@ -167,10 +167,12 @@ class Replicas:
 
     @property
     def origin(self) -> tuple[int, ...]:
+        """The brokers before the move."""
         return tuple(each for each in self.brokers if each not in self.adding)
 
     @property
     def target(self) -> tuple[int, ...]:
+        """The brokers after the move."""
         return tuple(each for each in self.brokers if each not in self.removing)
 
     @property
@@ -178,7 +180,8 @@ class Replicas:
         return bool(self.adding or self.removing)
 
     def moved_to(self, target: Sequence[int]) -> "Replicas":
-        """The replicas during a move: the target's brokers first, then those to be removed."""
+        """Return the replicas during a move to `target`.  The target's brokers come first, followed
+        by the brokers that will be removed."""
         brokers = tuple(dict.fromkeys([*target, *self.origin]))
         return Replicas(
             brokers,
@@ -198,7 +201,7 @@ class Topic:
 
     @classmethod
     def of(cls, assignment: Mapping[int, Sequence[int]], topic_id: str | None = None) -> "Topic":
-        """A topic with the given brokers for each partition."""
+        """Return a topic with the given brokers for each partition."""
         return cls({number: Replicas(tuple(to)) for number, to in assignment.items()}, topic_id)
 
 
@@ -245,7 +248,7 @@ def decode_topic(name: str, data: bytes) -> Topic:
 
 @attrs.frozen
 class Leadership:
-    """A partition's leader and the replicas in sync: the `state` znode."""
+    """A partition's leader and its in-sync replicas, as the znode `state` stores them."""
 
     leader: int
     isr: tuple[int, ...]
@@ -374,7 +377,7 @@ class Subscription:
     timestamp_ms: int = 0
 
     def topics(self, existing: Iterable[str]) -> dict[str, int]:
-        """The number of streams for each existing topic."""
+        """Return the number of streams for each of the existing topics that the consumer reads."""
         if self.pattern == STATIC or not self.streams:
             return {name: self.streams[name] for name in existing if name in self.streams}
         (expression, streams), *_ = self.streams.items()

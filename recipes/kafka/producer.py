@@ -91,6 +91,7 @@ class ClusterView(Worker):
         super().__init__(client, "producer's view")
         self.topics = tuple(dict.fromkeys(topics))
         self.metadata = Metadata()
+        """The live brokers and the leader of each partition, which `choose` takes."""
 
     def wait_until_led(self, topic: str, partitions: int, timeout_s: float | None = None) -> bool:
         """Wait until the given number of a topic's partitions have a leader.  Returns False after

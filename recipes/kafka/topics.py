@@ -80,11 +80,12 @@ def create_topic(
     config: Mapping[str, str] | None = None,
     dice: random.Random | None = None,
 ) -> Topic:
-    """Create a topic: write its configuration and replicas in one transaction; a controller does
-    the rest.
+    """Create a topic, by writing its configuration and replicas in one transaction.  The controller
+    then chooses the leaders.
 
-    Replicas are placed on the live brokers (`recipes.kafka.placement`), or as `assignment` says.
-    Raises TopicExists, PlacementError.
+    Each partition gets `copies` replicas on the live brokers, unless `assignment` names its
+    brokers.  Raises TopicExists if the name is taken, and PlacementError if the replicas cannot be
+    placed.
     """
     check_name(name)
     _check_collisions(name, zk.children(paths.TOPICS))

@@ -86,7 +86,8 @@ class Worker:
         return self._loop.failure
 
     def start(self) -> None:
-        """Start the background thread, also after a stop.  Raises RuntimeError if it is running."""
+        """Start the background thread.  You may start it again after a stop.  Raises RuntimeError
+        if it is running."""
         if self._loop.is_running or (self._leaving and not self._leaving.done()):
             raise RuntimeError(f"{self.name} runs already, or has not ended yet")
         if self._loop.stopping:

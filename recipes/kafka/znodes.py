@@ -80,14 +80,14 @@ class Znodes:
 
     @property
     def session(self) -> int | None:
-        """The present session; None without a connection."""
+        """The id of the current session, or None without a connection."""
         identity = self.client.client_id
         return int(identity[0]) if identity and self.client.connected else None
 
     # Reads.
 
     def read(self, path: str, watch: Watch | None = None) -> Znode | None:
-        """Read a znode; None if it does not exist.  The watch is set in either case."""
+        """Read a znode, or return None if it does not exist.  The watch is set in either case."""
         return self.read_all([path], watch)[path]
 
     def read_all(self, names: Iterable[str], watch: Watch | None = None) -> dict[str, Znode | None]:
@@ -110,8 +110,8 @@ class Znodes:
         return {path: self.read(path, watch) if appeared else None}
 
     def children(self, path: str, watch: Watch | None = None) -> list[str]:
-        """The sorted children of a znode; empty if it is missing.  The watch then waits for its
-        creation."""
+        """Return the sorted children of a znode, or an empty list if the znode is missing.  The
+        watch then waits for its creation."""
         while True:
             try:
                 return sorted(self._again(self.client.get_children, path, watch=watch))

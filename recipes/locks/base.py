@@ -36,7 +36,7 @@ class Queued:
 
 
 class BaseLock:
-    """One client's use of one path.  Do not use it in kazoo's own threads."""
+    """One client's use of one path.  Do not call a lock from kazoo's own threads."""
 
     def __init__(
         self,
@@ -140,8 +140,8 @@ class BaseLock:
         """Release the lock, and wait until its znode is deleted.  Raises NotHeldError if the lock
         is not held.
 
-        Without a connection this returns at once; the node is then deleted with the next
-        connection, or with the session."""
+        Without a connection this returns at once.  The znode is then deleted with the next
+        connection, or when the session ends."""
         if self._hold is None:
             raise NotHeldError(f"{self.path} is not held")
         try:

@@ -21,7 +21,7 @@ from zkpy.recipes.shared.wait import answering_threads, raise_first, refuse_thre
 
 
 class LockLostError(LockError):
-    """The lock is not held any more: its session has ended, or its node was deleted."""
+    """The lock is not held any more: its session has ended, or its znode was deleted."""
 
 
 class LockSuspendedError(LockError):
@@ -51,7 +51,7 @@ class Guard:
 
     @property
     def token(self) -> int:
-        """The fencing token: larger for each later holder."""
+        """The fencing token, which grows with each holder."""
         return self._hold.token
 
     @property
@@ -74,7 +74,7 @@ class Guard:
         return GuardedTransaction(self._hold, self)
 
     def create(self, path: str, value: bytes = b"", **options: Any) -> str:
-        """Create a node and return its path.  `options` are those of kazoo's
+        """Create a znode and return its path.  `options` are those of kazoo's
         TransactionRequest.create."""
         with self.transaction() as writes:
             writes.create(path, value, **options)
@@ -101,11 +101,13 @@ class Guard:
 
 
 class GuardedTransaction(TransactionRequest):  # type: ignore[misc]
-    """A block of writes, sent at its end; `results` then has one result for each write.
+    """A transaction that collects the writes of a `with` block, and sends them at its end.
+    `results` then has one result for each write.  The methods are those of kazoo's
+    TransactionRequest.
 
-    Raises LockLostError, LockSuspendedError, or kazoo's error for the first write that failed
-    (NoNodeError, BadVersionError ...): nothing was written then.  After ConnectionLoss, the writes
-    may have been carried out or not."""
+    If the transaction is refused, nothing is written.  It then raises LockLostError,
+    LockSuspendedError, or kazoo's error for the first write that failed, such as NoNodeError.
+    After ConnectionLoss, the writes may have been carried out or not."""
 
     results: list[Any]
 

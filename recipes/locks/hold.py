@@ -30,9 +30,10 @@ class HoldState(enum.Enum):
     """What a holder knows of its lock, or of its item of a queue."""
 
     HELD = "held"
-    """The node exists, and its session has a connection."""
+    """The znode of the lock or item exists, and its session has a connection."""
     SUSPENDED = "suspended"
-    """The lock may be held or lost: do nothing that only the holder may do."""
+    """The client cannot tell whether it still holds the lock or item.  Do nothing that only the
+    holder may do."""
     LOST = "lost"
     """The lock or item is lost, and another client may hold it by now."""
     RELEASED = "released"

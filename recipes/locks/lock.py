@@ -41,8 +41,8 @@ class QueuedLock(BaseLock):
         """`identifier` is a label for people, which `contenders` shows.
 
         With `reentrant`, the thread that holds the lock may acquire it again, and must release it
-        as often.  `format` selects the nodes' names: the path can be shared with kazoo's locks or
-        with Curator's, but not with both."""
+        as often.  `format` is "kazoo" or "curator", and decides how the znodes are named.  A path
+        can be shared with kazoo's locks or with Curator's, but not with both."""
         super().__init__(client, path, identifier, self.families[format], self.role, reentrant)
 
     def _is_my_turn(self, wait: Wait, change: Change | None) -> bool | None:
@@ -57,12 +57,12 @@ class QueuedLock(BaseLock):
 
 
 class Lock(QueuedLock):
-    """A lock that one client holds at a time; in Curator, an InterProcessMutex."""
+    """A lock that one client holds at a time, like Curator's InterProcessMutex."""
 
 
 class WriteLock(QueuedLock):
-    """A lock that one writer holds, while there are no readers; in Curator, a part of
-    InterProcessReadWriteLock."""
+    """A lock that one writer holds, while there are no readers.  It shares a path with ReadLock, as
+    in Curator's InterProcessReadWriteLock."""
 
     families = READ_WRITE_FAMILIES
 

@@ -31,7 +31,7 @@ class LockError(Exception):
 
 
 class MixedContendersError(LockError):
-    """The lock's path has a node of another format, so the order of contenders is undefined."""
+    """The lock's path has a znode of another format, so the order of contenders is undefined."""
 
 
 def contenders_of(children: Iterable[str], family: Family) -> list[Contender]:

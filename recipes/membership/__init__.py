@@ -1,4 +1,5 @@
-"""Cluster membership: members that are alive, suspect or gone, without mass false alarms."""
+"""`ClusterMember` announces a program, and `ClusterObserver` tells which members are alive, suspect
+or gone."""
 
 from zkpy.recipes.membership.member import ClusterMember
 from zkpy.recipes.membership.observer import ClusterObserver

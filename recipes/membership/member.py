@@ -43,8 +43,8 @@ class ClusterMember:
         return self._loop.follows and is_known
 
     def join(self, timeout: float | None = None) -> None:
-        """Join, and wait until this member is present. Raises TimeUp, but continues to try until
-        `leave`."""
+        """Join, and wait until this member is present.  After `timeout` seconds the call raises
+        TimeUp, but the object keeps trying until `leave`."""
         self._loop.start()
         self.wait(timeout)
 
@@ -58,9 +58,9 @@ class ClusterMember:
         self._loop.wait(lambda: self.present, timeout)
 
     def leave(self, timeout: float | None = 5.0) -> None:
-        """Leave, and record the departure, so that observers do not suspect this member. If that
-        takes more than `timeout` seconds, the znode goes without a record, with the next connection
-        or with its session."""
+        """Leave, and record the departure, so that observers do not suspect this member.  If that
+        takes more than `timeout` seconds, no departure is recorded, and the znode is deleted with
+        the next connection or when its session ends."""
         self._loop.stop()
         try:
             with Wait(self.client, timeout) as wait:

@@ -44,8 +44,8 @@ class ClusterObserver(LiveView[Event, Member | None, Presence]):
 
     @property
     def master(self) -> Member | None:
-        """The oldest member that is alive. Other observers may see a change a moment sooner or
-        later. If only one process may act, use an election with a fencing token instead."""
+        """The member that has been alive longest.  Other observers may see a change a moment sooner
+        or later.  If only one process may act, use an election with a fencing token instead."""
         return choose_master(self.members)
 
     # --- the loop -----------------------------------------------------------------------------

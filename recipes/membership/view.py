@@ -50,7 +50,7 @@ class Kind(enum.Enum):
 
     JOINED = "joined"
     CHANGED = "changed"
-    """The member's metadata have changed."""
+    """The member's metadata has changed."""
     SUSPECT = "suspect"
     RETURNED = "returned"
     """A suspect member of the same incarnation is back, perhaps with a new session."""
@@ -194,7 +194,8 @@ def gone(presence: Presence) -> int:
 
 
 def choose_master(seats: Mapping[str, Presence]) -> Member | None:
-    """The member that has been alive longest without a break; `seats` are all members by name.
+    """Return the member that has been alive longest without a break.  `seats` has all members by
+    name.
 
     Later members have larger czxids, so the choice changes only when the master's znode goes, and
     all observers of the same znodes choose the same member."""

@@ -1,4 +1,4 @@
-"""Services and their instances, in the znodes of Curator's x-discovery; balancing and rules."""
+"""A registry of services in the znodes of Curator's x-discovery, with balancing and rules."""
 
 from zkpy.recipes.registry.balancers import (
     Balancer,

@@ -74,7 +74,8 @@ class Balancer(Protocol):
     """Chooses the instance for a call.  Each service needs a balancer of its own, which only one
     thread at a time may use."""
 
-    def choose(self, candidates: Sequence[Candidate], call: Call) -> Candidate: ...
+    def choose(self, candidates: Sequence[Candidate], call: Call) -> Candidate:
+        """Return the candidate that gets the call."""
 
 
 def candidates_of(
@@ -159,7 +160,7 @@ class RoundRobin:
 
 @attrs.define
 class LeastActive:
-    """Chooses the instance with the fewest calls of this consumer under way."""
+    """Chooses the instance to which this consumer has the fewest calls in progress."""
 
     _among: RandomChoice = attrs.field(factory=RandomChoice)
 

@@ -91,9 +91,9 @@ class ServiceConsumer:
         `application` and `zone`.  Its entry `interface` says which service of a Dubbo application
         to call.
 
-        `failures` are the errors that show that an instance is at fault.  Any other error counts as
-        an answer.  With `dubbo="/dubbo"`, the consumer also obeys the routes and overrides below
-        that root of Dubbo's znodes, for which it needs PyYAML.  ServiceView explains `window` and
+        `failures` are the errors that count against an instance.  Any other error counts as an
+        answer.  With `dubbo="/dubbo"`, the consumer also obeys the routes and overrides below that
+        root of Dubbo's znodes, for which it needs PyYAML. ServiceView explains `window` and
         `share`."""
         self.name, self.me = name, dict(me or {})
         self.view = ServiceView(
@@ -168,8 +168,8 @@ class ServiceConsumer:
         """Call `function` with the chosen instance, and return its result.
 
         After a failure, it is called with another instance, up to `retries` times; use this for
-        calls that may be repeated. Raises the last failure, any other error of `function`,
-        NoInstanceError, NotAdmittedError."""
+        calls that may be repeated.  If all attempts fail, the call raises the last failure.  It
+        also raises any other error of `function`, NoInstanceError and NotAdmittedError."""
         tried: list[str] = []
         failure: Exception | None = None
         while True:
@@ -191,7 +191,7 @@ class ServiceConsumer:
         """Choose an instance for one call, which the body of the `with` block makes.  If the body
         raises one of `failures`, the instance has failed.
 
-        Raises NoInstanceError, NotAdmittedError."""
+        Raises NoInstanceError or NotAdmittedError."""
         instance = self.begin(attributes, key=key).instance
         with self._judge(instance):
             yield instance
@@ -211,9 +211,10 @@ class ServiceConsumer:
     def begin(
         self, attributes: Mapping[str, str], *, key: str = "", tried: Collection[str] = ()
     ) -> Choice:
-        """Choose an instance that is not in `tried`, by id, and count a call to it until `end`.
+        """Choose an instance whose id is not in `tried`, and count a call to it as in progress
+        until `end`.
 
-        Never waits for the server. Raises NoInstanceError, NotAdmittedError."""
+        The method never waits for the server.  Raises NoInstanceError or NotAdmittedError."""
         found = self._candidates(attributes)
         if tried:
             found = [each for each in found if each.id not in tried]
@@ -222,8 +223,8 @@ class ServiceConsumer:
         return self._chooser.begin(found, self.view.instances, key)
 
     def end(self, id: str, answered: bool | None) -> bool:
-        """End a call that `begin` started, and return whether the instance was ejected by it.
-        `answered` is None if the call says nothing about the instance."""
+        """End a call that `begin` started, and return whether this call's failure has ejected the
+        instance.  `answered` is None if the call says nothing about the instance."""
         return self._chooser.end(id, answered)
 
     def has_others(self, attributes: Mapping[str, str], tried: Collection[str]) -> bool:

@@ -64,8 +64,9 @@ class ServiceView(LiveView[Event, Node, ServiceInstance]):
         dubbo: str = ROOT,
         interface: str | None = None,
     ) -> None:
-        """If more than `share` of all instances, and at least two, disappear within `window`
-        seconds, the view keeps all of them. `share=1.0` switches that protection off.
+        """If at least two instances, and more than the fraction `share` of all, disappear within
+        `window` seconds, the view suspects a network failure and keeps all of them.  `share=1.0`
+        switches that protection off.
 
         `dubbo` is the root of Dubbo's znodes. `interface` selects one service of a Dubbo
         application, whose parameters the instances then show. Without it, they show the parameters
@@ -73,7 +74,7 @@ class ServiceView(LiveView[Event, Node, ServiceInstance]):
         path = f"{base.rstrip('/')}/{check_name(name)}"
         self._view = Instances(round(window * 1000), share)
         self.unreadable: dict[str, str] = {}
-        """The errors of znodes that are not instances, by name."""
+        """For each znode that does not describe an instance, the error by the znode's name."""
         self._read_after = -1
         """The number of breaks before the last read."""
         self._departures = Departures(client, departures_of(path))
@@ -178,7 +179,7 @@ class Found:
 
 
 def list_services(client: KazooClient, base: str, *, timeout: float | None = None) -> list[str]:
-    """The names of all services, even without instances. Raises TimeUp."""
+    """Return the names of all services, including those without instances.  Raises TimeUp."""
     with Wait(client, timeout) as wait:
         return sorted(wait.persist(lambda: wait.children(base.rstrip("/") or "/") or []))
 

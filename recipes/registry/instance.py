@@ -33,7 +33,7 @@ IN_BRACKETS: Final = "[{address}]"
 
 
 class FormatError(ValueError):
-    """The znode's data are not an instance."""
+    """The znode's data does not describe an instance."""
 
 
 class ServiceType(enum.Enum):

@@ -125,12 +125,12 @@ class ServiceRegistration:
     # --- what it is to be ---------------------------------------------------------------------
 
     def register(self, timeout: float | None = None, *, patient: bool = False) -> None:
-        """Register, and wait until the instance is present. Raises SomebodyElseError if another
-        session has registered the id, and gives up.
+        """Register, and wait until the instance is present.  If another session has registered the
+        id, the call gives up and raises SomebodyElseError.
 
-        With `patient`, it waits for the other registration to go. This is for a program with a
-        fixed id that was restarted before its last session has expired. Raises TimeUp, but
-        continues to try until `deregister`."""
+        With `patient`, it waits until the other registration has ended.  This is for a program with
+        a fixed id that was restarted before its last session has expired.  After `timeout` seconds
+        the call raises TimeUp, but the object keeps trying until `deregister`."""
         self._started = True
         self._loop.start()
         with self._loop.change():
@@ -157,9 +157,9 @@ class ServiceRegistration:
             self.update(self._instance.put_in_service(flag))
 
     def deregister(self, timeout: float | None = 5.0) -> bool:
-        """Remove the instance; returns whether its znode is known to be gone within `timeout`
-        seconds. If not, it goes with the next connection or with its session. `health` must not
-        call this."""
+        """Remove the instance, and return whether the server has confirmed that within `timeout`
+        seconds.  If not, the znode is deleted with the next connection or when its session ends.
+        `health` must not call this."""
         if not self._started:
             return True
         self._leaving = True

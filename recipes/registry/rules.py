@@ -71,8 +71,8 @@ class Access:
     """Lists of allowed and denied addresses, networks (10.0.0.0/8) and names.  `*` stands for any
     text, as in routes.
 
-    An entry of `deny` keeps out all that it matches.  If `allow` has entries, it keeps out all that
-    none of them matches."""
+    An instance or consumer is kept out if it matches an entry of `deny`, or if `allow` has entries
+    and it matches none of them."""
 
     allow: tuple[str, ...] = attrs.field(default=(), converter=names, validator=_are_entries)
     deny: tuple[str, ...] = attrs.field(default=(), converter=names, validator=_are_entries)

@@ -5,7 +5,10 @@ import copy
 import importlib
 import inspect
 import sys
+from collections import defaultdict
 from fnmatch import fnmatchcase
+
+import attrs
 
 from tests.reference.markdown import (
     begin_page,
@@ -32,10 +35,12 @@ INTERNAL = """
     Server.begin_to_heal Server.move_clock queue.free_entries tasks.choose
     *.pause_after Attempt.shorten Attempt.ends_with Call.__init__ Call.next* Calls.start
     *.handle_*request ServiceAdapter.send ServiceAdapter.build_* Telemetry.on_*
-    ServiceRules.admit* ServiceRules.route requests.Addressed telemetry.Place telemetry.Open
+    [CLR]*.choose *Transport.*close ServiceRules.admit* ServiceRules.route requests.Addressed
+    telemetry.Place telemetry.Open
 """.split()
 """Patterns of names that only other modules of zkpy use, although they have no underscore."""
 WIDTH = 88
+PROPERTY = ("property", ".setter")
 
 
 def is_public(owner, name):
@@ -50,7 +55,13 @@ def format_call(name, parameters, returns=""):
     return fence(line)
 
 
-def format_function(name, function):
+def spell_default(value, home):
+    """A default as the source spells it, or the value of a constant in the module `home`."""
+    found = getattr(home, value.id, None) if isinstance(value, ast.Name) else None
+    return repr(found) if type(found) in (int, float, str) else ast.unparse(value)
+
+
+def format_function(name, function, home):
     """The signature as the source spells it, without `self`."""
     given = function.args
     positional = [*given.posonlyargs, *given.args]
@@ -58,7 +69,7 @@ def format_function(name, function):
 
     def spell(arguments, values):
         return [
-            ast.unparse(argument) + (f" = {ast.unparse(value)}" if value else "")
+            ast.unparse(argument) + (f" = {spell_default(value, home)}" if value else "")
             for argument, value in zip(arguments, values, strict=True)
             if argument.arg not in ("self", "cls")
         ]
@@ -80,7 +91,7 @@ def format_item(declaration, docstring, page):
     )
 
 
-def spell_assignment(statement):
+def spell_assignment(statement, home):
     """A field with its type and default, or the name of a member of an enumeration."""
     if isinstance(statement, ast.Assign):
         return ast.unparse(statement.targets[0])
@@ -90,51 +101,86 @@ def spell_assignment(statement):
         factory = given.get("factory")
         is_named = isinstance(factory, ast.Name | ast.Attribute)
         statement.value = ast.Call(factory, [], []) if is_named else given.get("default")
+    if statement.value:
+        statement.value = ast.Name(spell_default(statement.value, home))
     return ast.unparse(statement)
 
 
-def describe_class(described, page):
-    """With what it inherits from other classes of zkpy, unless it is an exception."""
-    is_error = issubclass(described, BaseException)
+@attrs.frozen
+class Member:
+    """A field or a method, and the class that defines it."""
+
+    definition: ast.stmt
+    docstring: str | None
+    origin: type
+
+
+def find_members(described):
+    """Name -> member, with what the class inherits from zkpy's classes, unless it is an error."""
     ours = [each for each in described.__mro__ if each.__module__.startswith("zkpy.")]
-    fields, methods = {}, {}
-    for each in reversed(ours[:1] if is_error else ours):
-        body = find_definition(each).body
-        fields |= find_assignments(body)
+    members = {}
+    for origin in reversed(ours[:1] if issubclass(described, BaseException) else ours):
+        body = find_definition(origin).body
+        for name, (statement, docstring) in find_assignments(body).items():
+            if name in members and inspect.isfunction(alias := getattr(origin, name, None)):
+                # Such as `start = RealServer.start`
+                members[name] = Member(members[name].definition, alias.__doc__, origin)
+            else:
+                members[name] = Member(statement, docstring, origin)
         for function in body:
             if isinstance(function, ast.FunctionDef | ast.AsyncFunctionDef):
-                inherited = methods.get(function.name, (None, None))[1]
-                methods[function.name] = (function, ast.get_docstring(function) or inherited)
-    constructor, about_constructor = methods.get("__init__", (None, None))
-    owner = described.__name__
-    if constructor and not is_error and is_public(owner, "__init__"):
-        yield format_function(described.__name__, constructor)
-    yield convert(ast.get_docstring(find_definition(described)), page)
-    yield convert(about_constructor, page)
-    if is_error:
-        yield f"A subclass of {' and '.join(f'`{each.__name__}`' for each in described.__bases__)}."
-    items = [
-        format_item(spell_assignment(statement), docstring, page)
-        for name, (statement, docstring) in fields.items()
-        if is_public(owner, name) and name not in methods
-    ]
-    for statement, docstring in find_assignments(constructor.body if constructor else []).values():
+                inherited = members[function.name].docstring if function.name in members else None
+                docstring = ast.get_docstring(function) or inherited
+                members[function.name] = Member(function, docstring, origin)
+    return members
+
+
+def describe_attributes(owner, constructor, page):
+    """The attributes that the constructor sets and describes."""
+    for statement, docstring in find_assignments(constructor.definition.body).values():
         name = ast.unparse(getattr(statement, "target", None) or statement.targets[0])
         if docstring and name.startswith("self.") and is_public(owner, name[5:]):
-            items.append(format_item(name.removeprefix("self."), docstring, page))
-    calls = []
-    for name, (function, docstring) in methods.items():
-        if name == "__init__" or not is_public(owner, name):
+            yield format_item(name.removeprefix("self."), docstring, page)
+
+
+def describe_class(described, page, shown):
+    """`shown` maps the page's classes, and the definitions of members, to the headings that
+    describe them.  A class that inherits such a member only refers to that heading."""
+
+    def find_heading(member):
+        return shown.get(member.origin) or shown.setdefault(member.definition, owner)
+
+    owner, is_error = described.__name__, issubclass(described, BaseException)
+    members = find_members(described)
+    constructor = members.pop("__init__", None)
+    if constructor and not is_error and is_public(owner, "__init__"):
+        yield format_function(owner, constructor.definition, inspect.getmodule(constructor.origin))
+    yield convert(ast.get_docstring(find_definition(described)), page)
+    if constructor:
+        heading = find_heading(constructor)
+        refer = f"The arguments are those of `{heading}`."
+        yield convert(constructor.docstring, page) if heading == owner else refer
+    if is_error:
+        yield f"A subclass of {' and '.join(f'`{each.__name__}`' for each in described.__bases__)}."
+    items = [*describe_attributes(owner, constructor, page)] if constructor else []
+    calls, shared = [], defaultdict(list)
+    for name, member in members.items():
+        definition, home = member.definition, inspect.getmodule(member.origin)
+        if not is_public(owner, name):
             continue
-        if any(
-            ast.unparse(each).endswith(("property", ".setter")) for each in function.decorator_list
-        ):
-            items.append(format_item(f"{name}: {ast.unparse(function.returns)}", docstring, page))
+        if (heading := find_heading(member)) != owner:
+            shared[heading].append(f"`{name}`")
+        elif isinstance(definition, ast.Assign | ast.AnnAssign):
+            items.append(format_item(spell_assignment(definition, home), member.docstring, page))
+        elif any(ast.unparse(each).endswith(PROPERTY) for each in definition.decorator_list):
+            declaration = f"{name}: {ast.unparse(definition.returns)}"
+            items.append(format_item(declaration, member.docstring, page))
         else:
-            calls += [f"### `{described.__name__}.{name}`", format_function(name, function)]
-            is_alias = name in fields  # such as `start = RealServer.start`
-            calls.append(convert(getattr(described, name).__doc__ if is_alias else docstring, page))
+            calls += [f"### `{owner}.{name}`", format_function(name, definition, home)]
+            calls.append(convert(member.docstring, page))
     yield "\n".join(items)
+    for heading, names in shared.items():
+        yield f"`{owner}` shares these members with `{heading}`: {', '.join(names)}."
     yield from calls
 
 
@@ -150,15 +196,17 @@ def describe_module(module, page):
     """The first paragraph of the module's docstring is for its users, the rest for developers."""
     yield convert(module.__doc__.partition("\n\n")[0], page)
     classes = [each.name for each in parse_module(module).body if isinstance(each, ast.ClassDef)]
-    for name in getattr(module, "__all__", classes):
+    names = getattr(module, "__all__", classes)
+    shown = {each: name for name in names if inspect.isclass(each := getattr(module, name))}
+    for name in names:
         if not is_public(module.__name__.rpartition(".")[2], name):
             continue
         described = getattr(module, name)
         yield f"## `{name}`"
         if inspect.isclass(described):
-            yield from describe_class(described, page)
+            yield from describe_class(described, page, shown)
         elif inspect.isfunction(described):
-            yield format_function(name, find_definition(described))
+            yield format_function(name, find_definition(described), inspect.getmodule(described))
             yield convert(described.__doc__, page)
         else:
             yield from describe_constant(module, name, page)

@@ -63,8 +63,9 @@ class DataLimits:
     retention: str = key("etcdCompactionRetention", parse_retention, unset="")
     """How much history of etcd's keys is kept, as with etcd's `--auto-compaction-retention`: a
     duration such as `30m`, or a number of hours or of revisions. 0 keeps all history until a client
-    compacts it. Without this key, the history covers at least the last five minutes. In each case,
-    the oldest history gives way when `maxDataBytes` is reached. The leader's value applies."""
+    compacts it.  Without this key, the history covers at least the last five minutes.  In each
+    case, the oldest history is compacted early when `maxDataBytes` is reached.  The leader's value
+    applies."""
 
     @property
     def kept_ms(self) -> int:

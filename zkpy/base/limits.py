@@ -39,15 +39,15 @@ class Limits:
     them. An ensemble needs at least 1."""
     failover_ms: int = key("failoverTimeout", config_values.failover, "1200")
     """The time, in milliseconds, after which the followers replace a silent leader, if a majority
-    of the voters has not heard it. Raise it for a slow network: it should be at least ten round
-    trips, and longer than the largest write takes to arrive. The longest value among the members
-    counts, and `syncLimit` ends a silent link earlier if it is shorter. With 0 on any member, only
-    `syncLimit` counts, as in ZooKeeper."""
+    of the voters has not heard it.  Raise it for a slow network: it should be at least ten round
+    trips, and longer than the largest write takes to arrive.  The highest value among the members
+    applies, unless `syncLimit` is shorter.  With 0 on any member, only `syncLimit` counts, as in
+    ZooKeeper."""
     keeps_clients: bool = key("failoverKeepsClients", config_values.flag, "true")
     """If true, the clients of this server keep their connections and watches through a change of
-    leader, and their requests wait for the new one. If false, they are disconnected, as in
-    ZooKeeper. Set it alike on all members: clients are kept only if the old and the new leader have
-    it, too."""
+    leader, and their requests wait for the new one.  If false, they are disconnected, as in
+    ZooKeeper.  Give all members the same value, because clients are kept only if it is also true on
+    the old and the new leader."""
     session_timeout_min_ms: int = 4000
     session_timeout_max_ms: int = 40000
     frame_bytes_max: int = key("jute.maxbuffer", buffer(1), "1048575", option=True)
@@ -136,11 +136,12 @@ class Limits:
     """The age, in milliseconds, at which the leader deletes a container znode that has never had a
     child. With 0, such a znode stays."""
     request_work_max: int = key("maxRequestWork", config_values.whole(100_000), "2000000")
-    """The most work that one request may cause.  A key that a range returns counts as 1, a deleted
-    key as 4, a sorted key as 8, and each 128 bytes of data as 1 more.  A larger request on etcd's
-    or Consul's keys is refused.  An event of a ZooKeeper watch counts as 2, and the watchers beyond
-    the limit lose their connections.  A member does nothing else during a request, so if you raise
-    this limit, raise `failoverTimeout` in proportion."""
+    """The limit on the work that one request may cause.  A key that a range returns counts as 1
+    unit, a deleted key as 4, a sorted key as 8, and each 128 bytes of data as 1 more.  A larger
+    request on etcd's or Consul's keys is refused.  An event of a ZooKeeper watch counts as 2.  If a
+    write causes too many events, the server closes the connections of the remaining watchers.  A
+    member does nothing else during a request, so if you raise this limit, raise `failoverTimeout`
+    in proportion."""
     ephemerals_at_once: int = 500
     """A session with more of them ends in several transactions (`replica.leader.session_ends`)."""
     changes_per_pass: int = 2000
@@ -152,8 +153,9 @@ class Limits:
     same time. The minimum is 2."""
     snap_bytes: int = key("snapSizeLimitInKb", config_values.snapshot_size, "262144")
     """The server also takes a snapshot when the log has grown by this number of kilobytes, which
-    bounds the time of a restart. ZooKeeper's default is 4 GB. The limit is at most a sixteenth of
-    the log's volume and of the memory, and 0 asks for that."""
+    bounds the time of a restart.  ZooKeeper's default is 4 GB. The server lowers the limit to a
+    sixteenth of the log's volume or of the memory, if that is less.  With 0, only that sixteenth
+    applies."""
     snapshot_slice_nodes: int = 400
     """Znodes encoded in one pass while a snapshot is made."""
     batch_ms: int = 4

@@ -27,9 +27,9 @@ def check(
 ) -> None:
     """Check the settings with which `zkpy serve` would start.
 
-    Prints the settings that take effect and where each comes from, a table of who can do what at
-    each port, and the warnings. The exit code is 1 if a server would refuse the settings. Nothing
-    is started or changed, and no port is opened.
+    The command prints the settings that take effect and where each comes from, a table of who can
+    do what at each port, and the warnings. The exit code is 1 if a server would refuse the
+    settings. Nothing is started or changed, and no port is opened.
     """
     logging.basicConfig(format="warning: %(message)s")
     config = build_config(zoo_cfg, port, data_dir, properties)

@@ -23,8 +23,9 @@ from zkpy.offline import bootstrap
 def init(zoo_cfg: str, seed: bool) -> None:
     """Prepare the data directory that ZOO.CFG names for a new ensemble.
 
-    Without --seed, this server may create the ensemble without voters that are missing, together
-    with a majority. If the server runs already, and waits for others, it goes on at once.
+    Empty servers normally wait for all voters before they create an ensemble. After this command,
+    this server waits only for a majority. If it is already running and waiting, it goes on without
+    a restart.
     """
     click.echo(prepare(configs.load(zoo_cfg), seed))
 

@@ -73,7 +73,7 @@ class LazyGroup(click.Group):
 def zkpy() -> None:
     """A coordination server for the clients of ZooKeeper, etcd and Consul.
 
-    `zkpy COMMAND --help` tells more. `zkpy ZOO.CFG` is short for `zkpy serve ZOO.CFG`.
+    `zkpy COMMAND --help` describes a command. `zkpy ZOO.CFG` is short for `zkpy serve ZOO.CFG`.
     """
 
 

@@ -24,10 +24,11 @@ log = logging.getLogger("zkpy.migrate")
 def migrate(zoo_cfg: str, source: str, logs_from: str | None, dry_run: bool, stopped: bool) -> None:
     """Take over the data and the sessions of a running Apache ZooKeeper (3.4 to 3.9), and serve.
 
-    Copies the data while ZooKeeper runs, and follows its log. Stop ZooKeeper when this says
-    `ready`: it serves at once, and clients keep their sessions, locks and ephemeral znodes.
+    The command copies the data while ZooKeeper runs, and follows its log. Stop ZooKeeper when the
+    command prints `ready`. zkpy then serves at once, and clients keep their sessions, locks and
+    ephemeral znodes.
 
-    ZOO.CFG is that of zkpy: the one of ZooKeeper, with another, empty dataDir. DIR is only read.
+    ZOO.CFG is zkpy's file: a copy of ZooKeeper's that names a new, empty dataDir. DIR is only read.
     """
     if dry_run:
         rehearse_switch(zoo_cfg, source, logs_from)

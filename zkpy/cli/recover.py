@@ -26,9 +26,8 @@ DONE: Final = "Done: this server is the only voter of a new ensemble."
 def recover(zoo_cfg: str | None, data_dir: str | None, accept_loss: bool) -> None:
     """Let one member continue alone when the majority is lost for good.
 
-    This also rebuilds the file `identity` if it is missing or damaged while the log is whole,
-    and cuts off an end of the log that the disk has spoiled.
-    No server may run on the data directory.
+    This also rebuilds the file `identity` if it is missing or damaged while the log is whole, and
+    cuts off a damaged end of the log. Stop the server first.
     """
     from zkpy.offline.bootstrap import tell_next
     from zkpy.offline.recover import Data

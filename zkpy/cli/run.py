@@ -35,7 +35,7 @@ def run(log: str | None, command: tuple[str, ...]) -> None:
 
     The server's address is in the environment: ZOOKEEPER_HOSTS=127.0.0.1:PORT, ETCDCTL_ENDPOINTS
     for etcd's clients, CONSUL_HTTP_ADDR for Consul's, and other names that
-    docs/guides/programs/testing.md lists. Its data is deleted in the end. Suites that use
+    docs/guides/programs/testing.md lists. The server's data is deleted afterwards. Suites that use
     kazoo.testing need no Java.
     """
     if log is not None and not os.access(os.path.dirname(log) or ".", os.W_OK):

@@ -76,8 +76,8 @@ def serve(
 ) -> None:
     """Run a server until SIGTERM or Ctrl-C.
 
-    Without ZOO.CFG the server is alone and listens on 127.0.0.1 only, unless the variables of
-    ZooKeeper's container images, such as ZOO_MY_ID and ZOO_SERVERS, say otherwise.
+    Without ZOO.CFG, a single server listens on 127.0.0.1. The variables of ZooKeeper's container
+    images, such as ZOO_MY_ID and ZOO_SERVERS, can then configure it.
     """
     build = partial(build_config, zoo_cfg, port, data_dir, properties)
     run_and_leave(lambda: run_server(retry_start(build)))

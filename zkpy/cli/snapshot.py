@@ -49,9 +49,9 @@ Fields = dict[str, Any]
 def snapshot(path: str, as_json: bool, with_data: bool, stats: bool, lists: bool) -> None:
     """Check a snapshot or a backup, and print what it contains.
 
-    DIR is a data directory, of which the newest snapshot is read. FILE is one snapshot of it, or a
-    backup that `zkpy restore` takes. Of a backup, only a description is printed unless an option
-    asks for more. Session passwords are never shown.
+    DIR is a data directory, whose newest snapshot is read. FILE is a snapshot, or a backup for
+    `zkpy restore`. For a backup, the command prints only a summary unless an option asks for more.
+    Session passwords are never shown.
     """
     if is_backup(path):
         backup = read_backup(path)

@@ -71,7 +71,7 @@ class Found:
 )
 @tls_options
 def status(where: str, patience_s: float, ca: str | None, cert: str | None) -> None:
-    """Tell whether servers serve clients: one, a list of them, or all that a zoo.cfg names.
+    """Tell whether one server, several servers, or all servers in a zoo.cfg serve clients.
 
     The exit code is 0 if all of them do, and 1 if one does not. Without an argument, it asks
     127.0.0.1:2181.

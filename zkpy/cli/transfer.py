@@ -42,9 +42,9 @@ def import_(
 ) -> None:
     """Import the data of an Apache ZooKeeper (3.4 to 3.9).
 
-    Stop all its servers first. The data goes into the data directory that ZOO.CFG names, which must
-    be empty. DIR is only read. Use that of the server with the greatest epoch; if several have it,
-    the one with the greatest last zxid.
+    Stop all ZooKeeper servers first. The data goes into the data directory that ZOO.CFG names,
+    which must be empty. DIR is only read. Import from the server with the greatest epoch, or, if
+    several have that epoch, from the one with the greatest last zxid.
 
     If --from names a file, it is restored as by `zkpy restore`.
     """
@@ -83,10 +83,11 @@ def import_(
 def export(zoo_cfg: str | None, data_dir: str | None, target: str, keep_sessions: bool) -> None:
     """Write the data as a snapshot of Apache ZooKeeper.
 
-    ZooKeeper 3.5 to 3.9 starts from it, but cannot serve the keys of etcd's and Consul's clients.
-    Without --keep-sessions, all sessions end, and their ephemeral znodes with them.
+    ZooKeeper 3.5 to 3.9 can start from the snapshot, but cannot serve the keys of etcd's and
+    Consul's clients. Without --keep-sessions, all sessions end, and their ephemeral znodes with
+    them.
 
-    Beside a running server, this makes a backup, which `zkpy restore` reads.
+    An export from a running server also serves as a backup, which `zkpy restore` reads.
     """
     from zkpy.offline.transfer import hand_over
 

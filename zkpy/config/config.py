@@ -94,8 +94,8 @@ class Config:
     refuses to start without them, which protects against a wrong path or a disk that is not
     mounted."""
     segment_bytes: int = key("preAllocSize", config_values.raised(64, "kilobytes", 1024), "65536")
-    """The size of each file of the transaction log, in kilobytes. The minimum is 64. A file
-    takes at most a sixteenth of its volume, and of the memory."""
+    """The size of each file of the transaction log, in kilobytes.  The minimum is 64.  The server
+    lowers the size to a sixteenth of the volume or of the memory, if that is less."""
     sync_warning_ms: int = key(
         "fsync.warningthresholdms", config_values.at_least(1, "milliseconds"), "1000"
     )
@@ -124,7 +124,7 @@ class Config:
     Programs may use any name."""
 
     server_id: int | None = key("serverId", config_values.whole(0, SERVER_ID_MAX))
-    """The number N of this server's line `server.N`, in place of the file `myid`."""
+    """The number N in this server's `server.N` line.  This key replaces the file `myid`."""
     membership: Configuration = Configuration({})
     """The members as the files name them; those in the log win (`zkpy.server.members.connections`).
     Empty for a server alone."""

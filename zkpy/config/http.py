@@ -75,7 +75,8 @@ class Admin:
     metrics_of_jvm: bool = key(
         "metricsProvider.exportJvmInfo", config_values.system_property, unset=True
     )
-    """Accepted for ZooKeeper's sake. The metrics of the process are exported with either value."""
+    """The key is accepted so that ZooKeeper's files work unchanged.  The metrics of the process are
+    exported with either value."""
 
 
 def read_admin(given: Given) -> Admin:

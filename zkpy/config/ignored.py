@@ -21,8 +21,8 @@ class Ignored:
 
 AUDIT: Final = "the audit log has one format"
 CLIENT: Final = "it concerns ZooKeeper's Java client"
-JAVA: Final = "it concerns ZooKeeper's Java server alone"
-TIMED: Final = "it is derived from tickTime"
+JAVA: Final = "it concerns only ZooKeeper's Java server"
+TIMED: Final = "zkpy derives this time from tickTime"
 
 _REASONS: Final = {
     "a client's certificate is not compared with its host name": """
@@ -35,7 +35,7 @@ _REASONS: Final = {
     "only clients compare a certificate with a host name": """
         ssl.hostnameVerification=true ssl.hostnameVerification=false
     """,
-    "names in certificates are compared without a look-up": """
+    "names in certificates are compared without a DNS lookup": """
         ssl.allowReverseDnsLookup=false ssl.quorum.allowReverseDnsLookup=false
     """,
     "TLS is done by OpenSSL, and Java classes cannot be loaded": """
@@ -46,7 +46,7 @@ _REASONS: Final = {
     "the admin server sends at most two backups at a time": "admin.rateLimiterIntervalInMS",
     "it names the servers for ZooKeeper's Java client": "server.principal server.realm",
     "a user has only the rights that ACLs give it": "letAnySaslUserDoX",
-    "no server reads it: sessionRequireClientSASLAuth=true makes clients authenticate": """
+    "ZooKeeper ignores it too; set sessionRequireClientSASLAuth=true to require a login": """
         requireClientAuthScheme
     """,
     CLIENT: "clientCnxnSocket client.secure",
@@ -66,8 +66,8 @@ _REASONS: Final = {
     """,
     "the digest of the tree is always kept and compared": "digest.enabled=true",
     "the end of a session is always replayed exactly": "closeSessionTxn.enabled=true",
-    "the entries kept for learners are bounded in bytes": "commitLogCount",
-    "the leader synchronises any number of learners at a time": """
+    "the log that a leader keeps in memory for its followers is limited in bytes": "commitLogCount",
+    "the leader synchronises any number of members at a time": """
         leader.maxConcurrentDiffSyncs leader.maxConcurrentSnapSyncs maxConcurrentDiffSyncs
         maxConcurrentSnapSyncs
     """,
@@ -76,14 +76,14 @@ _REASONS: Final = {
     """,
     "observers connect to the leader": "observerMasterPort observerMaster.sizeLimit",
     "there is no oracle: an ensemble of two voters needs both": "oraclePath",
-    "initLimit bounds this, too": "connectToLearnerMasterLimit",
+    "initLimit also limits the time to connect to the leader": "connectToLearnerMasterLimit",
     TIMED: """
         cnxTimeout fastleader.maxNotificationInterval fastleader.minNotificationInterval
         leader.maxTimeToWaitForEpoch maxTimeToWaitForEpoch quorumCnxnTimeoutMs
     """,
     "a server whose port is taken does not start": "electionPortBindRetry",
     "members find dead links by their pings": "tcpKeepAlive=false",
-    "jute.maxbuffer bounds requests": "largeRequestMaxBytes largeRequestThreshold=-1",
+    "jute.maxbuffer limits the size of requests": "largeRequestMaxBytes largeRequestThreshold=-1",
     "under load the server reads less from clients, and drops no request": """
         requestStaleConnectionCheck=true requestStaleLatencyCheck=false
         requestThrottleDropStale=true requestThrottleStallTime request_stale_connection_check=true
@@ -91,7 +91,9 @@ _REASONS: Final = {
         request_throttle_stall_time throttledOpWaitTime=0 throttled_op_wait_time=0
     """,
     "TTL znodes have one format": "emulate353TTLNodes=false",
-    "znodes are kept as they are sent": "maxGetChildrenResponseCacheSize maxResponseCacheSize",
+    "znodes are stored in the form of their replies, so they need no cache": """
+        maxGetChildrenResponseCacheSize maxResponseCacheSize
+    """,
     JAVA: """
         advancedFlowControlEnabled bitHashCacheSize configuration controllerPort fips-mode
         follower.nodelay follower.skipLearnerRequestToNextProcessor forceSnapshotSync

@@ -44,8 +44,8 @@ class Log:
     """The lowest level that the server logs: `debug`, `info`, `warning` or `error`. The audit log
     is written at every level. The variable `ZKPY_LOG_LEVEL` wins over the file."""
     format: str = key("log.format", parse_format, "text")
-    """`text`, or `json` for one object on each line.  The variable `ZKPY_LOG_FORMAT` wins over the
-    file."""
+    """The format of the log: `text`, or `json` for one object on each line.  The variable
+    `ZKPY_LOG_FORMAT` wins over the file."""
 
 
 def read_log_variables(environment: Mapping[str, str]) -> list[Setting]:

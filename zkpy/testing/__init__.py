@@ -1,5 +1,4 @@
-"""Test tools that ship with zkpy: real servers for the tests of other programs
-(docs/guides/programs/testing.md), and the simulator of whole ensembles.
+"""Real servers for the tests of your programs.  See docs/guides/programs/testing.md.
 
     from zkpy.testing import Server
 

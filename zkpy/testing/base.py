@@ -81,16 +81,16 @@ class ZooKeeper:
             pass
 
     def faults(self, most: int = 500) -> Iterator[Run]:
-        """Yield one run for each fault that a block of code can meet.  See
-        docs/guides/programs/testing.md."""
+        """Yield one run for each fault that a block of code can meet.  The block may make up to
+        `most` requests.  See docs/guides/programs/testing.md."""
         return runs(self, most)
 
     @contextlib.contextmanager
     def own_chroot(self, name: str) -> Iterator[None]:
         """Confine the block to a chroot; afterwards, its clients and znodes are removed.
 
-        No client stays connected between blocks: its threads draw from the global `random`, which
-        fails tests that use Hypothesis."""
+        No client stays connected between blocks, because kazoo's threads use the global `random`,
+        which makes tests with Hypothesis fail."""
         before, clients = self.chroot, len(self._clients)
         path = f"{before}/{name}-{next(self._places)}-{uuid4().hex[:8]}"
         keeper = self.client(self.address)

@@ -43,6 +43,7 @@ class Ensemble(ZooKeeper):
         self._isolated: list[Server] = []
         more = LIMITS + "\n".join([*(() if keeps_clients else AS_ZOOKEEPER), settings])
         self.servers = [Server(self._scratch, more, number) for number in numbers]
+        """The members, in the order of their numbers."""
         for server in self.servers:
             server.litter = str(self._scratch)
 
@@ -89,8 +90,9 @@ class Ensemble(ZooKeeper):
     def isolate(self, *servers: Server) -> contextlib.ExitStack:
         """Cut these servers off from the others until `heal`, or the end of a `with` block.
 
-        They still reach each other, and their clients.  A leader that is isolated from a majority
-        gives up after 3 s; with `keeps_clients`, the majority replaces it after `failoverTimeout`.
+        The isolated servers still reach each other and their clients.  A leader that is isolated
+        from a majority gives up after 3 s; with `keeps_clients`, the majority replaces it after
+        `failoverTimeout`.
         """
         inside = [each.number for each in servers]
         outside = [each.number for each in self.servers if each not in servers]
@@ -114,7 +116,7 @@ class Ensemble(ZooKeeper):
             server.wait()
 
     def advance(self, seconds: float, silent: bool = False) -> None:
-        """Move the clocks of all servers that run; see `Server.advance`."""
+        """Move the clocks of all running servers, as `Server.advance` does for one."""
         left = round(seconds * 1000) + TICK_MS
         linked = [each.number for each in self.servers if each.runs and each not in self._isolated]
         while left > 0:

@@ -63,7 +63,7 @@ class RealServer:
     command: Sequence[str] = ZKPY
     """The path of zoo.cfg is added as its last argument."""
     number: int = 0
-    """N of `server.N`; 0 for a standalone server."""
+    """The N of `server.N`, or 0 for a standalone server."""
     tick_ms: int = 2000
     """The server's `tickTime`.  A session's timeout is at least twice as long."""
     more: str = ""
@@ -145,7 +145,7 @@ class RealServer:
         self.stop(signal.SIGKILL)
 
     def restart(self) -> None:
-        """Kill the process and start it again, like a crash."""
+        """Kill the process as in a crash, and start it again."""
         self.kill()
         self.start()
 

@@ -35,8 +35,8 @@ STOPPED: Final = "the server is stopped: start() it first"
 class Server(ZooKeeper, RealServer):
     """A server on a free port of 127.0.0.1, running in a `with` block or from `start` to `close`.
 
-    Without `directory`, its data is in a temporary one that `close` deletes.  `settings` are more
-    lines for its zoo.cfg.
+    Without `directory`, the data is in a temporary directory that `close` deletes.  `settings` are
+    more lines for its zoo.cfg.
     """
 
     def __init__(
@@ -97,7 +97,7 @@ class Server(ZooKeeper, RealServer):
     def cut_off(self) -> contextlib.ExitStack:
         """Cut off all clients and refuse new ones until `heal`, or the end of a `with` block.
 
-        The server continues, and sessions expire."""
+        The server keeps running, so sessions expire."""
         self._ask("shut")
         self._shut = True
         return self._until_healed()
@@ -122,12 +122,12 @@ class Server(ZooKeeper, RealServer):
 
     @property
     def runs(self) -> bool:
-        """Whether the process lives, and is not frozen."""
+        """Whether the process is alive and not frozen."""
         return self.process is not None and self.process.poll() is None and not self._frozen
 
     @property
     def reached(self) -> bool:
-        """Whether the server runs, and clients reach it."""
+        """Whether the server runs and clients can reach it."""
         return self.runs and not self._shut
 
     def _until_healed(self) -> contextlib.ExitStack:

@@ -66,11 +66,12 @@ class Controller(Worker):
         tell: Tell | None = None,
         unclean: bool = False,
     ) -> None:
-        """`tell` is called in the worker's thread; `unclean` is the default for topics without a
-        setting of their own.
+        """`tell` is called in this object's own thread with each order for a broker.  With
+        `unclean`, a replica that is not in sync may become the leader, unless the topic has a
+        setting of its own.
 
-        Without `tell` it cannot give orders to Kafka's own brokers: while one of them is
-        registered, it leaves the election to them."""
+        Without `tell`, a controller cannot give orders to Kafka's own brokers, so it leaves the
+        election to them while one of them is registered."""
         super().__init__(client, f"controller {broker_id}")
         self.broker_id = broker_id
         self.active: ActiveController | None = None
@@ -99,14 +100,15 @@ class Controller(Worker):
     def shut_down(
         self, broker: int, broker_epoch: int | None = None
     ) -> Future[list[TopicPartition]]:
-        """Prepare a broker's shutdown; the result is the partitions that it still leads.
+        """Move leadership away from a broker that is about to stop.  The result lists the
+        partitions that the broker still leads.
 
-        Fails with StaleBroker if the broker was registered again since."""
+        The future fails with StaleBroker if the broker has registered again since
+        `broker_epoch`."""
         return self._ask(lambda active: active.shut_down(broker, broker_epoch))
 
     def elect_unclean(self, partitions: Iterable[TopicPartition]) -> Future[None]:
-        """Allow one election of replicas that are not in sync, for these partitions; records may be
-        lost."""
+        """Let these partitions elect a leader that is not in sync, once.  Records may be lost."""
         wanted = list(partitions)
         return self._ask(lambda active: active.elect_unclean(wanted))
 
@@ -166,8 +168,8 @@ class Controller(Worker):
                 self._refuse(self._take_news()[1])
 
     def stop(self, timeout_s: float | None = LEAVE_S) -> None:
-        """Leave elections, and resign if elected.  If that takes longer than `timeout_s`, the term
-        ends with the session."""
+        """Stop being a candidate, and resign if this broker is the controller.  If that takes
+        longer than `timeout_s`, the term ends with the session."""
         self.leave(self._vacate, timeout_s)
         self.active = None
 

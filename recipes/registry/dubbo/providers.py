@@ -82,9 +82,10 @@ def dubbo_instance(
     """Publish the instance's services, and return the instance in the form that Dubbo's consumers
     read.
 
-    `services` has the parameters of each service (weight, zone, timeout ...) by its name in Dubbo:
-    `com.example.Greeting`, or `group/com.example.Greeting:1.0.0`. The instance's name is that of
-    the application. Register the returned instance. Raises ValueError, TimeUp."""
+    `services` maps the name of each service to its parameters, such as weight, zone and timeout.  A
+    name has Dubbo's form, such as `com.example.Greeting` or `group/com.example.Greeting:1.0.0`.
+    The instance's name is that of the application.  Register the returned instance.  Raises
+    ValueError or TimeUp."""
     if not instance.address or not instance.port or not 0 < instance.port <= MOST_PORT:
         raise ValueError(f"{instance.id}: Dubbo's consumers need an address and a port")
     if "/" in instance.name or "," in instance.name:
