@@ -1,6 +1,7 @@
 """The examples in README.md and the pages of docs, for the tests that run them."""
 
 import re
+import shlex
 from pathlib import Path
 from textwrap import dedent
 
@@ -54,3 +55,15 @@ def example(page, part, changes=None):
         assert here in found, here
         found = found.replace(here, there)
     return found
+
+
+def commands(page, part, changes=None):
+    """The words of each command in that example."""
+    lines = example(page, part, changes).replace("\\\n", "").splitlines()
+    return [shlex.split(line, comments=True) for line in lines]
+
+
+def systemd_unit(page, part, changes=None):
+    """Key -> value, of the unit in that example."""
+    lines = example(page, part, changes).splitlines()
+    return dict(line.split("=", 1) for line in lines if "=" in line)

@@ -6,18 +6,21 @@ installation compile the core."""
 import os
 import shutil
 import subprocess
+import sys
+from itertools import pairwise
 from pathlib import Path
 
 import pytest
 import yaml
 
 from tests import debian
-from tests.pages import ROOT, example
+from tests.pages import ROOT, commands, example
+from tests.waiting import until
 from zkpy.cli.serve import load_config
 from zkpy.config import parse, read_properties
 from zkpy.config.etcd_flags import read_flags
 from zkpy.config.etcd_settings import load_flags
-from zkpy.testing.realserver import HOST, free_ports
+from zkpy.testing.realserver import HOST, free_ports, opens_session
 
 CERTIFICATES = Path("/etc/ssl/certs/ca-certificates.crt")
 PATH = "/usr/sbin:/usr/bin:/bin"
@@ -108,6 +111,29 @@ def test_the_steps_of_the_containerfile_make_a_server(tmp_path):
     }
     system.run(example("docs/guides/operations/service.md", "useradd", settle))
     assert (system.root / "var/lib/zkpy/myid").read_text() == "1\n"
+
+
+@pytest.mark.served
+def test_the_command_of_the_image_serves_the_port_and_volume_of_docker_run(tmp_path):
+    build, run = commands("docs/guides/operations/containers.md", "docker run")
+    options = dict(pairwise(build + run))
+    assert (options["-f"], options["-t"]) == ("Containerfile", run[-1])
+    port, volume = (options[name].partition(":")[2] for name in ("-p", "-v"))
+    steps = read_steps()
+    last = dict(steps)
+    assert port in last["EXPOSE"].split() and volume == last["VOLUME"]
+    variables = dict(each.split("=") for name, each in steps if name == "ENV")
+    variables = {name: f"{tmp_path}{path}" for name, path in variables.items() if name != "PATH"}
+    command = [sys.executable, "-m", *yaml.safe_load(last["CMD"])]
+    (free,) = free_ports(1)
+    command += [f"--port={free}", f"-DclientPortAddress={HOST}", "-Dadmin.enableServer=false"]
+    with subprocess.Popen(command, env=os.environ | variables) as server:
+        try:
+            until(lambda: server.poll() is not None or opens_session(free))
+        finally:
+            server.terminate()
+    assert server.returncode == 0
+    assert Path(f"{tmp_path}{volume}/identity").exists()
 
 
 def test_the_variables_for_compose_make_an_ensemble(tmp_path, monkeypatch):

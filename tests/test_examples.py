@@ -1,73 +1,64 @@
 """Every example of the manual is run by a test.
 
 Commands and programs run here, beside one server that has the settings of the pages.  Other tests
-ask `tests.pages.example` for what they run.  RUN_ELSEWHERE and NOT_RUN have the rest.
+take their lines from `tests.pages`.  RUN_ELSEWHERE, ONLY_PARSED and NOT_RUN have the rest.
 """
 
+import argparse
+import ast
 import importlib.util
 import os
 import re
+import runpy
+import shlex
 import shutil
 import socket
 import subprocess
 import sys
+from contextlib import suppress
 from itertools import groupby
+from urllib.request import urlopen
 
 import click
 import pytest
+from click.testing import CliRunner
 from kazoo.client import KazooClient
 
 from tests import debian
-from tests.pages import PAGES, ROOT, example, examples
+from tests.pages import PAGES, ROOT, commands, example, examples, systemd_unit
 from tests.waiting import until
 from zkpy.cli.main import COMMANDS, zkpy
 from zkpy.config import etcd_flags, parse, read_properties
-from zkpy.testing.realserver import HOST, RealServer, free_ports, opens_session
+from zkpy.testing.realserver import HOST, RealEnsemble, RealServer, free_ports, opens_session
 
 RUN_ELSEWHERE = {
-    "README.md: scripts/serve": "tests/test_packaging.py",
-    "README.md: pip install .": "tests/test_packaging.py",
     "README.md: KazooClient": "tests/recipes/test_docs.py",
     "docs/tutorial.md: ": "tests/test_tutorial.py",
     "docs/guides/recipes/": "tests/recipes/test_docs.py",
-    "docs/guides/programs/calls.md: opentelemetry-instrument": "tests/programs/test_calls.py",
     "docs/guides/programs/calls.md: import": "tests/recipes/calls/test_docs.py",
-    "docs/guides/moving/etcd.md: etcdutl": "tests/programs/test_etcd.py",
-    "docs/guides/operations/backup.md: zkpy restore": "tests/cli/test_backup.py",
-    "docs/guides/moving/zookeeper.md: --dry-run": "tests/cli/test_transfer.py",
-    "docs/guides/moving/zookeeper.md: zkpy migrate": "tests/moving/run.py",
-    "docs/guides/moving/zookeeper.md: --keep-sessions": "tests/moving/run.py",
-    "docs/guides/operations/authentication.md: apt-get install": "tests/kerberos/install.py",
-    "docs/guides/operations/authentication.md: Krb5LoginModule": "tests/kerberos/test_clients.py",
-    "authentication.md: QuorumServer": "tests/server/members/test_member_logins.py",
-    "docs/guides/operations/ensemble.md: zkpy ensemble": "tests/cli/test_ensemble.py",
-    "docs/guides/operations/members.md: --dry-run": "tests/cli/test_reconfig.py",
-    "docs/explanations/reliability.md: zkpy simulate": "tests/cli/test_simulate.py",
-    "docs/guides/programs/services.md: zkpy register": "tests/cli/test_register.py",
-    "README.md: zkpy run": "tests/cli/test_run.py",
-    "docs/guides/programs/testing.md: zkpy run": "tests/cli/test_run.py",
-    "docs/guides/programs/testing.md: ": "tests/test_packaging.py",
-    "docs/reference/etcd-flags.md: zkpy etcd": "tests/server/etcd/test_in_place_of_etcd.py",
-    "docs/guides/operations/monitoring.md: rule_files": "tests/programs/test_monitoring.py",
+    "docs/guides/programs/testing.md: .py\n": "tests/test_packaging.py",
+    "docs/guides/programs/testing.md: # tox.ini": "tests/test_packaging.py",
     ": zkpy serve -D": "tests/test_examples.py",
 }
-"""Page and part of an example -> the test that runs it, or does the same."""
-NOT_RUN = {
-    "docs/guides/programs/integrations.md: consul-template": "no registry of CI has this program",
-    "docs/guides/programs/integrations.md: {{- range": "no registry of CI has consul-template",
-    "integrations.md: etcd3:": "tests/programs/test_patroni.py has the whole file",
-    "docs/guides/operations/containers.md: docker": "CI has no engine for containers",
-    "docs/guides/moving/consul.md: consul kv export": "it needs a running Consul",
-    "docs/explanations/failover.md: tests/bench/failover.py": "it measures for minutes",
-    "docs/guides/operations/service.md: [Unit]": "CI has no systemd",
-    "docs/guides/programs/services.md: [Service]": "CI has no systemd",
-    "docs/explanations/performance.md: scripts/bench": "it measures for minutes",
-    "docs/guides/programs/testing.md: runs-on": "GitHub runs it",
+"""Page and part of examples -> the test that finds all of them on the page, and runs them."""
+ONLY_PARSED = {
+    "docs/explanations/: tests/bench/": "it measures for minutes",
+    "docs/explanations/: scripts/bench": "it measures for minutes",
+    "docs/explanations/reliability.md: zkpy simulate": "it simulates for minutes",
 }
+"""Commands whose programs only check their options here -> why they go no further."""
+NOT_RUN = {
+    "docs/guides/programs/integrations.md: consul-template": "Go needs 20 s to build it",
+    "docs/guides/programs/integrations.md: {{- range": "it is a template for consul-template",
+}
+"""Examples that CI skips.  tests/programs/test_consul_template.py runs them elsewhere."""
 SHOWN = ("text", "mermaid")
 """Languages of what is shown, not typed."""
 PROGRAMS = {"dig": "bind9-dnsutils", "etcdctl": "etcd-client", "nc": "netcat-openbsd"}
 """Programs in commands -> Debian's packages."""
+PROGRAM = os.path.join(os.path.dirname(sys.executable), "zkpy")
+DIGEST = "UOetC+p+nL8/irik5TzqjyWjAig="
+"""The digest of super:PASSWORD."""
 
 
 def is_among(each, rows):
@@ -76,15 +67,21 @@ def is_among(each, rows):
 
 
 def find_asked_for():
-    """Page and part of the examples that tests ask for."""
-    call = re.compile(r"\bexample\(\s*\"([^\"]+)\",\s*\"(.+?)\"[,)]")
-    paths = ROOT.glob("tests/**/*.py")
-    return [found for path in paths for found in call.findall(path.read_text(encoding="utf-8"))]
+    """Page and part of the examples that tests ask `tests.pages` for."""
+    sources = (path.read_text(encoding="utf-8") for path in ROOT.glob("tests/**/*.py"))
+    modules = (ast.parse(source) for source in sources if "tests.pages" in source)
+    for node in (node for module in modules for node in ast.walk(module)):
+        match node:
+            case ast.Call(
+                ast.Name("example" | "commands" | "systemd_unit"),
+                [ast.Constant(page), ast.Constant(part), *_],
+            ):
+                yield f"{page}: {part}"
 
 
 EVERY = [each for page in PAGES for each in examples(page) if each.language not in SHOWN]
-ASKED_FOR = {": ".join(found): "" for found in find_asked_for()}
-HERE = [each for each in EVERY if not is_among(each, RUN_ELSEWHERE | NOT_RUN | ASKED_FOR)]
+ELSEWHERE = [*RUN_ELSEWHERE, *ONLY_PARSED, *NOT_RUN, *find_asked_for()]
+HERE = [each for each in EVERY if not is_among(each, ELSEWHERE)]
 
 
 def of_language(language):
@@ -96,8 +93,8 @@ def test_every_example_is_run_by_a_test():
 
 
 def test_the_lists_of_examples_are_up_to_date():
-    rows = RUN_ELSEWHERE | NOT_RUN
-    assert [row for row in rows if not any(is_among(each, {row: ""}) for each in EVERY)] == []
+    rows = RUN_ELSEWHERE | ONLY_PARSED | NOT_RUN
+    assert [row for row in rows if not any(is_among(each, [row]) for each in EVERY)] == []
     assert [test for test in RUN_ELSEWHERE.values() if not (ROOT / test).is_file()] == []
 
 
@@ -127,6 +124,32 @@ def test_programs_of_the_repository_that_pages_name_exist():
     assert [each for each in paths if not (ROOT / each).exists()] == []
 
 
+class Parsed(Exception):
+    """Ends a program that has accepted its options."""
+
+
+@pytest.mark.parametrize("each", [each for each in EVERY if is_among(each, ONLY_PARSED)], ids=str)
+def test_a_program_that_runs_for_minutes_accepts_its_options(each, monkeypatch):
+    parse_args = argparse.ArgumentParser.parse_args
+
+    def parse_and_end(parser, *given):
+        raise Parsed(parse_args(parser, *given))
+
+    monkeypatch.setattr(argparse.ArgumentParser, "parse_args", parse_and_end)
+    monkeypatch.setattr(sys, "path", [*sys.path])
+    script = each.text.replace("scripts/bench", "python tests/bench/run.py")
+    for line in script.replace("\\\n", "").splitlines():
+        program, name, *options = shlex.split(line, comments=True)
+        if program == "zkpy":
+            zkpy.get_command(click.Context(zkpy), name).make_context(name, options)
+            continue
+        if name == "-m":
+            name = importlib.util.find_spec(options.pop(0)).origin
+        monkeypatch.setattr(sys, "argv", [name, *options])
+        with pytest.raises(Parsed):
+            runpy.run_path(str(ROOT / name), run_name="__main__")
+
+
 @pytest.mark.parametrize("each", of_language("properties"), ids=str)
 def test_lines_for_zoo_cfg_bring_no_warning(each):
     needed = {"dataDir": "/data", "clientPort": 2181, "catalogPort": 8500}
@@ -153,11 +176,81 @@ def test_a_server_of_a_page_opens_its_ports(each, tmp_path):
     assert server.returncode == 0
 
 
+@pytest.mark.served
+def test_the_unit_for_systemd_serves_until_sigterm(tmp_path):
+    changes = {"/opt/zkpy/bin/zkpy": PROGRAM, " /etc/zkpy/zoo.cfg": ""}
+    unit = systemd_unit("docs/guides/operations/service.md", "[Unit]", changes)
+    with RealServer(tmp_path, unit["ExecStart"].split()) as server:
+        process = server.process
+    assert process.returncode == 0
+    refused = subprocess.run([*server.command, tmp_path / "missing.cfg"], capture_output=True)
+    assert str(refused.returncode) in unit["RestartPreventExitStatus"].split()
+
+
+@pytest.mark.served
+@pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="systemd-analyze is missing")
+def test_systemd_knows_the_keys_of_the_units(tmp_path):
+    changes = {"/opt/zkpy/bin/zkpy": PROGRAM}
+    units = {
+        tmp_path / "zkpy.service": example("docs/guides/operations/service.md", "[Unit]", changes),
+        tmp_path / "orders.service": example("docs/guides/programs/services.md", "Kill", changes),
+    }
+    for path, text in units.items():
+        path.write_text(text)
+    done = subprocess.run(["systemd-analyze", "verify", *units], capture_output=True, text=True)
+    # systemd only warns of an unknown key, and it also warns of the machine's own units.
+    assert [line for line in done.stderr.splitlines() if any(p.name in line for p in units)] == []
+
+
+@pytest.mark.served
+def test_members_log_in_and_a_change_of_them_is_rehearsed(tmp_path):
+    jaas = tmp_path / "jaas.conf"
+    jaas.write_text(example("docs/guides/operations/authentication.md", "QuorumServer"))
+    place = {"/etc/zkpy/jaas.conf": str(jaas)}
+    more = example("docs/guides/operations/authentication.md", "quorum.auth.enableSasl", place)
+    more += example("docs/guides/operations/members.md", "superDigest", {"DIGEST": DIGEST})
+    ensemble = RealEnsemble(tmp_path)
+    clients = {each.number: each.port for each in ensemble.servers}
+    for each in ensemble.servers:
+        each.more = more + re.sub(
+            r"server\.(\d)=.*", lambda line: f"{line[0]};{HOST}:{clients[int(line[1])]}", each.more
+        )
+    fourth = "{0}:{1}:{2};{0}:{3}".format(HOST, *free_ports(3))
+    changes = {"zk1:2181": ensemble.hosts, "zk4.example.org:2888:3888;2181": fourth}
+    (words,) = commands("docs/guides/operations/members.md", "--dry-run", changes)
+    with ensemble:
+        done = CliRunner().invoke(zkpy, words[1:])
+    assert done.exit_code == 0, done.output
+    assert "voters 1 2 4" in done.output
+
+
+@pytest.mark.served
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux has 127.0.1.1 by default")
+def test_etcds_flags_start_a_member(tmp_path):
+    client, peer = free_ports(2)
+    ports = {"2379": client, "2380": peer}
+    line = example("docs/reference/etcd-flags.md", "--name infra1", {"//10.0.0.": "//127.0.1."})
+    line = re.sub("|".join(ports), lambda port: str(ports[port[0]]), line)
+    words = line.replace("/var/lib/etcd", str(tmp_path)).replace("\\\n", "").split()
+
+    def is_alive():
+        assert member.poll() is None
+        with suppress(OSError), urlopen(f"http://{HOST}:{client}/livez") as answer:
+            return answer.status == 200
+
+    with subprocess.Popen([sys.executable, "-m", *words]) as member:
+        try:
+            until(is_alive)
+        finally:
+            member.terminate()
+
+
 @pytest.fixture(scope="module")
 def machine(tmp_path_factory):
     """Run a command beside a server.  Ports, hosts and directories of the pages become others."""
     home = tmp_path_factory.mktemp("machine")
     (home / "etc").mkdir()
+    (home / ".curlrc").write_text("fail\n")  # An error status then fails the command.
     named = (2181, 2281, 2379, 7000, 8080, 8500, 8600)
     ports = dict(zip(named, free_ports(len(named)), strict=True))
     places = {rf"\b{here}\b": str(there) for here, there in ports.items()} | {
@@ -168,11 +261,11 @@ def machine(tmp_path_factory):
         "/backup": str(home / "backup"),
         "-o zkpy -g zkpy": "",
         r"DNS:\$name": f"DNS:$name,IP:{HOST}",
-        # Of super:PASSWORD
-        "super:DIGEST": "super:UOetC+p+nL8/irik5TzqjyWjAig=",
+        "super:DIGEST": f"super:{DIGEST}",
     }
     environment = {
         "PATH": f"{os.path.dirname(sys.executable)}:{os.environ['PATH']}",
+        "CURL_HOME": str(home),
         "ETCDCTL_API": "3",
         "ETCDCTL_ENDPOINTS": f"{HOST}:{ports[2379]}",
     }
@@ -199,9 +292,11 @@ def machine(tmp_path_factory):
     run(example("docs/guides/operations/tls.md", "install -o"))
     users = example("docs/guides/operations/authentication.md", "user_jane")
     (home / "etc" / "jaas.conf").write_text(users)
+    (home / "etc" / "tokens").write_text(example("docs/reference/consul.md", "shop:a long"))
     settings = (
         "snapCount=10\nadmin.enableServer=true\nadmin.serverPort=8080\n",
-        "etcdPort=2379\ncatalogPort=8500\ncatalogDnsPort=8600\n",
+        "etcdPort=2379\ncatalogPort=8500\ncatalogDnsPort=8600\ncatalogTokenFile=/etc/zkpy/tokens\n",
+        f"secureClientPortAddress={HOST}\nmetricsProvider.httpHost={HOST}\n",
         example("docs/guides/operations/tls.md", "secureClientPort=2281"),
         example("docs/guides/operations/authentication.md", "authProvider.1"),
         example("docs/guides/operations/monitoring.md", "metricsProvider"),

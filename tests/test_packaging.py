@@ -15,6 +15,7 @@ from pathlib import Path
 
 import attrs
 import pytest
+import yaml
 
 from tests.pages import example
 from tests.waiting import until
@@ -146,6 +147,40 @@ def test_examples_of_the_testing_page_pass_under_tox(checkout, tmp_path):
     tests = [name for name in files if name.startswith("test_")]
     assert f" {len(tests)} passed" in printed
     assert "(plain Python)" in run(tmp_path / ".tox/py/bin/zkpy", "--version", cwd=tmp_path)
+
+
+def test_the_lines_that_install_zkpy_lead_to_a_server_and_to_passing_tests(checkout, tmp_path):
+    """The test follows the README, and then the testing page with its workflow for GitHub.
+    uv stands in for pip, which is much slower, and nothing is compiled."""
+    clone, tests = tmp_path / "clone", tmp_path / "tests"
+    run("git", "clone", "-q", checkout, clone, cwd=tmp_path)
+    pip = f'pip() {{ {sys.executable} -m uv pip "$@"; }}\n'
+    (port,) = free_ports(1)
+    changes = {
+        "~": str(tmp_path),
+        "python3 -m venv": f"{sys.executable} -m venv --without-pip",
+        "zkpy serve": f"exec zkpy serve --port={port} -Dadmin.enableServer=false",
+    }
+    script = pip + example("README.md", "pip install .", changes)
+    variables = CLEAN | {"ZKPY_NO_EXTENSIONS": "1"}
+    with subprocess.Popen(["bash", "-ec", script], cwd=clone, env=variables) as server:
+        try:
+            until(lambda: server.poll() is not None or opens_session(port), 600)
+        finally:
+            server.terminate()
+    assert server.returncode == 0
+    assert (clone / "zkpy-data").is_dir()
+
+    page = (ROOT / "docs/guides/programs/testing.md").read_text(encoding="utf-8")
+    tests.mkdir()
+    for name, text in NAMED_FILE.findall(page)[:2]:
+        (tests / name).write_text(text)
+    script = f"{pip}. {tmp_path}/zkpy-env/bin/activate\n"
+    script += example("docs/guides/programs/testing.md", "pytest /src", {"/src/zkpy": str(clone)})
+    url = {"https://git.example.com/zkpy": f"file://{clone}"}
+    workflow = yaml.safe_load(example("docs/guides/programs/testing.md", "runs-on", url))
+    script += "\n".join(step.get("run", "") for step in workflow["jobs"]["test"]["steps"])
+    assert " 1 passed" in run("bash", "-ec", script, cwd=tests)
 
 
 def test_the_first_start_of_the_readme_serves_in_a_fresh_clone(checkout, tmp_path):

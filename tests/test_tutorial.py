@@ -107,6 +107,7 @@ def start_servers(reader):
 
     ensemble = reader.type("zkpy ensemble")
     ensemble.shows("Ctrl-C stops all")
+    assert example("docs/guides/operations/ensemble.md", "zkpy ensemble") in reader.typed
     assert sorted(reader.ask_roles()) == ["follower", "follower", "leader", "observer"]
     assert reader.type("create /report").succeeds() == "Created /report\nempty\n"
     return ensemble

@@ -11,6 +11,7 @@ from kazoo.exceptions import QuotaExceededError
 
 from tests.json_clients import Etcd, Refused, ask, opened
 from tests.offline.backups import states
+from tests.pages import commands
 from tests.server.processes import Members, is_told
 from tests.waiting import until
 from zkpy.cli.main import zkpy
@@ -204,6 +205,16 @@ def restored(tmp_path):
     (tmp_path / "backup").write_bytes(b"".join(archive.pack(states.filled(), 1)))
     assert run("restore", "--data-dir", tmp_path / "data", tmp_path / "backup").exit_code == 0
     return tmp_path / "data"
+
+
+def test_a_restore_fills_the_directory_that_zoo_cfg_names(members, tmp_path):
+    member, file = members.all[1], tmp_path / "backup"
+    file.write_bytes(b"".join(archive.pack(states.filled(), 1)))
+    changes = {"/etc/zkpy/zoo.cfg": str(member.config), "zkpy.backup": str(file)}
+    (words,) = commands("docs/guides/operations/backup.md", "zkpy restore", changes)
+    done = run(*words[1:])
+    assert done.exit_code == 0, done.output
+    assert run("snapshot", member.data).exit_code == 0
 
 
 def test_a_restore_overwrites_no_data(restored, tmp_path):

@@ -11,10 +11,12 @@ import pytest
 from click.testing import CliRunner
 from kazoo.security import make_acl
 
+from tests.pages import commands, systemd_unit
 from tests.waiting import until
 from zkpy.cli import register as module
 from zkpy.cli.main import zkpy
-from zkpy.testing.realserver import free_ports
+from zkpy.recipes.registry import find
+from zkpy.testing.realserver import HOST, free_ports
 
 pytestmark = pytest.mark.served
 ZKPY = (sys.executable, "-m", "zkpy", "register", "--name", "orders")
@@ -29,6 +31,30 @@ class Handler(http.server.BaseHTTPRequestHandler):
 signal.signal(signal.SIGTERM, lambda number, frame: os._exit(7))
 http.server.HTTPServer(("127.0.0.1", int(sys.argv[1])), Handler).serve_forever()
 """
+
+
+def test_the_command_and_the_unit_of_the_manual_register_a_program(zookeeper):
+    client = zookeeper.client()
+    client.ensure_path("/services/orders")
+    (port,) = free_ports(1)
+    (words,) = commands("docs/guides/programs/services.md", "http.server", {"8000": str(port)})
+    changes = {"8000": str(port), "/usr/bin/orders": f"python3 -m http.server {port}"}
+    unit = systemd_unit("docs/guides/programs/services.md", "KillMode", changes)
+    assert unit["ExecStart"].removeprefix("/opt/zkpy/bin/").split() == words
+    words[2:2] = ["-s", zookeeper.hosts, "--drain=0", "--interval=0.1"]
+    with subprocess.Popen([sys.executable, "-m", *words, "--bind", HOST]) as running:
+        try:
+            until(lambda: any(each.is_in_service for each in instances_of(client)))
+            assert [each.port for each in instances_of(client)] == [port]
+        finally:
+            running.terminate()  # With KillMode=mixed, systemd signals only this process.
+    assert instances_of(client) == []
+    with pytest.raises(ConnectionRefusedError):
+        socket.create_connection((HOST, port))
+
+
+def instances_of(client):
+    return [*find(client, "/services", "orders").instances.values()]
 
 
 def test_a_program_is_registered_while_it_is_healthy(zookeeper, tmp_path):

@@ -8,6 +8,8 @@ import sys
 import pytest
 from kazoo.client import KazooClient
 
+from tests.pages import example
+
 pytestmark = pytest.mark.served
 ZKPY = (sys.executable, "-m", "zkpy", "run")
 
@@ -34,6 +36,20 @@ def test_command_finds_the_server_in_its_environment():
     with pytest.raises(Exception, match="out"):
         client.start(0.2)
     client.close()
+
+
+def test_the_commands_of_the_manual_reach_their_server(tmp_path):
+    """A script that asks the server for its role stands in for each program of the reader."""
+    ask = "exec 3<>/dev/tcp/$ZK_HOST/$ZK_PORT; echo srvr >&3; grep Mode <&3"
+    for name in ("go", "mvn", "start-app", "check"):
+        (tmp_path / name).write_text(f"#!/bin/bash\n{ask}\n")
+        (tmp_path / name).chmod(0o755)
+    script = example("README.md", "zkpy run")
+    script += example("docs/guides/programs/testing.md", "./start-app")
+    path = f"{tmp_path}:{os.path.dirname(sys.executable)}:{os.environ['PATH']}"
+    variables = os.environ | {"PATH": path}
+    printed = subprocess.check_output(["bash", "-ec", script], cwd=tmp_path, env=variables)
+    assert printed == b"Mode: standalone\n" * 4
 
 
 @pytest.mark.parametrize(("script", "code"), [("exit 7", 7), ("kill -9 $$", 128 + signal.SIGKILL)])

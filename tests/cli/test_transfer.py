@@ -11,6 +11,7 @@ from kazoo.client import KazooClient
 
 from tests.offline.zookeeper_files.histories import History
 from tests.offline.zookeeper_files.test_golden import PASSWORD, SESSION, TESTDATA
+from tests.pages import commands
 from tests.server.processes import LIMIT_S, Members
 from zkpy import config as configs
 from zkpy.base.errors import ConfigError, StorageError
@@ -256,7 +257,9 @@ def write(tmp_path, tree):
 def test_a_rehearsal_of_the_switch_changes_nothing(members):
     member = members.all[0]
     before = sorted(member.data.iterdir())
-    done = run("migrate", member, "--from", str(TESTDATA), "--dry-run")
+    changes = {"/etc/zkpy/zoo.cfg": str(member.config), "/var/lib/zookeeper": str(TESTDATA)}
+    (words,) = commands("docs/guides/moving/zookeeper.md", "--dry-run", changes)
+    done = CliRunner().invoke(zkpy, words[1:])
     assert done.exit_code == 0, done.output
     assert f"ZooKeeper at {member.hosts} (server 1) is not running" in done.output
     assert "6 sessions" in done.output and done.output.endswith("ok: nothing was changed\n")

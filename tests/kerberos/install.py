@@ -8,10 +8,19 @@ import sys
 
 from tests import debian
 from tests.kerberos.kdc import install
+from tests.pages import commands
+
+
+def has_package(name):
+    def find():
+        return "ok installed" in subprocess.getoutput(f"dpkg --status {name}") or None
+
+    return debian.install(name, find)
+
 
 if __name__ == "__main__":
-    if install() and debian.install("libkrb5-dev", lambda: shutil.which("krb5-config")):
-        pip = [sys.executable, "-m", "pip", "install", "-q", "gssapi>=1.8", "kerberos>=1.3.1"]
-        subprocess.run(pip, check=True)
+    apt, pip = commands("docs/guides/operations/authentication.md", "apt-get install")
+    if install() and (all(map(has_package, apt[2:])) or shutil.which("krb5-config")):
+        subprocess.run([sys.executable, "-m", "pip", *pip[1:], "-q", "kerberos>=1.3.1"], check=True)
     else:
         sys.stdout.write("no Kerberos, and no way to install it here: its tests are skipped\n")

@@ -11,6 +11,7 @@ import pytest
 from tests import debian
 from tests.differential import servers
 from tests.kerberos.kdc import LIMIT_S, REALM
+from tests.pages import example
 from zkpy.testing.realserver import RealServer
 
 pytestmark = pytest.mark.served
@@ -34,10 +35,11 @@ def serve(kdc, tmp_path):
 
     def start(more=""):
         jaas = tmp_path / "jaas.conf"
-        jaas.write_text(
-            "Server { com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true\n"
-            f'storeKey=true keyTab="{kdc.directory}/server.keytab" principal="{SERVER}"; }};'
-        )
+        changes = {
+            "/etc/zkpy/zookeeper.keytab": f"{kdc.directory}/server.keytab",
+            "zookeeper/zk1.example.org@EXAMPLE.ORG": SERVER,
+        }
+        jaas.write_text(example("docs/guides/operations/authentication.md", "Krb5Login", changes))
         lines = (
             f"{PROVIDER}java.security.auth.login.config={jaas}\n"
             f"java.security.krb5.conf={kdc.directory}/krb5.conf\n{more}"

@@ -22,6 +22,7 @@ sys.path.append(str(Path(__file__).resolve().parents[2]))  # behind the installe
 from tests.differential import servers
 from tests.differential.run import install, write_junit
 from tests.moving.holders import Curators, Holder
+from tests.pages import commands
 from tests.recipes.beside.programs import LOGGING, classpath
 from zkpy.offline.zookeeper_files.records import StoredStat
 from zkpy.offline.zookeeper_files.snapshot import write_snapshot
@@ -30,7 +31,7 @@ from zkpy.testing.realserver import RealServer, free_ports
 from zkpy.wire.records import OPEN_ACL
 
 CURATOR = ("org.apache.curator:curator-recipes:5.9.0", LOGGING)
-ZKPY = (sys.executable, "-m", "zkpy")
+PYTHON = (sys.executable, "-m")
 PASSWORDS = "zookeeperPasswords=true\n"
 BELOW = 1000
 """Znodes below one parent."""
@@ -77,8 +78,10 @@ class Journey:
         with contextlib.ExitStack() as stack:
             zookeeper = self.start(stack, old, self.java())
             self.hold(stack, zookeeper, timeouts)
-            source = str(old / "data-0")
-            zkpy = self.server(new, (*ZKPY, "migrate", "--from", source), PASSWORDS)
+            # The server adds its zoo.cfg to the command.
+            places = {"/etc/zkpy/zoo.cfg": "", "/var/lib/zookeeper": str(old / "data-0")}
+            (migrate,) = commands("docs/guides/moving/zookeeper.md", "lib/zookeeper\n", places)
+            zkpy = self.server(new, (*PYTHON, *migrate), PASSWORDS)
             stack.callback(zkpy.stop)
             zkpy.start(wait=False)
             wait_for_line(zkpy, "stop ZooKeeper")
@@ -87,10 +90,13 @@ class Journey:
             stack.callback(late.stop)
             self.holders.append(late)
             back = self.server(again, self.java())
-            export = [*ZKPY, "export", str(new / "zoo-0.cfg"), "--keep-sessions", "--to"]
             stack.callback(back.stop)
-            export.append(str(again / "data-0"))
-            return complaints + self.switch("back to ZooKeeper", zkpy, back, export)
+            places = {
+                "/etc/zkpy/zoo.cfg": str(new / "zoo-0.cfg"),
+                "/var/lib/zookeeper-new": str(again / "data-0"),
+            }
+            (export,) = commands("docs/guides/moving/zookeeper.md", "--keep-sessions", places)
+            return complaints + self.switch("back to ZooKeeper", zkpy, back, [*PYTHON, *export])
 
     def switch(self, name, before, after, between=()):
         """Stop one server and start the other, if it does not wait already."""

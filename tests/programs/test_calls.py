@@ -2,6 +2,7 @@
 
 import contextlib
 import functools
+import importlib.metadata
 import json
 import math
 import socket
@@ -13,6 +14,7 @@ import pytest
 import yaml
 from kazoo.client import KazooClient
 
+from tests.pages import commands
 from tests.programs.processes import find, read, running, wait
 from tests.programs.prometheus import prometheus
 from tests.recipes.calls.sites import sites
@@ -30,11 +32,9 @@ scrape_configs:
   - job_name: hops
     static_configs: [{{targets: {targets}}}]
 """
+PIP, *EXPORTS, START = commands("docs/guides/programs/calls.md", "opentelemetry-instrument")
 SETTINGS = {
-    "OTEL_TRACES_EXPORTER": "otlp",
-    "OTEL_METRICS_EXPORTER": "prometheus",
-    "OTEL_LOGS_EXPORTER": "none",
-    "OTEL_EXPORTER_OTLP_PROTOCOL": "http/protobuf",
+    **dict(word.split("=") for export in EXPORTS for word in export[1:]),
     "OTEL_EXPORTER_PROMETHEUS_HOST": HOST,
     "OTEL_BSP_SCHEDULE_DELAY": 100,
     # The instrumentations of clients use the same names for metrics as Telemetry.
@@ -66,6 +66,7 @@ class Chain:
 def chain(tmp_path_factory):
     from tests.programs.collector import collector
 
+    assert all(map(importlib.metadata.version, PIP[2:]))  # tox has installed them
     directory = tmp_path_factory.mktemp("chain")
     ports, metrics = free_ports(3), free_ports(3)
     with contextlib.ExitStack() as stack:
@@ -88,7 +89,7 @@ def chain(tmp_path_factory):
                 "OTEL_EXPORTER_OTLP_ENDPOINT": f"http://{HOST}:{traces.port}",
             }
             command = ["env", *[f"{key}={value}" for key, value in settings.items()]]
-            command += [find("opentelemetry-instrument"), sys.executable, HOP]
+            command += [find(START[0]), sys.executable, HOP]
             stack.enter_context(running(directory, *command, server.hosts, port, *hop))
         found = Chain(traces, failing, ports[-1], metrics)
         for port in ports:

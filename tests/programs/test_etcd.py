@@ -12,7 +12,7 @@ import pytest
 from tests import debian
 from tests.bench.etcd import build, start_etcd, start_zkpy
 from tests.differential.etcd import compare, compare_users
-from tests.pages import example
+from tests.pages import commands, example
 from tests.waiting import until
 from zkpy.testing import Server
 from zkpy.testing.realserver import HOST, free_ports
@@ -109,7 +109,7 @@ def test_make_mirror_copies_keys_and_changes_from_etcd(etcdctl, tmp_path):
         until(lambda: copied() == ["after", "2"])
 
 
-def test_etcd_goes_on_from_a_snapshot(etcdctl, tmp_path):
+def test_etcd_goes_on_from_a_snapshot(server, etcdctl, tmp_path):
     if shutil.which("go") is None:
         pytest.skip("Go is missing")
     lease = etcdctl("lease", "grant", "600").split()[1]
@@ -119,9 +119,10 @@ def test_etcd_goes_on_from_a_snapshot(etcdctl, tmp_path):
     wanted = "get", "--prefix", "kept/", "--write-out=json"
     before = json.loads(etcdctl(*wanted))
     saved, data = tmp_path / "saved", tmp_path / "data"
-    etcdctl("snapshot", "save", saved)
-    restore = "go", "tool", "etcdutl", "snapshot", "restore", saved, "--data-dir", data
-    run(*restore, cwd=CLIENTS / "go")
+    changes = {"DIR": str(data), "ZKPY:2379": server.etcd, "keys.db": str(saved)}
+    save, restore = commands("docs/guides/moving/etcd.md", "etcdutl", changes)
+    run(*save)
+    run("go", "tool", *restore, cwd=CLIENTS / "go")
     port, peer = free_ports(2)
     urls = {
         "listen-client-urls": f"http://{HOST}:{port}",

@@ -2,12 +2,14 @@
 
 import json
 import re
+import shutil
 import subprocess
 from pathlib import Path
 
 import pytest
 import yaml
 
+from tests.pages import example
 from tests.programs.processes import find, wait
 from tests.programs.prometheus import prometheus
 from tests.server.all_ports import send
@@ -85,10 +87,12 @@ def test_a_server_has_all_that_the_dashboard_and_the_alerts_ask_for(tmp_path):
         ),
         *lines_of(authority, authority.issue()),
     ]
-    targets = f"[{{job_name: zkpy, static_configs: [{{targets: ['{HOST}:{metrics}']}}]}}]"
+    shutil.copy(RULES, tmp_path)
+    targets = {"zk1:7000, zk2:7000, zk3:7000": f"{HOST}:{metrics}"}
+    scrape = example("docs/guides/operations/monitoring.md", "rule_files", targets)
     with (
         RealServer(tmp_path, more="\n".join([*lines, ""])),
-        prometheus(tmp_path, f"rule_files: [{RULES}]\nscrape_configs: {targets}") as server,
+        prometheus(tmp_path, scrape) as server,
     ):
         for key in (b"a", b""):
             send(etcd, "POST", "/v3/kv/put", {"key": key})

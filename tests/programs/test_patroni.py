@@ -10,8 +10,10 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 import pytest
+import yaml
 
 from tests.debian import install
+from tests.pages import example
 from tests.programs.processes import LIMIT_S, find, read, wait
 from zkpy.testing import Server
 from zkpy.testing.realserver import HOST, free_ports
@@ -54,10 +56,11 @@ class Member:
         self.name, self.programs = name, programs
         self.data = self.directory / name
         self.port, self.api = free_ports(2)
+        hosts = {"zk1:2379,zk2:2379,zk3:2379": etcd}
         settings = {
             "scope": "orders",
             "name": name,
-            "etcd3": {"host": etcd},
+            **yaml.safe_load(example("docs/guides/programs/integrations.md", "etcd3:", hosts)),
             "restapi": {
                 "listen": f"{HOST}:{self.api}",
                 "connect_address": f"{HOST}:{self.api}",
