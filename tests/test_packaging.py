@@ -154,7 +154,7 @@ def test_the_lines_that_install_zkpy_lead_to_a_server_and_to_passing_tests(check
     uv stands in for pip, which is much slower, and nothing is compiled."""
     clone, tests = tmp_path / "clone", tmp_path / "tests"
     run("git", "clone", "-q", checkout, clone, cwd=tmp_path)
-    pip = f'pip() {{ {sys.executable} -m uv pip "$@"; }}\n'
+    pip = f'pip() {{ {sys.executable} -m uv pip "$@" --python "$VIRTUAL_ENV"; }}\n'
     (port,) = free_ports(1)
     changes = {
         "~": str(tmp_path),
@@ -170,6 +170,7 @@ def test_the_lines_that_install_zkpy_lead_to_a_server_and_to_passing_tests(check
             server.terminate()
     assert server.returncode == 0
     assert (clone / "zkpy-data").is_dir()
+    assert (tmp_path / "zkpy-env/bin/zkpy").exists()
 
     page = (ROOT / "docs/guides/programs/testing.md").read_text(encoding="utf-8")
     tests.mkdir()
