@@ -32,6 +32,12 @@ class MemberAddRequest(Message):
     isLearner: Field[bool, 2] = False
 
 
+class MemberAddResponse(Message):
+    header: Field[ResponseHeader | None, 1] = None
+    member: Field[Member | None, 2] = None
+    members: Field[Sequence[Member], 3] = ()
+
+
 class MemberRemoveRequest(Message):
     ID: Field[int, 1, uint64] = 0
 

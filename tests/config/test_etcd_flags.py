@@ -6,9 +6,10 @@ import pytest
 
 from zkpy.base.config_keys import KEYS
 from zkpy.base.errors import ConfigError
-from zkpy.cli.etcd import build_config
+from zkpy.cli.etcd import refuse_second_cluster
 from zkpy.config import etcd_flags
 from zkpy.config.etcd_flags import read_flags
+from zkpy.config.etcd_members import number_members
 from zkpy.config.etcd_settings import load_flags, refuse_data_of_etcd
 from zkpy.offline import bootstrap
 
@@ -70,9 +71,37 @@ def test_members_become_server_lines():
     config = load(
         f"{THREE} --listen-peer-urls=http://0.0.0.0:2380 --initial-cluster-state=existing"
     )
-    assert sorted(spec.text for spec in config.servers) == [f"{n}:2380:2380" for n in "abc"]
-    assert (config.own.text, config.quorum_host) == ("b:2380:2380", "0.0.0.0")
-    assert not config.ensemble_autocreate
+    assert sorted(spec.text for spec in config.servers) == [
+        f"{n}:2380:2380:participant" for n in "abc"
+    ]
+    assert (config.own.addresses[0].host, config.quorum_host) == ("b", "0.0.0.0")
+    assert config.etcd.manages_members and not config.ensemble_autocreate and not config.warnings
+
+
+@pytest.mark.parametrize(
+    ("flags", "has_peer_port"),
+    [
+        ("--initial-cluster=default=http://a:2380", True),
+        ("--initial-advertise-peer-urls=http://a:2380", True),
+        ("--listen-peer-urls=http://0.0.0.0:2380", False),
+        ("--initial-cluster=default=http://0.0.0.0:2380", False),
+    ],
+)
+def test_a_single_member_opens_its_peer_port_if_others_could_find_it(flags, has_peer_port):
+    config = load(flags)
+    assert config.is_ensemble == config.etcd.manages_members == has_peer_port
+
+
+def test_only_a_joining_member_may_have_nameless_members_in_its_list():
+    flags = "--name=a --initial-cluster=a=http://a:1,=http://b:1"
+    assert len(load(f"{flags} --initial-cluster-state=existing").servers) == 2
+    with pytest.raises(ConfigError, match="must look like name="):
+        load(flags)
+
+
+def test_the_key_for_changes_of_members_needs_reconfigs():
+    with pytest.raises(ConfigError, match="etcdManagesMembers needs reconfigEnabled=true"):
+        load("-D etcdManagesMembers=true")
 
 
 def load_member(name, *names):
@@ -86,9 +115,11 @@ def test_the_id_of_a_member_depends_on_its_name_alone(pattern):
     assert alone == [load_member(name, *names).server_id for name in names]
 
 
-def test_two_names_with_one_id_are_refused():
-    with pytest.raises(ConfigError, match='"cp1" and "cp251" give the same server id: rename'):
-        load_member("cp1", "cp1", "cp251")
+def test_names_with_one_hash_get_different_ids_whatever_the_order_of_the_list():
+    names = [f"n{n}" for n in range(100)]
+    ids = number_members(names)
+    assert len({number_members([name])[name] for name in names}) < len(set(ids.values())) == 100
+    assert number_members(reversed(names)) == ids
 
 
 def test_certificates_are_separate_files_of_any_name():
@@ -143,6 +174,7 @@ def test_a_protection_in_the_file_stops_the_start(tmp_path, side):
         (f"{THREE} --name=d", 'it has no member "d"'),
         (f"{THREE} --initial-advertise-peer-urls=http://c:2380", "has http://b:2380 for b"),
         (f"{THREE} --listen-peer-urls=http://b:1", "scheme and port must be those"),
+        (THREE.replace("//c", "//0.0.0.0"), "cannot connect to http://0.0.0.0:2380"),
         ("--initial-cluster=http://a:2380", "must look like name=https://"),
         ("--auto-tls", "--auto-tls: this cannot be honoured"),
         ("--peer-cert-allowed-cn=etcd", "--peer-cert-allowed-cn: this cannot be honoured"),
@@ -172,20 +204,11 @@ def test_a_directory_of_etcd_is_not_served_as_an_empty_one(tmp_path):
 def test_restored_data_does_not_begin_a_cluster_beside_the_one_that_it_is_to_join(tmp_path):
     """kubeadm's first member serves alone, and the second has this flag."""
     (tmp_path / "b.etcd").mkdir()
-    joining = (*THREE.split(), "--initial-cluster-state=existing")
-    config = build_config(joining)
-    bootstrap.mark_seed(config)
-    with pytest.raises(ConfigError, match="restored data.*every member the same --initial-cluster"):
-        build_config(joining)
-    assert build_config(tuple(THREE.split())).is_ensemble
-    bootstrap.mark_held(config)
-    assert build_config(joining).is_ensemble
-
-
-def test_a_member_that_may_have_lost_its_list_warns_before_it_begins_a_cluster(tmp_path):
-    flags = "--data-dir=. --initial-cluster=default=http://10.0.0.2:2380"
-    (warning,) = load(flags).warnings
-    assert "begins an empty cluster of its own" in warning
-    assert not load(flags.replace("10.0.0.2", "localhost")).warnings
-    (tmp_path / "identity").touch()
-    assert not load(flags).warnings
+    joining = load(f"{THREE} --initial-cluster-state=existing")
+    refuse_second_cluster(joining)
+    bootstrap.mark_seed(joining)
+    with pytest.raises(ConfigError, match="restored data.*on one member without that flag"):
+        refuse_second_cluster(joining)
+    refuse_second_cluster(load(THREE))
+    bootstrap.mark_held(joining)
+    refuse_second_cluster(joining)

@@ -10,7 +10,7 @@ from zkpy.base.errors import ConfigError
 from zkpy.cli.serve import add_logins, run_and_leave, run_server
 from zkpy.config import Config
 from zkpy.config.etcd_flags import read_flags
-from zkpy.config.etcd_settings import SAME_LIST, load_flags, refuse_data_of_etcd
+from zkpy.config.etcd_settings import load_flags, refuse_data_of_etcd
 from zkpy.config.log import read_log_variables
 from zkpy.server.startup_retry import retry_start
 
@@ -30,7 +30,8 @@ def etcd(print_config: bool, version: bool, flags: tuple[str, ...]) -> None:
 
     The server opens only the ports that the flags name. One warning lists the flags that have no
     meaning here. A flag that protects something and cannot be honoured stops the start.
-    -D KEY=VALUE sets any key of zoo.cfg.
+    -D KEY=VALUE sets any key of zoo.cfg. As in etcd, --initial-cluster only begins a cluster, and
+    `etcdctl member` changes it.
 
     \b
     zkpy etcd --data-dir /var/lib/etcd --listen-client-urls http://127.0.0.1:2379
@@ -45,30 +46,37 @@ def etcd(print_config: bool, version: bool, flags: tuple[str, ...]) -> None:
         run_and_leave(lambda: run_server(retry_start(partial(build_config, flags))))
 
 
-def load_config(arguments: tuple[str, ...]) -> Config:
+def load_config(arguments: tuple[str, ...], *, may_ask: bool = False) -> Config:
+    """The members are those in the data.  Without data, they are those that a running member names
+    if `may_ask`, and else those in the flags."""
+    from zkpy.server.members.joining import ask_for_seat, read_seat, warn_of_other_address
+
     flags = read_flags(arguments, os.environ)
     flags.options[:0] = read_log_variables(os.environ)
-    return load_flags(flags)
+    config = load_flags(flags)
+    if may_ask:
+        refuse_data_of_etcd(config)
+        refuse_second_cluster(config)
+    seat = read_seat(config)
+    if seat is None and may_ask:
+        seat = ask_for_seat(config)
+    return config if seat is None else warn_of_other_address(load_flags(flags, seat), seat)
 
 
 def build_config(flags: tuple[str, ...]) -> Config:
-    config = load_config(flags)
-    refuse_data_of_etcd(config)
-    refuse_second_cluster(config)
-    return add_logins(config)
+    return add_logins(load_config(flags, may_ask=True))
 
 
 def refuse_second_cluster(config: Config) -> None:
     """Restored data begins a cluster even if the other members do not answer.  The first member of
-    kubeadm's cluster never answers while its list names only itself, and it serves meanwhile."""
+    kubeadm's cluster would begin another, because its list names only itself."""
     from zkpy.offline.bootstrap import is_fresh_seed
 
-    if config.is_ensemble and not config.ensemble_autocreate and is_fresh_seed(config):
+    if len(config.servers) > 1 and not config.ensemble_autocreate and is_fresh_seed(config):
         raise ConfigError(
             f"{config.data_dir} holds restored data, which would begin a new cluster, but "
-            "--initial-cluster-state=existing says that this member joins one. First "
-            f"{SAME_LIST}. Then remove that flag from the one member that has the restored data, "
-            "and start the others with empty data directories"
+            "--initial-cluster-state=existing says that this member joins one. Restore the data "
+            "on one member without that flag, and start the others with empty data directories"
         )
 
 

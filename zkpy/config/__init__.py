@@ -33,6 +33,7 @@ Warnings contain no values, and errors none of secrets.
     images.py          the variables of ZooKeeper's container images -> settings
     etcd_flags.py      etcd's flags, variables and file
     etcd_settings.py   those flags -> Config
+    etcd_members.py    the flags that name members -> server lines
     principals.py      Kerberos principals -> names in ACLs
     jaas.py            JAAS files: sections, login modules, options
     sasl.py            the users in a JAAS file

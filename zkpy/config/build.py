@@ -52,9 +52,13 @@ def parse(settings: Iterable[Setting], source: str, server_id: int | None = None
     )
     config = one_certificate.secure_clients(config)
     _check_effects(config)
+    etcd = read_etcd(given)
+    if etcd.manages_members and not (config.reconfig_enabled and members.servers):
+        raise given.error("etcdManagesMembers", "needs reconfigEnabled=true and server.N lines")
+    if config.reconfig_enabled and not etcd.manages_members:
+        members.check_for_reconfig()
     if config.reconfig_enabled:
         members.check_told()
-    etcd = read_etcd(given)
     admin, catalog = one_certificate.secure_metrics(given, read_admin(given)), read_catalog(given)
     if config.client is None and config.secure is None and (catalog.address or not etcd.urls):
         raise given.lacks("clientPort", "2181")

@@ -1,32 +1,34 @@
 """Turns etcd's flags into the settings of a zoo.cfg, for `zkpy etcd`.
 
 The server gets the ports that the flags name, and no other: none for ZooKeeper's clients, and no
-admin server.  A member uses the port number of its peer URL for both TCP and UDP.
+admin server.  `etcd_members` reads the flags that name the members.
 """
 
 import os
-import re
-import zlib
 from collections.abc import Iterable, Iterator
 from typing import Final
 
 import attrs
 
 from zkpy.base.errors import ConfigError
-from zkpy.base.hosts import ANY_IPV4, is_loopback, join_address
+from zkpy.base.hosts import ANY_IPV4
 from zkpy.config.config import Config
 from zkpy.config.etcd_flags import KEYS_OF_FLAGS, REFUSED, SWITCHES, Flag, Flags
+from zkpy.config.etcd_members import (
+    Seat,
+    find_own_urls,
+    read_urls,
+    take_initial_cluster,
+    write_lines,
+)
 from zkpy.config.files import from_settings, has_data
 from zkpy.config.properties import Setting
 from zkpy.config.tls import CLIENTS, MEMBERS, PROTOCOLS, SUITES_1_3
-from zkpy.config.urls import Url, parse_urls
+from zkpy.config.urls import Url, to_peer_addresses
 
 SOURCE: Final = "the command line"
 NAME: Final = Flag("default", "--name")
 CLIENT_URLS: Final = Flag("http://localhost:2379", "--listen-client-urls")
-IDS: Final = 250
-"""Members get the numbers 1 to 250."""
-SAME_LIST: Final = "give every member the same --initial-cluster, with all members in it"
 AS_ALWAYS: Final = {
     "watch-progress-notify-interval": "5s",
     "host-whitelist": "*",
@@ -41,20 +43,15 @@ _FILES: Final = {
 }
 
 
-def load_flags(flags: Flags) -> Config:
-    """Raises ConfigError, which names the flag."""
-    translation = _Translation(dict(flags.known))
+def load_flags(flags: Flags, seat: Seat | None = None) -> Config:
+    """A `seat` replaces the members in the flags.  Raises ConfigError, which names the flag."""
+    translation = _Translation(dict(flags.known), seat)
     settings = {each.key: each for each in (*translation.to_settings(), *flags.options)}
     if not any(key.startswith("admin.") for key in settings):
         settings["admin.enableServer"] = Setting("admin.enableServer", "false", "default")
     config = from_settings(settings.values(), SOURCE)
     unused = [*translation.find_unused(), *flags.unused]
     warnings = [f"these have no effect on zkpy: {', '.join(unused)}"] if unused else []
-    if translation.may_have_peers and not has_data(config.data_dir):
-        warnings.append(
-            "--initial-cluster names only this member, so it begins an empty cluster of its own. "
-            f"If it belongs to a larger one, stop it, empty {config.data_dir}, and {SAME_LIST}"
-        )
     return attrs.evolve(config, warnings=(*warnings, *config.warnings))
 
 
@@ -69,38 +66,13 @@ def refuse_data_of_etcd(config: Config) -> None:
         )
 
 
-def number_member(name: str) -> int:
-    """A member's server id: a hash of its name, plus the number at the end of the name.
-
-    The id must not depend on the other members, since their lists may differ while an ensemble
-    grows.  Names that differ only in a small number at the end never get the same id."""
-    ending = re.search(r"[0-9]{0,9}$", name)
-    assert ending is not None
-    stem = name[: ending.start()].encode(errors="replace")
-    return (zlib.crc32(stem) + int(ending[0] or 0)) % IDS + 1
-
-
-def _number_members(names: Iterable[str], origin: Flag) -> dict[str, int]:
-    owners: dict[int, str] = {}
-    for name in names:
-        other = owners.setdefault(number_member(name), name)
-        if other != name:
-            raise origin.error(
-                f'the names "{other}" and "{name}" give the same server id: rename the one that '
-                "has no data yet, in its --name and in every member's --initial-cluster"
-            )
-    return {name: number for number, name in owners.items()}
-
-
 @attrs.define
 class _Translation:
     _left: dict[str, Flag]
     """The flags that have not become a setting yet."""
+    _seat: Seat | None
     _for_all_ports: dict[str, Flag] = attrs.Factory(dict)
     """The flags of TLS that concern both clients and members."""
-    may_have_peers: bool = False
-    """Whether the list names only this member, but at an address that other machines can reach.
-    etcd reads the list only once, so it may be outdated."""
 
     def to_settings(self) -> Iterator[Setting]:
         for name, value in AS_ALWAYS.items():
@@ -124,48 +96,33 @@ class _Translation:
 
     def _serve_clients(self) -> Iterator[Setting]:
         listen = self._left.pop("listen-client-urls", CLIENT_URLS)
-        urls = _read_urls(listen) + _read_urls(self._left.pop("listen-client-http-urls", None))
+        urls = read_urls(listen) + read_urls(self._left.pop("listen-client-http-urls", None))
         yield listen.to_setting("etcdListenUrls", ",".join(map(str, urls)))
-        urls += _read_urls(self._left.get("listen-metrics-urls"))
+        urls += read_urls(self._left.get("listen-metrics-urls"))
         if not self._has_tls(urls, "", listen):
             return
         yield from self._secure(CLIENTS, "", listen)
         yield listen.to_setting("client.certReload", "true")
 
     def _join_members(self, member: Flag) -> Iterator[Setting]:
-        cluster = self._left.pop("initial-cluster", None)
-        members = {member.value: ()} if cluster is None else _read_cluster(cluster, member)
-        ids, own = _number_members(members, cluster or member), members[member.value]
-        yield member.to_setting("serverId", str(ids[member.value]))
-        yield from self._read_state()
-        advertised = self._left.pop("initial-advertise-peer-urls", None)
-        if cluster is None or len(members) == 1:
-            self._left.pop("listen-peer-urls", None)
-            self.may_have_peers = not all(is_loopback(url.address.host) for url in own)
-            return
-        if advertised is not None and set(_read_urls(advertised)) != set(own):
-            said = ",".join(map(str, own))
-            raise advertised.error(f"{cluster.where} has {said} for {member.value}")
-        for name, urls in members.items():
-            places = [join_address(u.address.host or ANY_IPV4, u.address.port) for u in urls]
-            line = "|".join(f"{p}:{u.address.port}" for p, u in zip(places, urls, strict=True))
-            yield cluster.to_setting(f"server.{ids[name]}", line)
-        yield from self._listen_for_members(own)
-        if self._has_tls(own, "peer-", cluster):
-            yield from self._secure(MEMBERS, "peer-", cluster)
-            yield cluster.to_setting("sslQuorum", "true")
-            yield cluster.to_setting("sslQuorumReloadCertFiles", "true")
-
-    def _read_state(self) -> Iterator[Setting]:
-        state = self._left.pop("initial-cluster-state", None)
-        if state is not None and state.value not in ("new", "existing"):
-            raise state.error(f'must be new or existing, not "{state.value}"')
-        if state is not None and state.value == "existing":
-            yield state.to_setting("db.autocreate", "false")
-
-    def _listen_for_members(self, own: tuple[Url, ...]) -> Iterator[Setting]:
+        initial = take_initial_cluster(self._left, member)
+        seat, origin = self._seat or initial.propose_seat(), initial.origin
         listen = self._left.pop("listen-peer-urls", None)
-        urls = _read_urls(listen)
+        own = find_own_urls(initial, seat, listen)
+        yield member.to_setting("serverId", str(seat.server_id))
+        if seat.exists:
+            yield origin.to_setting("db.autocreate", "false")
+        if not own:
+            return
+        yield from write_lines(seat, to_peer_addresses(own), origin)
+        yield from self._listen_for_members(listen, own)
+        if self._has_tls(own, "peer-", origin):
+            yield from self._secure(MEMBERS, "peer-", origin)
+            yield origin.to_setting("sslQuorum", "true")
+            yield origin.to_setting("sslQuorumReloadCertFiles", "true")
+
+    def _listen_for_members(self, listen: Flag | None, own: tuple[Url, ...]) -> Iterator[Setting]:
+        urls = read_urls(listen)
         if listen is None or set(urls) == set(own):
             return
         if {(u.tls, u.address.port) for u in urls} != {(u.tls, u.address.port) for u in own}:
@@ -225,22 +182,3 @@ def _find_version(flag: Flag | None, default: int) -> int:
     if flag.value not in ("TLS1.2", "TLS1.3"):
         raise flag.error(f'must be TLS1.2 or TLS1.3, not "{flag.value}"')
     return PROTOCOLS.index(flag.value.replace("TLS", "TLSv"))
-
-
-def _read_urls(flag: Flag | None) -> tuple[Url, ...]:
-    return () if flag is None else flag.to_setting("the value").read(parse_urls)
-
-
-def _read_cluster(cluster: Flag, member: Flag) -> dict[str, tuple[Url, ...]]:
-    """The peer URLs of each member.  A name may occur several times."""
-    members: dict[str, tuple[Url, ...]] = {}
-    for entry in filter(None, map(str.strip, cluster.value.split(","))):
-        name, equals, url = entry.partition("=")
-        if not equals or not name:
-            raise cluster.error(f'"{entry}" must look like name=https://10.0.0.1:2380')
-        members[name] = members.get(name, ()) + _read_urls(Flag(url, cluster.where))
-    if member.value not in members:
-        raise cluster.error(f'it has no member "{member.value}" ({member.where})')
-    if len({url.tls for urls in members.values() for url in urls}) > 1:
-        raise cluster.error("all members must use https, or all http")
-    return members

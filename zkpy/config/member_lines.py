@@ -176,8 +176,8 @@ class MemberLines:
                     raise line.error(str(why).partition(": ")[2]) from None
                 self.given.warnings.append(f"{line.where}: {why}; this server cannot be reached")
 
-    def check_told(self) -> None:
-        """With `reconfigEnabled`, all members learn these lines and look for each other by them."""
+    def check_for_reconfig(self) -> None:
+        """`zkpy reconfig` and ZooKeeper's clients need more of a line than the members do."""
         for server_id, spec in self.servers.items():
             line = self.lines[server_id]
             if spec.client is None:
@@ -188,6 +188,11 @@ class MemberLines:
                 )
             if any(each.quorum_port == each.election_port for each in spec.addresses):
                 raise line.error("with reconfigEnabled=true, quorum and election port must differ")
+
+    def check_told(self) -> None:
+        """With `reconfigEnabled`, all members learn these lines and look for each other by them."""
+        for server_id, spec in self.servers.items():
+            line = self.lines[server_id]
             wild = [each.host for each in spec.addresses if is_wildcard(each.host)]
             if wild:
                 raise line.error(

@@ -38,10 +38,10 @@ CHANGES: Final[dict[str, tuple[str, ...]]] = {
     "Campaign": ("name", "lease"),
     "Proclaim": ("leader",),
     "Resign": ("leader",),
-    "MemberAdd": (),
-    "MemberRemove": (),
-    "MemberUpdate": (),
-    "MemberPromote": (),
+    "MemberAdd": ("peerURLs", "isLearner"),
+    "MemberRemove": ("ID",),
+    "MemberUpdate": ("ID", "peerURLs"),
+    "MemberPromote": ("ID",),
     "MoveLeader": (),
 }
 """Each method that may change something -> the fields of its request that the line has."""
@@ -102,7 +102,8 @@ def _describe(name: str, request: object, response: Any, result: str) -> list[Pa
     pairs = [("operation", name)]
     for field in CHANGES[name]:
         if value := getattr(source, field):
-            pairs += _show(_LABELS.get(field, field), value)
+            is_member = field == "ID" and name.startswith("Member")
+            pairs += _show("member" if is_member else _LABELS.get(field, field), value)
     if name == "DeleteRange" and response is not None:
         pairs.append(("deleted", str(response.deleted)))
     return [*pairs, ("result", result)]
@@ -117,6 +118,8 @@ def _show(label: str, value: Any) -> list[Pair]:
             *_show("key", value.key),
             *_show("range_end", value.range_end),
         ]
+    if label == "peerURLs":
+        return [(label, ",".join(value))]
     if label in _CHOICES:
         return [(label, _name_of(_CHOICES[label], value))]
     if label in ("lease", "member"):

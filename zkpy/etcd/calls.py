@@ -36,7 +36,7 @@ CANCELED: Final = 1
 
 
 class Job:
-    """Work that takes long: it is done outside the event loop."""
+    """Work that takes long.  A function runs in a thread, and a coroutine function as a task."""
 
     def __init__(self, work: Callable[[], object]) -> None:
         self.work = work

@@ -1,14 +1,14 @@
 """Cluster and Maintenance: who serves, and how the member is.
 
-What etcd needs for its files and quotas has nothing to do here, and succeeds at once.  What would
-change the ensemble is refused with the command that does it.
+What etcd needs for its files and quotas has nothing to do here, and succeeds at once.
 """
 
+from functools import partial
 from typing import Final
 from zlib import crc32
 
 from zkpy.etcd.api import EtcdService
-from zkpy.etcd.calls import Call, Part, Pass, Procedure, Tick
+from zkpy.etcd.calls import Call, Job, Part, Pass, Procedure, Tick
 from zkpy.etcd.kv import in_parts
 from zkpy.replica.keys.space_alarm import ALARMS
 from zkpy.state.keys.keyspaces import ETCD_AUTH
@@ -54,7 +54,10 @@ EMPTY_HASH: Final = crc32(b"key")
 """The hash of no keys.  Tools take 0 for a member that has not answered."""
 NOT_FOUND: Final = 5
 UNIMPLEMENTED: Final = 12
-MEMBERS: Final = "zkpy: change the members of the ensemble with `zkpy reconfig`"
+MEMBERS: Final = (
+    "zkpy: etcd's clients can change the members only of a cluster that `zkpy etcd` runs with peer "
+    "URLs. Change the members of other ensembles in zoo.cfg, or with `zkpy reconfig`"
+)
 
 
 def list_members(api: EtcdService, call: Call, request: MemberListRequest) -> Procedure:
@@ -63,8 +66,12 @@ def list_members(api: EtcdService, call: Call, request: MemberListRequest) -> Pr
     return MembersResponse(header=ResponseHeader(), members=api.members())
 
 
-def refuse_members(api: EtcdService, call: Call, request: Message) -> Message:
-    raise Refusal(UNIMPLEMENTED, MEMBERS)
+def change_members(api: EtcdService, call: Call, request: Message) -> Procedure:
+    if api.change_members is None:
+        raise Refusal(UNIMPLEMENTED, MEMBERS)
+    yield api.confirm(call, request)
+    response: Message = yield Job(partial(api.change_members, request))
+    return response
 
 
 def refuse_downgrade(api: EtcdService, call: Call, request: Message) -> Message:

@@ -85,24 +85,24 @@ METHODS: Final = [
     ),
     *_methods(
         "etcdserverpb.Cluster",
-        ("MemberAdd", etcd_admin.MemberAddRequest, cluster.refuse_members, "/cluster/member/add"),
+        ("MemberAdd", etcd_admin.MemberAddRequest, cluster.change_members, "/cluster/member/add"),
         (
             "MemberRemove",
             etcd_admin.MemberRemoveRequest,
-            cluster.refuse_members,
+            cluster.change_members,
             "/cluster/member/remove",
         ),
         (
             "MemberUpdate",
             etcd_admin.MemberUpdateRequest,
-            cluster.refuse_members,
+            cluster.change_members,
             "/cluster/member/update",
         ),
         ("MemberList", etcd_admin.MemberListRequest, cluster.list_members, "/cluster/member/list"),
         (
             "MemberPromote",
             etcd_admin.MemberPromoteRequest,
-            cluster.refuse_members,
+            cluster.change_members,
             "/cluster/member/promote",
         ),
     ),

@@ -119,7 +119,7 @@ def refuse_members_data(config: Config, recovered: Recovered) -> None:
     if "etcdName" in config.given.lines and not os.path.isfile(config.source):
         raise ConfigError(
             f"{config.data_dir}: the data belongs to a cluster of {len(voters)} members, but "
-            "--initial-cluster names no other member: zkpy needs the whole list at every start"
+            "no flag names this member's peer URL: add --initial-advertise-peer-urls"
         )
     lines = "one server line" if config.servers else "no server lines"
     raise ConfigError(

@@ -3,6 +3,7 @@
 from abc import ABC, abstractmethod
 
 from zkpy.replica.zookeeper.connections import Clients
+from zkpy.wire.forwarding import Identities
 
 
 class ClientServer(ABC):
@@ -20,6 +21,11 @@ class ClientServer(ABC):
         """
         self._advance(now)
         self.clients.up(link, address, now, subject)
+
+    def adopt_client(self, link: int, identities: Identities) -> None:
+        """The connection is this server's own.  It has these identities alone, and its session gets
+        exactly the timeout that it asks for.  Call it right after `client_up`."""
+        self.clients.adopt(link, identities)
 
     def receive_client(self, link: int, data: bytes, now: int) -> bool:
         """Handle bytes from a client.  Replies come with the next `ready`.

@@ -157,10 +157,14 @@ def run(config: Config, open_data: OpenData = open_storage) -> int:
                 readers,
             )
             server.open_http(own.http, tables, replica, web, for_metrics)
-            reminder = asyncio.create_task(remind_of_acls()) if config.access.skip_acl else None
+            tasks = [asyncio.create_task(remind_of_acls())] if config.access.skip_acl else []
+            if config.etcd.manages_members:
+                from zkpy.server.members.own_seat import keep_seat
+
+                tasks.append(asyncio.create_task(keep_seat(server.driver, replica, server.leave)))
             code = await server.run()
-            if reminder is not None:
-                reminder.cancel()
+            for task in tasks:
+                task.cancel()
             return code
 
         runner = stack.enter_context(asyncio.Runner(loop_factory=find_loop_factory()))
@@ -485,10 +489,13 @@ class Server:
         return self._secure[0].getsockname()[1] if self._secure else None
 
     def stop(self, number: int = signal.SIGTERM) -> None:
-        """End in order.  A second signal then ends the process at once."""
+        self.leave(signal.Signals(number).name)
+
+    def leave(self, why: str) -> None:
+        """End in order.  A signal then ends the process at once."""
         for each in self._ending_signals:
             self._loop.remove_signal_handler(each)
-        log.info("stopping: %s", signal.Signals(number).name)
+        log.info("stopping: %s", why)
         self._audit_own("serverStop", "invoked")
         if isinstance(self.core, Replica):
             depart(self.core, self.driver, partial(self._finish, EXIT_STOPPED))

@@ -256,4 +256,4 @@ def membership_rules(config: Config) -> MembershipRules:
     """Whether and how a reconfig may change the members."""
     enabled = config.reconfig_enabled and config.is_ensemble
     voters_min = VOTERS_MIN_STANDALONE if config.standalone_enabled else 1
-    return MembershipRules(enabled, voters_min, config.membership)
+    return MembershipRules(enabled, voters_min, config.membership, config.etcd.manages_members)

@@ -43,6 +43,8 @@ from zkpy.wire.records import AuthPacket, ConnectRequest, ConnectResponse
 
 log = logging.getLogger("zkpy.server")
 
+SUPER: Final = (("super", ""),)
+"""The identities of a client that no ACL restricts."""
 TIMEOUT_MS: Final = 30_000
 IN_FLIGHT_MAX: Final = 500
 """Requests without a reply; others wait.  At twice as many the server would hold the client."""

@@ -54,6 +54,8 @@ class Member:
         self.data = cluster.directory / name
         self.log = cluster.directory / f"{name}.log"
         self.process = None
+        self.first_flags = []
+        """Flags that replace those of a cluster that begins with all members."""
 
     @property
     def flags(self):
@@ -79,11 +81,15 @@ class Member:
             "--snapshot-count=10000",
             f"--trusted-ca-file={home}/ca.crt",
             "--watch-progress-notify-interval=5s",
+            *self.first_flags,
         ]
 
     def spawn(self, command):
         with self.log.open("ab") as log:
             self.process = subprocess.Popen(command, stdout=log, stderr=log)
+
+    def start(self, *more):
+        self.spawn([*ZKPY, *self.flags, *more])
 
     def wait(self):
         until(lambda: self.process.poll() is not None or self.probe("/readyz")[0] == 200)
@@ -96,6 +102,30 @@ class Member:
         status, text = ask(self.port, f"/v3/{route}", body, self.cluster.tls, host)
         assert status == 200, text
         return json.loads(text)
+
+    def refusal(self, route, **body):
+        """The message with which a call is refused; None if it succeeds."""
+        status, text = ask(self.port, f"/v3/{route}", body, self.cluster.tls)
+        assert status, "no answer"
+        return None if status == 200 else json.loads(text)["message"]
+
+    def list_members(self):
+        """Peer URL -> member."""
+        listed = self.call("cluster/member/list", linearizable=True)["members"]
+        return {each["peerURLs"][0]: each for each in listed}
+
+    def add(self, other, **more):
+        """Add a member, and give it the flags that `kubeadm join` would write.  Returns its id."""
+        added = self.call("cluster/member/add", peerURLs=[other.peer_url], **more)
+        names = {each["peerURLs"][0]: each.get("name", "") for each in added["members"]}
+        names[other.peer_url] = other.name
+        listed = ",".join(f"{name}={url}" for url, name in names.items())
+        other.first_flags = [f"--initial-cluster={listed}", "--initial-cluster-state=existing"]
+        return added["member"]["ID"]
+
+    def forget_the_others(self):
+        """As `kubeadm init` and `kubeadm upgrade` write the flags."""
+        self.first_flags = [f"--initial-cluster={self.name}={self.peer_url}"]
 
     def stop(self):
         if self.process is not None:
@@ -117,12 +147,12 @@ class Cluster:
         self.tls.verify_flags &= ~ssl.VERIFY_X509_STRICT
         self.tls.load_cert_chain(*self.client_files)
         ports = free_ports(3 * count)
-        names = ("north", "east", "west")[:count]
+        names = ("north", "east", "west", "south")[:count]
         self.members = [Member(self, name, ports[n::count]) for n, name in enumerate(names)]
 
     def start(self, *more):
         for each in self.members:
-            each.spawn([*ZKPY, *each.flags, *more])
+            each.start(*more)
         for each in self.members:
             each.wait()
 

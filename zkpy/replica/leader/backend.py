@@ -31,6 +31,7 @@ from zkpy.replica.membership import (
     MembershipRules,
     configuration_of,
     founding_set,
+    invite_others,
     members_of,
     note_of,
     version_of,
@@ -199,7 +200,7 @@ class LeaderBackend(Backend):
         self._rights = RightsChanges(state.zxid)
         self._expiry.inherit(list(state.sessions), state.sessions.timeout_of, now)
         if membership.enabled:
-            self._maybe_add_addresses(membership.static)
+            self._maybe_add_addresses(membership)
 
     # --- writes ---
 
@@ -328,16 +329,20 @@ class LeaderBackend(Backend):
         self._zab.propose_voters(new, note_of(header, text))
         self._notices.append(f"reconfig: changing voters {self._voters} to {sorted(new.voters)}")
 
-    def _maybe_add_addresses(self, static: Configuration) -> None:
+    def _maybe_add_addresses(self, rules: MembershipRules) -> None:
         """Add the addresses of zoo.cfg to a voter set without any, as a standalone server leaves.
 
         Clients would see an empty configuration otherwise, and a reconfig would start from one.
-        This is a reconfig to the same members.
+        This is a reconfig that changes no vote.
         """
         voters = self._zab.member.voters
-        configuration = configuration_of(voters, static)
+        configuration = configuration_of(voters, rules.static)
+        if voters.note or members_of(configuration) != voters.members:
+            return
+        if rules.invites:
+            configuration = invite_others(voters, rules.static)
         new = members_of(configuration)
-        if voters.note or new != voters.members or not self._zab.may_change_voters(new):
+        if not self._zab.may_change_voters(new):
             return
         self._zab.propose_voters(new, founding_set(configuration, self._wall_clock()).note)
         self._notices.append("the stored configuration has no addresses: adding those of zoo.cfg")

@@ -129,7 +129,7 @@ class ClientLink(Queued):
         self.host = address.rpartition(":")[0]
         self.identities: Identities = identities_of_address(self.host)
         self.is_own = False
-        """The connection is this server's own: see `Replica.adopt_client`."""
+        """The connection is this server's own: see `ClientServer.adopt_client`."""
         self.is_local = False
         """Only this server knows the session: see `zkpy.replica.zookeeper.local`."""
         self.sasl: SaslExchange | None = None

@@ -10,7 +10,7 @@ from zkpy.consul.errors import Refusal
 from zkpy.replica.core import Replica
 from zkpy.server.driver import Driver
 from zkpy.server.http.step_runner import StepRunner
-from zkpy.server.in_process_client import InProcessClient, RequestError
+from zkpy.server.in_process_client import SUPER, InProcessClient, RequestError
 from zkpy.state.registration_paths import RECORDS
 from zkpy.state.tree import DataTree
 from zkpy.wire.codes import EventType, KeeperState, OpCode, WatchMode
@@ -22,7 +22,6 @@ SESSION_MS: Final = 10_000
 """After this time without its member, another one looks after the services."""
 PATIENCE_S: Final = 10.0
 """How long a request waits while the registrations are read after a new connection."""
-SUPER: Final = (("super", ""),)
 NO_LEADER: Final = (500, "No cluster leader")
 
 

@@ -25,7 +25,7 @@ from zkpy.replica.core import Replica
 from zkpy.server.clock import wall_ms
 from zkpy.server.driver import Driver
 from zkpy.server.http.backup_rights import find_protection, replace_secrets
-from zkpy.server.in_process_client import InProcessClient, RequestError
+from zkpy.server.in_process_client import SUPER, InProcessClient, RequestError
 from zkpy.state.keys.keyspaces import CONSUL
 from zkpy.wire.codes import OpCode
 from zkpy.wire.forwarding import Identities
@@ -40,7 +40,6 @@ NO_QUORUM: Final = (
     "this member has no quorum, so it may lack acknowledged writes: ask another member, or accept "
     "that with ?stale (zkpy backup --stale)"
 )
-_SUPER: Final = ("super", "")
 
 
 class Backups:
@@ -99,7 +98,7 @@ class Backups:
         access = self._config.access
         # With skipACL every client is a superuser of the znodes, but not of etcd's keys.
         has_password = ("digest", access.super_digest) in identities
-        is_superuser = has_password or (_SUPER in identities and not access.skip_acl)
+        is_superuser = has_password or (SUPER[0] in identities and not access.skip_acl)
         if not is_stale:
             self._check(request, is_superuser)  # a stranger causes no work for the ensemble
             await self._catch_up()
@@ -123,7 +122,7 @@ class Backups:
 
     async def _catch_up(self) -> None:
         """Wait until this member has applied all acknowledged writes."""
-        client = InProcessClient(self._driver, "backup", identities=(_SUPER,))
+        client = InProcessClient(self._driver, "backup", identities=SUPER)
         try:
             async with asyncio.timeout(SYNC_S):
                 await client.request(OpCode.SYNC, SyncRequest("/"))

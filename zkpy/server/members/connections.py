@@ -16,7 +16,9 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 from zkpy.base.effects import Ready
 from zkpy.base.errors import ConfigError
+from zkpy.base.membership import show
 from zkpy.config import Config, ServerSpec
+from zkpy.replica.membership import text_of, version_of
 from zkpy.server.blocking_calls import aside
 from zkpy.server.driver import Driver
 from zkpy.server.members.addresses import Directory
@@ -109,6 +111,7 @@ class OtherMembers:
             greeting=self._facts.hello,
             enter=self._secure(None if logins is None else logins.enter),
             prepare=None if logins is None else logins.prepare,
+            list_members=self._list_members if self._config.etcd.manages_members else None,
         )
         self._votes = Votes(
             self._directory,
@@ -121,6 +124,13 @@ class OtherMembers:
         driver.ensemble = self
         if not self._ports.quorum:
             self._opening = asyncio.create_task(self._wait_for_ports())
+
+    def _list_members(self) -> str:
+        """The members for a server that joins: those in the log, or else those in the files."""
+        voters = self._facts.voter_sets[0]
+        if not voters.note:
+            return show(str(self._config.membership), 0)
+        return show(text_of(voters), version_of(voters))
 
     def _move_ports(self, own: ServerSpec) -> None:
         """A reconfig may have given this server other ports."""

@@ -45,6 +45,8 @@ REDIAL_MIN_S: Final = 0.05
 REDIAL_MAX_S: Final = 1.0
 STRANGERS_MAX: Final = 64
 """Accepted connections without a Hello."""
+QUESTION: Final = b"members?"
+"""What a server sends in place of a Hello to learn the members (`joining`)."""
 LARGE_READ_BYTES: Final = 64 * 1024
 SLOW_READ_NS: Final = 1_000_000
 """After a large read that took so long, clients get a turn.  uvloop would go on for up to 8 MB,
@@ -75,13 +77,16 @@ class Peers:
         greeting: Callable[[], Hello],
         enter: Callable[["Peers", "PeerLink"], asyncio.Protocol] | None = None,
         prepare: Callable[["Peers", "PeerLink"], Awaitable[bool]] | None = None,
+        list_members: Callable[[], str] | None = None,
     ) -> None:
         """`enter` returns the protocol of a new connection, by default the link itself.  `prepare`
-        is called before a link is connected, and decides whether it may be."""
+        is called before a link is connected, and decides whether it may be.  `list_members` returns
+        the answer to `QUESTION`."""
         self.driver = driver
         self.directory = directory
         self.limits = limits
         self.greeting = greeting
+        self.list_members = list_members
         self.up: dict[int, PeerLink] = {}
         """Links that the core knows of, by server id."""
         self.strangers: dict[PeerLink, None] = {}
@@ -359,6 +364,9 @@ class PeerLink(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         self._peers.driver.metrics.members.bytes_received += len(data)
+        if self.sid is None and data == QUESTION and self._peers.list_members is not None:
+            self._answer(self._peers.list_members())
+            return
         begun_ns = monotonic_ns()
         try:
             messages = self._receive(data)
@@ -374,6 +382,11 @@ class PeerLink(asyncio.Protocol):
             if len(data) >= LARGE_READ_BYTES and monotonic_ns() - begun_ns >= SLOW_READ_NS:
                 self._set_reading(False)
                 asyncio.get_running_loop().call_soon(lambda: self._set_reading(not self._held))
+
+    def _answer(self, members: str) -> None:
+        assert self._transport is not None
+        self._transport.write(f"{members}\n".encode())
+        self._transport.close()
 
     def _receive(self, data: bytes) -> list[object]:
         """Read nothing behind the Hello before its sender is admitted.

@@ -52,7 +52,7 @@ class MembershipWatch:
         if followed is not None and followed[0] is applied and followed[1] is newest:
             return
         self._followed = applied, newest
-        if applied is newest:
+        if applied is newest and not self._config.etcd.manages_members:
             self._compare_files(applied, at_start=followed is None)
         if not self._config.reconfig_enabled:
             return

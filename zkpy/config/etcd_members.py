@@ -1,0 +1,132 @@
+"""Turns etcd's flags for a cluster into the lines `server.N`, for `zkpy etcd`.
+
+As in etcd, `--initial-cluster` only begins a cluster.  Later, the members are those in the data,
+and the caller finds them there or asks a running member (`zkpy.server.members.joining`).
+
+A member uses the port number of its peer URL for both TCP and UDP.
+"""
+
+import zlib
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+import attrs
+
+from zkpy.base.membership import Configuration, PeerAddress, ServerSpec
+from zkpy.config.etcd_flags import Flag
+from zkpy.config.properties import Setting
+from zkpy.config.urls import Url, parse_urls, to_peer_addresses, to_peer_urls
+
+IDS: Final = range(1, 251)
+"""The server ids that members get."""
+
+
+@attrs.frozen
+class Seat:
+    """The members of a cluster, and the id that this server has among them."""
+
+    server_id: int
+    members: Configuration
+    exists: bool = True
+    """Whether the cluster has been founded, so that this server must not found another."""
+
+
+@attrs.frozen
+class InitialCluster:
+    """What the flags say of the members."""
+
+    name: str
+    urls: dict[str, tuple[Url, ...]]
+    """Name -> peer URLs.  This member has none if no flag names them."""
+    origin: Flag
+    exists: bool
+
+    @property
+    def own(self) -> tuple[Url, ...]:
+        return self.urls[self.name]
+
+    def propose_seat(self) -> Seat:
+        """This member's seat in a cluster that begins with these members."""
+        ids = number_members(self.urls)
+        specs = [
+            ServerSpec(ids[name], to_peer_addresses(urls), False, None, "")
+            for name, urls in self.urls.items()
+            if urls
+        ]
+        return Seat(ids[self.name], Configuration.of(specs), self.exists)
+
+
+def take_initial_cluster(flags: dict[str, Flag], member: Flag) -> InitialCluster:
+    """Remove the flags that name members from `flags`.  Raises ConfigError."""
+    state = flags.pop("initial-cluster-state", None)
+    if state is not None and state.value not in ("new", "existing"):
+        raise state.error(f'must be new or existing, not "{state.value}"')
+    exists = state is not None and state.value == "existing"
+    advertised = flags.pop("initial-advertise-peer-urls", None)
+    cluster = flags.pop("initial-cluster", None)
+    urls = {member.value: read_urls(advertised)}
+    if cluster is not None:
+        urls = _read_cluster(cluster, member, exists)
+        if advertised is not None and set(read_urls(advertised)) != set(urls[member.value]):
+            said = ",".join(map(str, urls[member.value]))
+            raise advertised.error(f"{cluster.where} has {said} for {member.value}")
+    origin = cluster or advertised or member
+    if len({url.tls for each in urls.values() for url in each}) > 1:
+        raise origin.error("all members must use https, or all http")
+    vague = [url for each in urls.values() for url in each if not url.is_reachable]
+    if vague and len(urls) > 1:
+        raise origin.error(f"the other members cannot connect to {vague[0]}: name a host and port")
+    return InitialCluster(member.value, {member.value: ()} if vague else urls, origin, exists)
+
+
+def number_members(names: Iterable[str]) -> dict[str, int]:
+    """The server ids of the members that begin a cluster.
+
+    An id is a hash of the name, so a server that has run alone keeps its id when others join it.
+    Of two names with the same hash, the later one in the alphabet gets the next free id."""
+    names_by_id: dict[int, str] = {}
+    for name in sorted(names):
+        first = zlib.crc32(name.encode(errors="replace")) % len(IDS)
+        free = (each for each in (*IDS[first:], *IDS[:first]) if each not in names_by_id)
+        names_by_id[next(free)] = name
+    return {name: number for number, name in names_by_id.items()}
+
+
+def write_lines(seat: Seat, own: tuple[PeerAddress, ...], origin: Flag) -> Iterator[Setting]:
+    """The members as settings.  This member's line has the addresses `own`."""
+    servers = dict(seat.members.servers)
+    servers[seat.server_id] = attrs.evolve(servers[seat.server_id], addresses=own)
+    for line in str(attrs.evolve(seat.members, servers=servers)).splitlines():
+        yield origin.to_setting(*line.split("=", 1))
+    yield origin.to_setting("reconfigEnabled", "true")
+    yield origin.to_setting("standaloneEnabled", "false")
+    yield origin.to_setting("etcdManagesMembers", "true")
+
+
+def find_own_urls(initial: InitialCluster, seat: Seat, listen: Flag | None) -> tuple[Url, ...]:
+    """This member's peer URLs; none for a server alone.  Once the data names this member,
+    `--listen-peer-urls` is the only flag that it needs."""
+    spec = seat.members.servers.get(seat.server_id)
+    if initial.own or spec is None or listen is None:
+        return initial.own
+    return to_peer_urls(spec.addresses, any(url.tls for url in read_urls(listen)))
+
+
+def read_urls(flag: Flag | None) -> tuple[Url, ...]:
+    return () if flag is None else flag.to_setting("the value").read(parse_urls)
+
+
+def _read_cluster(cluster: Flag, member: Flag, exists: bool) -> dict[str, tuple[Url, ...]]:
+    """A name may occur several times.  `etcdctl member add` prints no name for a member that has
+    not started yet."""
+    members: dict[str, tuple[Url, ...]] = {}
+    for entry in filter(None, map(str.strip, cluster.value.split(","))):
+        name, equals, url = entry.partition("=")
+        if not equals or not url or not (name or exists):
+            raise cluster.error(f'"{entry}" must look like name=https://10.0.0.1:2380')
+        members[name] = members.get(name, ()) + read_urls(Flag(url, cluster.where))
+    if member.value not in members:
+        raise cluster.error(f'it has no member "{member.value}" ({member.where})')
+    if len(members) > len(IDS):
+        raise cluster.error(f"a cluster has at most {len(IDS)} members")
+    return members

@@ -1,0 +1,158 @@
+"""Carries out MemberAdd, MemberRemove, MemberUpdate and MemberPromote, with `etcdManagesMembers`.
+
+Each is one reconfig, which names all members and the version that it replaces.  etcd's learner is
+an observer.  A new voter begins with the weight 0 (`zkpy.server.members.own_seat`).
+"""
+
+import asyncio
+import random
+from collections.abc import Sequence
+from typing import Final
+
+import attrs
+
+from zkpy.base.membership import Configuration, PeerAddress, ServerSpec
+from zkpy.config.etcd_members import IDS
+from zkpy.config.urls import parse_url, to_peer_addresses
+from zkpy.etcd.cluster import NOT_FOUND
+from zkpy.replica.keys.requests import member_id, server_id
+from zkpy.server.driver import Driver
+from zkpy.server.etcd.members import Members
+from zkpy.server.in_process_client import RequestError
+from zkpy.server.members.own_seat import drop_weight, reconfigure
+from zkpy.state.keys.refusals import MAY_BE_DONE, UNAVAILABLE, Refusal
+from zkpy.wire.codes import ErrorCode
+from zkpy.wire.etcd_admin import (
+    MemberAddRequest,
+    MemberAddResponse,
+    MemberPromoteRequest,
+    MemberRemoveRequest,
+    MembersResponse,
+    MemberUpdateRequest,
+)
+from zkpy.wire.protobuf_message import Message
+
+_INVALID_ARGUMENT: Final = 3
+_FAILED_PRECONDITION: Final = 9
+UNKNOWN_MEMBER: Final = (NOT_FOUND, "etcdserver: member not found")
+BAD_URLS: Final = (_INVALID_ARGUMENT, "etcdserver: given member URLs are invalid")
+URL_TAKEN: Final = (_FAILED_PRECONDITION, "etcdserver: Peer URLs already exists")
+NOT_A_LEARNER: Final = (_FAILED_PRECONDITION, "etcdserver: can only promote a learner member")
+NOT_IN_SYNC: Final = (
+    _FAILED_PRECONDITION,
+    "etcdserver: can only promote a learner member which is in sync with leader",
+)
+NO_QUORUM: Final = (
+    _FAILED_PRECONDITION,
+    "etcdserver: re-configuration failed due to not enough started members",
+)
+BUSY: Final = (UNAVAILABLE, "zkpy: another change of the members is under way: try again")
+_OVERTAKEN: Final = (ErrorCode.BAD_VERSION, ErrorCode.RECONFIG_IN_PROGRESS)
+TRIES: Final = 20
+RETRY_S: Final = 0.1
+"""The pause after another change has come first."""
+
+
+class MemberChanges:
+    def __init__(self, driver: Driver, members: Members, rng: random.Random) -> None:
+        self._driver = driver
+        self._members = members
+        self._rng = rng
+
+    async def carry_out(self, request: Message) -> Message | Refusal:
+        """Return the response, or the refusal."""
+        try:
+            changed = await self._change(request)
+        except Refusal as refusal:
+            return Refusal(refusal.code, refusal.message)
+        listed = self._members.list()
+        if not isinstance(request, MemberAddRequest):
+            return MembersResponse(members=listed)
+        added = next((each for each in listed if member_id(changed) == each.ID), None)
+        return MemberAddResponse(member=added, members=listed)
+
+    async def _change(self, request: Message) -> int:
+        """Return the id of the server that the request concerns."""
+        for _ in range(TRIES):
+            present, version = self._members.read_configuration()
+            try:
+                if present.servers:  # a restored cluster has none for a moment
+                    changed, new = self._plan(request, present)
+                    await reconfigure(self._driver, new, version)
+                    return changed
+            except RequestError as error:
+                if error.code not in _OVERTAKEN:
+                    raise _explain(request, error) from None
+            await asyncio.sleep(RETRY_S)
+        raise Refusal(*BUSY)
+
+    def _plan(self, request: Message, present: Configuration) -> tuple[int, Configuration]:
+        if isinstance(request, MemberAddRequest):
+            return self._add(request, present)
+        assert isinstance(request, MemberRemoveRequest | MemberUpdateRequest | MemberPromoteRequest)
+        spec = present.servers.get(server_id(request.ID))
+        if spec is None:
+            raise Refusal(*UNKNOWN_MEMBER)
+        others = _remove(present, spec.server_id)
+        if isinstance(request, MemberRemoveRequest):
+            if not others.is_quorum(others.voters):
+                raise Refusal(_FAILED_PRECONDITION, "zkpy: the last voter cannot be removed")
+            return spec.server_id, others
+        if isinstance(request, MemberUpdateRequest):
+            spec = attrs.evolve(spec, addresses=self._read_urls(request.peerURLs, others))
+        elif not spec.observer:
+            raise Refusal(*NOT_A_LEARNER)
+        elif spec.server_id not in self._members.find_started():
+            raise Refusal(*NOT_IN_SYNC)
+        else:
+            spec = attrs.evolve(spec, observer=False)
+        return spec.server_id, _put(present, spec)
+
+    def _add(self, request: MemberAddRequest, present: Configuration) -> tuple[int, Configuration]:
+        """The id of a removed member is used again only when no other is left, because that member
+        may come back without knowing of its removal."""
+        addresses = self._read_urls(request.peerURLs, present)
+        free = [each for each in IDS if each not in present.servers]
+        if not free:
+            raise Refusal(_FAILED_PRECONDITION, f"zkpy: a cluster has at most {len(IDS)} members")
+        used = self._members.find_started()
+        chosen = self._rng.choice([each for each in free if each not in used] or free)
+        new = _put(present, ServerSpec(chosen, addresses, request.isLearner, None, ""))
+        if request.isLearner:
+            return chosen, new
+        return chosen, attrs.evolve(new, weights={**new.weights, chosen: 0})
+
+    def _read_urls(self, texts: Sequence[str], others: Configuration) -> tuple[PeerAddress, ...]:
+        try:
+            urls = list(dict.fromkeys(map(parse_url, texts)))
+        except ValueError:
+            raise Refusal(*BAD_URLS) from None
+        if not urls or not all(url.is_reachable for url in urls):
+            raise Refusal(*BAD_URLS)
+        if any(url.tls != self._members.peers_use_tls for url in urls):
+            scheme = "https" if self._members.peers_use_tls else "http"
+            raise Refusal(_INVALID_ARGUMENT, f"zkpy: all peer URLs of this cluster use {scheme}")
+        addresses = to_peer_addresses(urls)
+        if any(set(addresses) & set(spec.addresses) for spec in others.servers.values()):
+            raise Refusal(*URL_TAKEN)
+        return addresses
+
+
+def _put(members: Configuration, spec: ServerSpec) -> Configuration:
+    servers = {**members.servers, spec.server_id: spec}
+    return Configuration.of(servers.values(), members.groups, members.weights)
+
+
+def _remove(members: Configuration, leaving: int) -> Configuration:
+    servers = {sid: spec for sid, spec in members.servers.items() if sid != leaving}
+    return attrs.evolve(drop_weight(members, leaving), servers=servers)
+
+
+def _explain(request: Message, error: RequestError) -> Refusal:
+    if error.code == ErrorCode.NEW_CONFIG_NO_QUORUM:
+        return Refusal(*(NOT_IN_SYNC if isinstance(request, MemberPromoteRequest) else NO_QUORUM))
+    if error.code == ErrorCode.CONNECTION_LOSS:
+        return Refusal(*MAY_BE_DONE)
+    return Refusal(
+        _FAILED_PRECONDITION, f"zkpy: the leader refused the change with {error}: see its log"
+    )
