@@ -100,7 +100,7 @@ def test_only_a_joining_member_may_have_nameless_members_in_its_list():
 
 
 def test_the_key_for_changes_of_members_needs_reconfigs():
-    with pytest.raises(ConfigError, match="etcdManagesMembers needs reconfigEnabled=true"):
+    with pytest.raises(ConfigError, match="etcdManagesMembers=true: needs reconfigEnabled=true"):
         load("-D etcdManagesMembers=true")
 
 

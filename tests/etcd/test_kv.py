@@ -66,10 +66,8 @@ def test_a_streamed_range_shows_one_revision_and_waits_for_its_client(scene):
 
 
 def test_what_is_not_there_says_what_to_do(scene):
-    assert scene.ask("MemberAdd") == (
-        12,
-        "zkpy: change the members of the ensemble with `zkpy reconfig`",
-    )
+    code, said = scene.ask("MemberAdd")
+    assert code == 12 and "in zoo.cfg, or with `zkpy reconfig`" in said
     assert scene.ask("Alarm", AlarmRequest(action=1, alarm=2))[0] == 12
 
 

@@ -42,8 +42,7 @@ class MembershipRules:
     """The configuration in the files.  Unless `enabled`, the members follow it (see `plan`);
     otherwise it has the addresses of servers whose addresses are not in the log."""
     invites: bool = False
-    """`etcdManagesMembers`: the first configuration of restored data, or of a server that has run
-    alone, names all servers in the files.  Each asks for its vote when it has all data."""
+    """`etcdManagesMembers`: a server that has been alone adds the other servers in its files."""
 
     @property
     def follows_files(self) -> bool:
@@ -116,12 +115,6 @@ def configuration_of(voters: VoterSet, static: Configuration) -> Configuration:
     groups = {sid: voter.group for sid, voter in counted.items() if voter.group}
     weights = {sid: voter.weight for sid, voter in counted.items() if voter.weight != 1}
     return Configuration.of(specs, groups, weights)
-
-
-def invite_others(voters: VoterSet, static: Configuration) -> Configuration:
-    """The servers in the files, of which those without a vote have the weight 0."""
-    weights = {sid: 0 for sid in static.voters if not voters.is_voter(sid)}
-    return Configuration.of(static.servers.values(), weights=weights)
 
 
 def describe_voters(voters: VoterSet) -> str:

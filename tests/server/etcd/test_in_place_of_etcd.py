@@ -44,7 +44,7 @@ def test_only_the_ports_in_the_flags_are_open(member):
     assert member.call("kv/range", SECOND_HOST, key=A)["header"]
     until(lambda: f"etcd's API on {member.url}" in member.log.read_text())
     # The kernel's table may skip or repeat a row while other processes open and close ports.
-    expected = sorted([member.port, member.port, member.metrics_port])
+    expected = sorted([member.port, member.port, member.peer_port, member.metrics_port])
     until(lambda: find_listening_ports(member.process.pid) == expected)
     warnings = re.findall(r"WARNING +(.*)", member.log.read_text())
     (warning,) = [each for each in warnings if not re.match(SLOW_MACHINE, each)]
@@ -165,33 +165,3 @@ def test_three_members_are_one_cluster_and_the_last_stays_alive(tmp_path):
         assert status == 503 and "[-]linearizable_read failed" in text
         for path in ("/livez", "/health?serializable=true", "/readyz?exclude=linearizable_read"):
             assert first.probe(path)[0] == 200
-
-
-@pytest.mark.slow
-def test_one_member_grows_to_three_when_all_have_the_same_list(tmp_path):
-    """kubeadm gives each member a list that ends with itself."""
-    with Cluster(tmp_path, 3) as cluster:
-        first, *others = cluster.members
-        first.spawn([*ZKPY, *first.flags, f"--initial-cluster=north={first.peer_url}"])
-        second, third = others
-        existing = "--initial-cluster-state=existing"
-        two = f"--initial-cluster=north={first.peer_url},east={second.peer_url}"
-        second.spawn([*ZKPY, *second.flags, existing, two])
-        third.spawn([*ZKPY, *third.flags, existing])
-        first.wait()
-        first.call("kv/put", key=A, value=B)
-        for each in others:
-            until(lambda each=each: each.probe("/livez")[0] == 200)
-            assert each.probe("/readyz")[0] == 503
-        for each in (first, second):
-            each.stop()
-        first.spawn([*ZKPY, *first.flags])
-        second.spawn([*ZKPY, *second.flags, existing])
-        for each in others:
-            each.wait()
-            assert each.call("kv/range", key=A)["kvs"][0]["value"] == B
-        until(lambda: re.search(r"configuration changed.* voters \[\d+, ", first.log.read_text()))
-        first.stop()
-        first.spawn([*ZKPY, *first.flags, f"--initial-cluster=north={first.peer_url}"])
-        assert first.process.wait(60) == 1
-        assert "zkpy needs the whole list at every start" in first.log.read_text()

@@ -10,7 +10,7 @@ import pytest
 from zkpy.base.membership import parse_configuration
 from zkpy.config import load, parse_server
 from zkpy.config.given import Given
-from zkpy.replica.membership import founding_set, members_of
+from zkpy.replica.membership import founding_set, known_to, members_of
 from zkpy.server.members import dynamic
 from zkpy.server.members.reconfig import difference, merge_lines
 from zkpy.zab.quorum import VoterSet
@@ -85,7 +85,8 @@ def test_a_file_that_cannot_be_written_brings_a_warning(config, tmp_path, caplog
 
 def test_addresses_in_the_log_win_over_those_in_the_files():
     static = [parse_server(1, "a:1:2"), parse_server(2, "old:1:2"), parse_server(3, "c:1:2")]
-    merged = {s.server_id: s for s in merge_lines(static, FOUNDED, decided(f"{ONE}\n{TWO}", 0x20))}
+    logged = map(known_to, (FOUNDED, decided(f"{ONE}\n{TWO}", 0x20)))
+    merged = {s.server_id: s for s in merge_lines(static, *logged)}
     assert [a.host for a in merged[1].addresses] == ["a"]
     assert [a.host for a in merged[2].addresses] == ["b", "old"]
     assert [a.host for a in merged[3].addresses] == ["c"]

@@ -31,7 +31,6 @@ from zkpy.replica.membership import (
     MembershipRules,
     configuration_of,
     founding_set,
-    invite_others,
     members_of,
     note_of,
     version_of,
@@ -199,8 +198,10 @@ class LeaderBackend(Backend):
         self.keys = self._leader_keys
         self._rights = RightsChanges(state.zxid)
         self._expiry.inherit(list(state.sessions), state.sessions.timeout_of, now)
+        if membership.invites:
+            self._maybe_invite(membership.static)
         if membership.enabled:
-            self._maybe_add_addresses(membership)
+            self._maybe_add_addresses(membership.static)
 
     # --- writes ---
 
@@ -329,20 +330,27 @@ class LeaderBackend(Backend):
         self._zab.propose_voters(new, note_of(header, text))
         self._notices.append(f"reconfig: changing voters {self._voters} to {sorted(new.voters)}")
 
-    def _maybe_add_addresses(self, rules: MembershipRules) -> None:
+    def _maybe_invite(self, static: Configuration) -> None:
+        """Make members of the other servers in the files, if this one has been alone so far, with
+        restored data or with data of its own.  They have the weight 0 until they have copied it."""
+        voters, me = self._zab.member.voters, self._server_id
+        if voters.decided or voters.everyone() != [me] or len(static.servers) < 2:
+            return
+        weights = {sid: 0 for sid in static.voters if sid != me}
+        invited = founding_set(Configuration(static.servers, {}, weights), self._wall_clock())
+        if self._zab.may_change_voters(invited.members):
+            self._zab.propose_voters(invited.members, invited.note)
+
+    def _maybe_add_addresses(self, static: Configuration) -> None:
         """Add the addresses of zoo.cfg to a voter set without any, as a standalone server leaves.
 
         Clients would see an empty configuration otherwise, and a reconfig would start from one.
-        This is a reconfig that changes no vote.
+        This is a reconfig to the same members.
         """
         voters = self._zab.member.voters
-        configuration = configuration_of(voters, rules.static)
-        if voters.note or members_of(configuration) != voters.members:
-            return
-        if rules.invites:
-            configuration = invite_others(voters, rules.static)
+        configuration = configuration_of(voters, static)
         new = members_of(configuration)
-        if not self._zab.may_change_voters(new):
+        if voters.note or new != voters.members or not self._zab.may_change_voters(new):
             return
         self._zab.propose_voters(new, founding_set(configuration, self._wall_clock()).note)
         self._notices.append("the stored configuration has no addresses: adding those of zoo.cfg")

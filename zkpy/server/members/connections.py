@@ -22,6 +22,7 @@ from zkpy.replica.membership import text_of, version_of
 from zkpy.server.blocking_calls import aside
 from zkpy.server.driver import Driver
 from zkpy.server.members.addresses import Directory
+from zkpy.server.members.inquiry import Answer, ask_for_members
 from zkpy.server.members.links import PeerLink, Peers
 from zkpy.server.members.ports import (
     Ports,
@@ -35,7 +36,7 @@ from zkpy.server.members.ports import (
 )
 from zkpy.server.members.reconfig import MembershipWatch
 from zkpy.server.members.votes import Votes
-from zkpy.wire.peer import Hello, Notification
+from zkpy.wire.peer import NO_CLUSTER, Hello, Notification, Role
 from zkpy.zab.quorum import VoterSet
 
 if TYPE_CHECKING:
@@ -48,6 +49,9 @@ log = logging.getLogger("zkpy.server")
 
 Enter = Callable[[Peers, PeerLink], asyncio.Protocol]
 """Returns the protocol of a new connection."""
+INQUIRY_S: Final = 1.0
+"""How long a member may lack the link to a leader that another member follows, before it asks that
+member for the present addresses."""
 NAMES_PATIENCE_S: Final = 1.0
 """How long a start waits until the names of the other members are looked up."""
 
@@ -93,6 +97,7 @@ class OtherMembers:
         self._stopped = threading.Event()
         self._opening: asyncio.Task[None] | None = None
         """Binds the ports, if that was not possible at once, or other ones."""
+        self._inquiry: asyncio.Task[None] | None = None
         self._peers: Peers | None = None
         self._votes: Votes | None = None
 
@@ -111,11 +116,11 @@ class OtherMembers:
             greeting=self._facts.hello,
             enter=self._secure(None if logins is None else logins.enter),
             prepare=None if logins is None else logins.prepare,
-            list_members=self._list_members if self._config.etcd.manages_members else None,
+            list_members=self._list_members if self._config.reconfig_enabled else None,
         )
         self._votes = Votes(
             self._directory,
-            driver.receive_vote,
+            partial(self._receive_vote, driver),
             keys=self._election_keys,
             takes_unsigned=self._config.takes_unsigned_votes,
             keyring=self._keyring,
@@ -125,10 +130,32 @@ class OtherMembers:
         if not self._ports.quorum:
             self._opening = asyncio.create_task(self._wait_for_ports())
 
+    def _receive_vote(self, driver: Driver, sid: int, vote: Notification) -> None:
+        driver.receive_vote(sid, vote)
+        is_free = self._inquiry is None or self._inquiry.done()
+        if self._config.reconfig_enabled and vote.role != Role.LOOKING and is_free:
+            self._inquiry = asyncio.create_task(self._maybe_inquire(sid, vote.cluster_id))
+
+    async def _maybe_inquire(self, sid: int, cluster_id: bytes) -> None:
+        """That member has a leader.  If this one does not reach it, the leader may have joined or
+        moved while this member was away."""
+        await asyncio.sleep(INQUIRY_S)
+        assert self._peers is not None
+        spec = self._directory.specs.get(sid)
+        is_kin = self._facts.hello().cluster_id in (cluster_id, NO_CLUSTER)
+        if self._peers.up or spec is None or not is_kin:
+            return
+        certificates = self._certificates if self._config.ssl_quorum else None
+        for address in spec.addresses:
+            answer = await aside(partial(ask_for_members, certificates, address), "zkpy-inquiry")
+            if isinstance(answer, Answer):
+                self.membership.hear_of(answer.members)
+                return
+
     def _list_members(self) -> str:
-        """The members for a server that joins: those in the log, or else those in the files."""
+        """The members for a server that asks: those in the log, or else those in the files."""
         voters = self._facts.voter_sets[0]
-        if not voters.note:
+        if not voters.version or not voters.note:
             return show(str(self._config.membership), 0)
         return show(text_of(voters), version_of(voters))
 
@@ -219,8 +246,8 @@ class OtherMembers:
 
     def stop(self) -> None:
         self._stopped.set()
-        if self._opening is not None:
-            self._opening.cancel()
+        for task in filter(None, (self._opening, self._inquiry)):
+            task.cancel()
         if self._certificates is not None:
             self._certificates.stop()
         self._directory.stop()

@@ -46,7 +46,7 @@ REDIAL_MAX_S: Final = 1.0
 STRANGERS_MAX: Final = 64
 """Accepted connections without a Hello."""
 QUESTION: Final = b"members?"
-"""What a server sends in place of a Hello to learn the members (`joining`)."""
+"""What a server sends in place of a Hello to learn the members (`inquiry`)."""
 LARGE_READ_BYTES: Final = 64 * 1024
 SLOW_READ_NS: Final = 1_000_000
 """After a large read that took so long, clients get a turn.  uvloop would go on for up to 8 MB,

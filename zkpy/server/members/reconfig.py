@@ -13,6 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import attrs
 
+from zkpy.base.membership import Configuration
 from zkpy.config import ClientAddress, Config, ServerSpec
 from zkpy.replica.members_in_files import describe_members
 from zkpy.replica.membership import known_to, members_of
@@ -30,6 +31,8 @@ class MembershipWatch:
         self._server_id = server_id
         self._directory = directory
         self._followed: tuple[VoterSet, VoterSet] | None = None
+        self._heard = Configuration({})
+        """The members that another member has named, while this one was behind."""
         self._compared = 0
         """Version of the voter set that the files were last compared with."""
         self._writer = ThreadPoolExecutor(1, "zkpy-membership")
@@ -56,13 +59,22 @@ class MembershipWatch:
             self._compare_files(applied, at_start=followed is None)
         if not self._config.reconfig_enabled:
             return
-        self._directory.update(merge_lines(self._config.servers, applied, newest))
+        self._update_addresses()
         if followed is None or followed[0] is not applied:
             self._writer.submit(dynamic.keep, self._config, applied)
             self._follow_client_port(applied, at_start=followed is None)
             own = known_to(applied).servers.get(self._server_id)
             if followed is not None and own is not None:
                 self.move_ports(own)
+
+    def hear_of(self, members: Configuration) -> None:
+        """Try the addresses that another member knows, too."""
+        self._heard = members
+        self._update_addresses()
+
+    def _update_addresses(self) -> None:
+        known = [self._heard, *map(known_to, self._followed or ())]
+        self._directory.update(merge_lines(self._config.servers, *known))
 
     def _follow_client_port(self, voters: VoterSet, at_start: bool) -> None:
         """A reconfig may give this server another client port; at a start, the files do."""
@@ -129,15 +141,15 @@ def difference(config: Config, voters: VoterSet) -> str | None:
     )
 
 
-def merge_lines(static: Iterable[ServerSpec], *sets: VoterSet) -> Iterable[ServerSpec]:
+def merge_lines(static: Iterable[ServerSpec], *sets: Configuration) -> Iterable[ServerSpec]:
     """Merge the addresses of each server: later sets come first, and the files last.
 
     The addresses in the files are tried as well.  If machines moved while all of them were down,
     the new addresses are in the files alone.
     """
     lines = {spec.server_id: spec for spec in static}
-    for voters in sets:
-        for sid, spec in known_to(voters).servers.items():
+    for members in sets:
+        for sid, spec in members.servers.items():
             lines[sid] = with_addresses(spec, lines[sid]) if sid in lines else spec
     return lines.values()
 
