@@ -31,6 +31,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 from scripts.run_tox import count_junit
 from tests.faults import calm
 from tests.faults.figures import percentile
+from tests.programs import kubeadm_trial
 from tests.programs.control_plane import find_missing
 from tests.programs.kubernetes_trial import OBJECT_BYTES, Size, run_trial
 from tests.wire.test_peer import CASES, HELLO
@@ -392,7 +393,16 @@ def run_kubernetes(task: Task) -> list[Row]:
         Row("pods kept in the move from etcd", "True", str(found.kept_pods), found.kept_pods),
         Row("MB in one list", f"{whole // 10**6}", f"{listed // 10**6}", listed > whole),
         Row("small requests in each part, and the slowest", "", parts, None),
+        _kubeadm_row(),
     ]
+
+
+def _kubeadm_row() -> Row:
+    name = "kubeadm joins two nodes and resets one"
+    if missing := kubeadm_trial.find_missing():
+        return Row(name, "", f"skipped: {missing}", None)
+    works = kubeadm_trial.run_in_namespaces() == 0
+    return Row(name, "True", str(works), works)
 
 
 SECTIONS: Final[dict[str, tuple[Section, float, str]]] = {

@@ -163,8 +163,15 @@ def test_the_settings_for_kubernetes_are_accepted():
 def test_the_flags_of_the_static_pod_are_accepted():
     pod = yaml.safe_load(example("docs/guides/programs/kubernetes.md", "kind: Pod"))
     config = load_flags(read_flags(pod["spec"]["containers"][0]["command"][1:], {}))
-    assert config.membership.voters == [config.server_id + offset for offset in range(3)]
+    assert config.membership.voters == [config.server_id] and config.etcd.manages_members
     assert config.warnings == ("these have no effect on zkpy: --feature-gates, --snapshot-count",)
+
+
+def test_the_page_on_kubernetes_builds_the_image_that_replaces_etcds():
+    (build,) = commands("docs/guides/programs/kubernetes.md", "docker build")
+    file, target = (build[build.index(option) + 1] for option in ("-f", "--target"))
+    stage = (ROOT / file).read_text().partition(f" AS {target}\n")[2].partition("\nFROM ")[0]
+    assert "/usr/local/bin/etcd" in stage
 
 
 def test_kubernetes_knows_the_fields():

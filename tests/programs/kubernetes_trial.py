@@ -19,6 +19,7 @@ from pathlib import Path
 
 import attrs
 
+from tests.pages import commands
 from tests.programs.control_plane import MAPS, ControlPlane, Load
 from tests.server.etcd.members import ZKPY, Cluster
 from tests.waiting import until
@@ -106,12 +107,13 @@ def _move(cluster):
     before etcd ends, and waits for its ports: on a busy machine, the start of Python alone could
     outlast the lease of the controller manager."""
     first, snapshot = cluster.members[0], cluster.directory / "snapshot.db"
-    settings, restored = cluster.directory / "zoo.cfg", cluster.directory / "restored"
+    restored = cluster.directory / "restored"
+    first.forget_the_others()
     flags = [*first.flags, f"--data-dir={restored}"]
-    printed = subprocess.run([*ZKPY, "--print-config", *flags], check=True, capture_output=True)
-    settings.write_bytes(printed.stdout)
     _run_etcdctl(first, "snapshot", "save", snapshot)
-    subprocess.run([*ZKPY[:-1], "restore", settings, snapshot], check=True, capture_output=True)
+    paths = {"/var/lib/restored": str(restored), "snapshot.db": str(snapshot)}
+    (restore,) = commands("docs/guides/programs/kubernetes.md", "zkpy restore", paths)
+    subprocess.run([sys.executable, "-m", *restore], check=True, capture_output=True)
     old = [each.process for each in cluster.members]
     try:
         first.spawn([*ZKPY, *flags])
@@ -121,9 +123,13 @@ def _move(cluster):
             process.kill()
             process.wait()
     first.wait()
-    for each in cluster.members[1:]:
+    others = cluster.members[1:]
+    urls = {f"https://10.0.0.{n}:2380": each.peer_url for n, each in enumerate(others, 2)}
+    for add in commands("docs/guides/programs/kubernetes.md", "member add cp2", urls):
+        _run_etcdctl(first, *add[1:])
+    for each in others:
         shutil.rmtree(each.data)
-        each.spawn([*ZKPY, *each.flags])
+        each.start("--initial-cluster-state=existing")
     for each in cluster.members:
         each.wait()
 

@@ -19,7 +19,7 @@ from zkpy.replica.membership import known_to, version_of
 from zkpy.server.driver import Driver
 from zkpy.server.in_process_client import SUPER, InProcessClient, RequestError
 from zkpy.wire.codes import OpCode
-from zkpy.wire.records import ReconfigRequest
+from zkpy.wire.records import ReconfigRequest, SyncRequest
 
 log = logging.getLogger("zkpy.server")
 
@@ -27,10 +27,14 @@ LOOK_S: Final = 0.5
 
 
 async def reconfigure(driver: Driver, new: Configuration, version: int) -> None:
-    """Replace the members, unless they have changed since that version.  Raises RequestError."""
+    """Replace the members, unless they have changed since that version.  Raises RequestError.
+
+    The answer to a reconfig comes while the old voters are still needed for its second entry.  The
+    sync waits for that entry, because kubeadm deletes the data of a removed member at once."""
     request = ReconfigRequest("", "", ",".join(str(new).splitlines()), version)
     with closing(InProcessClient(driver, "members", identities=SUPER)) as client:
         await client.request(OpCode.RECONFIG, request)
+        await client.request(OpCode.SYNC, SyncRequest("/"))
 
 
 def drop_weight(members: Configuration, server_id: int) -> Configuration:
@@ -48,6 +52,7 @@ async def keep_seat(driver: Driver, replica: Replica, stop: Callable[[str], None
             continue
         members = known_to(applied)
         if members.servers and me not in members.servers:
+            await asyncio.sleep(LOOK_S)  # the client that has removed it may wait here
             stop("this server is no member of the cluster any more")
             return
         if members.weights.get(me) == 0:
