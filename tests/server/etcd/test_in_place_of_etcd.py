@@ -155,7 +155,7 @@ def test_three_members_are_one_cluster_and_the_last_stays_alive(tmp_path):
 
         def list_members():
             listed = first.call("cluster/member/list")["members"]
-            return {each["name"]: each["peerURLs"] + each.get("clientURLs", []) for each in listed}
+            return {m.get("name"): m["peerURLs"] + m.get("clientURLs", []) for m in listed}
 
         until(lambda: list_members() == {m.name: [m.peer_url, m.url] for m in cluster.members})
         for each in others:
