@@ -39,6 +39,7 @@ def test_three_machines_serve_all_protocols(tmp_path):
 
     def run(commands):
         variables = os.environ | {"PATH": path, "ETCDCTL_API": "3", "no_proxy": "*"}
+        variables |= {"ETCDCTL_DIAL_TIMEOUT": "60s", "ETCDCTL_COMMAND_TIMEOUT": "60s"}
         command = ["bash", "-ec", move(commands)]
         return subprocess.check_output(command, env=variables, text=True, timeout=2 * LIMIT_S)
 

@@ -2,6 +2,7 @@
 
 import attrs
 
+from tests.server.processes import STEADY_LEADER
 from zkpy.testing.realserver import HOST, RealEnsemble, RealServer, free_ports
 
 
@@ -25,6 +26,7 @@ class Consoles(RealEnsemble):
         super().__init__(directory, size, tick_ms=500, keeps_clients=True)
         lines = zip(self.servers[0].more.split(), self.servers, strict=True)
         more = "".join(f"{line};{server.hosts}\n" for line, server in lines)
+        more += f"{STEADY_LEADER}\n"
         self.servers = [
             ConsoleServer(
                 each.directory, number=each.number, tick_ms=500, more=more, port=each.port

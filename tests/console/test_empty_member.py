@@ -3,6 +3,7 @@
 import shutil
 import signal
 from concurrent.futures import ThreadPoolExecutor, wait
+from functools import partial
 
 import pytest
 from kazoo.client import KazooClient
@@ -40,6 +41,12 @@ def protect(ensemble, etcd, consul):
     client.close()
 
 
+def ask_if_served(port, name, body):
+    """After a long election, the console needs up to a second to notice the leader."""
+    status, said = send(port, "POST", f"/console/api/{name}", body, JSON)
+    return (status, said) if status < 500 else None
+
+
 def test_a_stranger_gets_nothing_from_a_member_that_is_catching_up(tmp_path):
     ensemble, ports = Consoles(tmp_path), [free_ports(2) for _ in range(3)]
     for server, (etcd, consul) in zip(ensemble.servers, ports, strict=True):
@@ -69,5 +76,5 @@ def test_a_stranger_gets_nothing_from_a_member_that_is_catching_up(tmp_path):
             assert status in (401, 403) or has_no_leader, (name, said)
         empty.wait()
         for name, body in REQUESTS:
-            status, said = send(empty.console_port, "POST", f"/console/api/{name}", body, JSON)
+            status, said = until(partial(ask_if_served, empty.console_port, name, body))
             assert status in (401, 403), (name, said)

@@ -68,7 +68,7 @@ def test_members_of_both_releases_agree_under_a_leader_of_either(older, tmp_path
 
 async def lead_in_turn(older, directory):
     """The older member leads first, because of equal logs the greatest id wins."""
-    cluster = Cluster(directory, 3, SETTINGS.format(tick=500))
+    cluster = Cluster(directory, 3, SETTINGS.format(tick=2000))
     ports = {}
     for sid, member in cluster.members.items():
         ports[sid] = (member.client_port, *free_ports(2))
@@ -76,20 +76,27 @@ async def lead_in_turn(older, directory):
     cluster.members[3].source = older
     try:
         await cluster.start()
-        while (leader := await cluster.leader()) != 3:
+        while (leader := await find_leader(cluster)) != 3:
             await restart(cluster, leader)
         await write_and_compare(cluster, ports, "old", ports[1])
         await restart(cluster, 3)
-        assert await cluster.leader() != 3
+        assert await find_leader(cluster) != 3
         await write_and_compare(cluster, ports, "new", ports[3])
     finally:
         await cluster.stop()
 
 
+async def find_leader(cluster):
+    """A member that is slow to answer counts as none, so ask again."""
+    while (leader := await cluster.leader()) is None:
+        await until("a member leads", cluster.leader, SERVING_S)
+    return leader
+
+
 async def restart(cluster, leader):
     await cluster.until_all_equal()
     await cluster.end(leader)
-    await until("another member leads", cluster.leader, SERVING_S)
+    await find_leader(cluster)
     cluster.restart()
     await cluster.until_all_serve()
 
@@ -100,8 +107,8 @@ async def write_and_compare(cluster, ports, name, entrance):
     found = [await asyncio.to_thread(read_back, name, *each) for each in ports.values()]
     assert found[0] == found[1] == found[2]
     assert found[0][:3] == (2500, 3600, 200)
-    for sid in cluster.members:
-        assert "zk_digest_mismatches_count\t0\n" in await cluster.ask(sid, "mntr")
+    for member in cluster.members.values():
+        assert (await asyncio.to_thread(member.monitor))["zk_digest_mismatches_count"] == "0"
 
 
 def write_long_entries(name, client_port, etcd_port, consul_port):

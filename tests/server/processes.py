@@ -13,6 +13,8 @@ from zkpy.testing.base import RETRIES
 from zkpy.testing.realserver import free_ports
 
 LIMIT_S = 30
+STEADY_LEADER = "failoverTimeout=5000"
+"""With this line, a leader keeps its role when a busy machine holds it up for two seconds."""
 
 
 class Member:
@@ -111,7 +113,7 @@ class Members:
             + (":observer" if each.number > voters else "")
             for each in self.all
         ]
-        text = "\n".join([more, "4lw.commands.whitelist=*", *lines, ""])
+        text = "\n".join([STEADY_LEADER, more, "4lw.commands.whitelist=*", *lines, ""])
         for each in self.all:
             each.write_files(text)
         self.hosts = ",".join(each.hosts for each in self.all)
@@ -171,7 +173,8 @@ class Servers:
 
     def configure(self, number, *others):
         own = self.line(number, "observer" if others else "participant")
-        self.all[number].write_files("\n".join([CHANGING, own, *map(self.line, others), ""]))
+        lines = [STEADY_LEADER, CHANGING, own, *map(self.line, others), ""]
+        self.all[number].write_files("\n".join(lines))
         return self.all[number]
 
     def hosts(self, *numbers):

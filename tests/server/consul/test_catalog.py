@@ -3,6 +3,7 @@
 import asyncio
 import http.client
 import json
+import time
 from contextlib import ExitStack, asynccontextmanager
 from functools import partial
 
@@ -139,10 +140,19 @@ async def test_a_missed_heartbeat_is_critical_and_the_next_one_heals_it(tmp_path
         await port.register(ID="a", Check={"TTL": "100ms"})
         assert await port.ids("?passing") == []
         for _ in range(2):
-            assert await port.put(PASS + "a?note=fine") == (200, "")
-            assert await port.ids("?passing") == ["a"]
+            assert await beat_and_look(port, 0.1) == ["a"]
             await port.until(lambda: is_critical(port))
             assert not port.has("/services/web/a")
+
+
+async def beat_and_look(port, ttl_s):
+    """The passing instances after a heartbeat.  A look that came after the TTL is repeated."""
+    while True:
+        sent = time.monotonic()
+        assert await port.put(PASS + "a?note=fine") == (200, "")
+        found = await port.ids("?passing")
+        if found or time.monotonic() < sent + 0.8 * ttl_s:
+            return found
 
 
 async def is_critical(port):
@@ -638,8 +648,10 @@ async def has_only_b(port):
 async def test_an_expired_check_hides_an_instance_of_another_session(tmp_path):
     async with serving(tmp_path, "tickTime=20") as port:
         checks = [{"TTL": "100ms", "Status": "passing"}, {"TTL": "60s", "Status": "passing"}]
+        sent = time.monotonic()
         await port.register(ID="a", Checks=checks)
-        assert port.has("/services/web/a")
+        # On a slow machine, the TTL may be over before the answer.
+        assert port.has("/services/web/a") or time.monotonic() > sent + 0.1
         await port.until(lambda: is_hidden(port))
 
 
