@@ -149,6 +149,7 @@ def test_examples_of_the_testing_page_pass_under_tox(checkout, tmp_path):
     assert "(plain Python)" in run(tmp_path / ".tox/py/bin/zkpy", "--version", cwd=tmp_path)
 
 
+@pytest.mark.usefixtures("plain")  # It leaves the wheel of the git URL in the cache of uv.
 def test_the_lines_that_install_zkpy_lead_to_a_server_and_to_passing_tests(checkout, tmp_path):
     """The test follows the README, and then the testing page with its workflow for GitHub.
     uv stands in for pip, which is much slower, and nothing is compiled."""
@@ -178,7 +179,7 @@ def test_the_lines_that_install_zkpy_lead_to_a_server_and_to_passing_tests(check
         (tests / name).write_text(text)
     script = f"{pip}. {tmp_path}/zkpy-env/bin/activate\n"
     script += example("docs/guides/programs/testing.md", "pytest /src", {"/src/zkpy": str(clone)})
-    url = {"https://git.example.com/zkpy": f"file://{clone}"}
+    url = {"https://git.example.com/zkpy": f"file://{checkout}"}
     workflow = yaml.safe_load(example("docs/guides/programs/testing.md", "runs-on", url))
     script += "\n".join(step.get("run", "") for step in workflow["jobs"]["test"]["steps"])
     assert " 1 passed" in run("bash", "-ec", script, cwd=tests)

@@ -209,7 +209,7 @@ def describe(servers: list[Server], processes: list[int]) -> str:
             "the ensemble is ready:",
             *lines,
             f"connect with kazoo: KazooClient({hosts_of(servers)!r})",
-            f"see how it is:      zkpy status {hosts_of(servers)}",
+            f"show the roles:     zkpy status {hosts_of(servers)}",
             f"kill a server:      kill -9 {processes[-1]}",
             f"start it again:     zkpy serve {last.config}",
             "Ctrl-C stops all.",

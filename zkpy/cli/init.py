@@ -13,7 +13,7 @@ from zkpy.base.errors import InUseError
 from zkpy.offline import bootstrap
 
 
-@click.command(short_help="Create an ensemble without servers that are missing.")
+@click.command(short_help="Let a new ensemble start before all its voters run.")
 @click.argument("zoo_cfg", metavar="ZOO.CFG")
 @click.option(
     "--seed",

@@ -15,9 +15,7 @@ log = logging.getLogger("zkpy.migrate")
 @click.command(short_help="Take over from a running ZooKeeper, and serve.")
 @click.argument("zoo_cfg", metavar="ZOO.CFG")
 @source_options
-@click.option(
-    "--dry-run", is_flag=True, help="Rehearse it: read and check everything, and change nothing."
-)
+@click.option("--dry-run", is_flag=True, help="Read and check everything, and change nothing.")
 @click.option(
     "--stopped", is_flag=True, help="ZooKeeper has stopped already, and DIR has its last writes."
 )

@@ -61,7 +61,7 @@ class Wish:
 
 
 @click.command(short_help="Change the members of an ensemble.")
-@server_option("Servers of the ensemble, any one of them.", metavar="HOST:PORT[,...]")
+@server_option("Servers of the ensemble. One of them is used.", metavar="HOST:PORT[,...]")
 @timeout_option(10.0)
 @auth_option(
     "Authenticate, for example digest:super:PASSWORD; the ACL of /zookeeper/config decides "
@@ -81,7 +81,11 @@ class Wish:
     metavar="FILE",
     help="Replace all members by the server.N lines of this file.",
 )
-@click.option("--from-version", metavar="HEX", help="Only if this is the current version.")
+@click.option(
+    "--from-version",
+    metavar="HEX",
+    help="Change the members only if this is the version of the current membership.",
+)
 @click.option("--dry-run", is_flag=True, help="Show the plan and change nothing.")
 def reconfig(
     server: str,

@@ -20,9 +20,14 @@ DONE: Final = "Done: this server is the only voter of a new ensemble."
 @click.command(short_help="Let one member continue alone, without a majority.")
 @click.argument("zoo_cfg", metavar="[ZOO.CFG]", required=False)
 @click.option(
-    "--data-dir", metavar="DIR", help=f"The data directory; ./{DATA_DIR} if no file says otherwise."
+    "--data-dir", metavar="DIR", help=f"The data directory. Default without ZOO.CFG: ./{DATA_DIR}."
 )
-@click.option("--accept-loss", is_flag=True, help="Proceed. Without this flag, only look.")
+@click.option(
+    "--accept-loss",
+    is_flag=True,
+    help="Recover, and lose the writes that this member lacks. "
+    "Without this flag, the command changes nothing.",
+)
 def recover(zoo_cfg: str | None, data_dir: str | None, accept_loss: bool) -> None:
     """Let one member continue alone when the majority is lost for good.
 

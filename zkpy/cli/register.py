@@ -159,7 +159,7 @@ def _parse_check(_: click.Context, __: click.Parameter, url: str | None) -> str 
     metavar="PATH",
     help="The znode above all services.",
 )
-@server_option("Servers to register with, any one of them.")
+@server_option("Servers to register with. One of them is used.")
 @auth_option("Authenticate, for example digest:user:password.")
 @tls_options
 @click.argument("command", metavar="-- COMMAND", nargs=-1, required=True, type=click.UNPROCESSED)

@@ -39,7 +39,7 @@ def without_collector(command: Command) -> Command:
 @click.command()
 @click.argument("paths", metavar="[ZOO.CFG] FILE", nargs=-1, required=True)
 @click.option(
-    "--data-dir", metavar="DIR", help=f"The data directory; ./{DATA_DIR} if no file says otherwise."
+    "--data-dir", metavar="DIR", help=f"The data directory. Default without ZOO.CFG: ./{DATA_DIR}."
 )
 @click.option(
     "--keep-revision",
@@ -60,7 +60,9 @@ def without_collector(command: Command) -> Command:
     is_flag=True,
     help="Accept a database of etcd without a checksum, such as member/snap/db of a stopped etcd.",
 )
-@click.option("--logs-from", metavar="DIR", help="For a copy of a dataDir: the copy of its log.")
+@click.option(
+    "--logs-from", metavar="DIR", help="The copy of dataLogDir, if FILE is a copy of a dataDir."
+)
 def restore(
     paths: tuple[str, ...],
     data_dir: str | None,

@@ -42,18 +42,19 @@ def server_options(command: Callable[..., None]) -> Callable[..., None]:
             "properties",
             metavar="KEY=VALUE",
             multiple=True,
-            help="Set a key of zoo.cfg or a system property of ZooKeeper. May be repeated. Wins "
-            "over the file.",
+            help="Set a key of zoo.cfg or a system property of ZooKeeper. May be repeated. "
+            "It overrides the file.",
         ),
         click.option(
             "--data-dir",
             metavar="DIR",
-            help=f"Directory for the data. Without a file: ./{DATA_DIR}.",
+            help=f"The data directory. Default without ZOO.CFG: ./{DATA_DIR}.",
         ),
         click.option(
             "--port",
             type=click.IntRange(0, 65535),
-            help=f"Port for clients, 0 for any free one. Without a file: {configs.CLIENT_PORT}.",
+            help=f"The port for ZooKeeper's clients, or 0 for any free one. "
+            f"Default without ZOO.CFG: {configs.CLIENT_PORT}.",
         ),
         click.option(
             "-X",

@@ -41,7 +41,9 @@ def _refuse_tls(_: click.Context, __: click.Parameter, file: str | None) -> None
     context_settings={"allow_interspersed_args": False},
     short_help="Run the commands of zkCli.sh on a server.",
 )
-@server_option("Servers to connect to, any one of them. Paths are relative to CHROOT.", "-server")
+@server_option(
+    "Servers to connect to. One of them is used. Paths are relative to CHROOT.", "-server"
+)
 @timeout_option(DEFAULT_TIMEOUT_S)
 @click.option(
     "-timeout", "session_ms", type=click.IntRange(100), hidden=True, help="As in zkCli.sh, in ms."

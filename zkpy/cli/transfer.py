@@ -70,13 +70,19 @@ def import_(
 @click.command()
 @click.argument("zoo_cfg", metavar="[ZOO.CFG]", required=False)
 @click.option(
-    "--data-dir", metavar="DIR", help=f"The data directory; ./{DATA_DIR} if no file says otherwise."
+    "--data-dir", metavar="DIR", help=f"The data directory. Default without ZOO.CFG: ./{DATA_DIR}."
 )
-@click.option("--to", "target", required=True, metavar="DIR", help="Where to make version-2.")
+@click.option(
+    "--to",
+    "target",
+    required=True,
+    metavar="DIR",
+    help="The directory in which to create version-2.",
+)
 @click.option(
     "--keep-sessions",
     is_flag=True,
-    help="Let clients resume the sessions that began in ZooKeeper, or here with "
+    help="Let clients resume the sessions that began in ZooKeeper, or in zkpy with "
     "zookeeperPasswords=true. This waits until the server has stopped.",
 )
 @without_collector
