@@ -92,6 +92,12 @@ def test_every_example_is_run_by_a_test():
     assert [str(each) for each in HERE if each.language not in ("sh", "python", "properties")] == []
 
 
+def test_no_command_hides_in_a_block_of_output():
+    command = re.compile(rf"(docker|etcdctl|curl|python|zkpy (?:{'|'.join(COMMANDS)})) ")
+    shown = (each for page in PAGES for each in examples(page) if each.language in SHOWN)
+    assert [str(each) for each in shown if command.match(each.text)] == []
+
+
 def test_the_lists_of_examples_are_up_to_date():
     rows = RUN_ELSEWHERE | ONLY_PARSED | NOT_RUN
     assert [row for row in rows if not any(is_among(each, [row]) for each in EVERY)] == []
