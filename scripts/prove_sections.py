@@ -363,15 +363,21 @@ def run_faults(task: Task, what: str, *options: object) -> dict[str, Any]:
 def run_beside(task: Task) -> list[Row]:
     """Each file of tests/recipes/beside that has tests, whatever time that takes."""
     files = [each for each in sorted(BESIDE.glob("*.py")) if "def test_" in each.read_text()]
-    return [_beside_row(each, task.scratch / f"{each.stem}.xml") for each in files]
+    return [_run_tests(task, f"with {each.stem}", str(each)) for each in files]
 
 
-def _beside_row(tests: Path, report: Path) -> Row:
+def run_slow_tests(task: Task) -> list[Row]:
+    """The tests with several real servers that scripts/test has no time for."""
+    chosen = "-m", "slow and served", "tests/server", "tests/testing"
+    return [_run_tests(task, "slow tests with real servers", *chosen)]
+
+
+def _run_tests(task: Task, name: str, *chosen: str) -> Row:
+    report = task.scratch / f"{name}.xml"
     options = ["-q", "--timeout=600", f"--junitxml={report}"]
-    status = subprocess.call([sys.executable, "-m", "pytest", *options, str(tests)], cwd=ROOT)
-    found = count_junit(report)
-    shown = ", ".join(f"{count} {name}" for name, count in found.items())
-    return Row(f"with {tests.stem}", "all pass", shown, not status)
+    status = subprocess.call([sys.executable, "-m", "pytest", *options, *chosen], cwd=ROOT)
+    shown = ", ".join(f"{count} {kind}" for kind, count in count_junit(report).items())
+    return Row(name, "all pass", shown, not status)
 
 
 # --- Kubernetes
@@ -415,6 +421,7 @@ SECTIONS: Final[dict[str, tuple[Section, float, str]]] = {
     "failover": (measure_failover, 0.05, "kill -9 of leaders, first sessions; beside ZooKeeper"),
     "rolling": (restart_rolling, 0.03, "members restarted one by one, under load"),
     "calm": (keep_calm, 0.05, "full load on a busy machine: no election"),
+    "slow": (run_slow_tests, 0.0, "tests of failovers and changes of members, too slow for CI"),
     "kubernetes": (run_kubernetes, 0.0, "its control plane moves from etcd; leaders freeze"),
     "beside": (run_beside, 0.0, "Kafka, Solr and other Java programs, with recipes; needs mvn"),
 }
