@@ -334,7 +334,8 @@ async def test_a_session_is_not_resumed_after_its_certificate_expired(
 
 
 @pytest.mark.skipif(
-    sys.version_info >= (3, 14), reason="OpenSSL keeps closed sessions there: see the page on TLS"
+    sys.version_info >= (3, 13, 1) or (3, 12, 7) <= sys.version_info < (3, 13),
+    reason="this Python makes OpenSSL keep closed sessions: see the page on TLS",
 )
 @pytest.mark.parametrize("tickets", [True, False])
 @pytest.mark.parametrize("server_ends", [True, False])

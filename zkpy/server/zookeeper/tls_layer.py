@@ -11,8 +11,9 @@ buffer never shrinks while the connection is open, so data passes through it in 
 OpenSSL keeps thousands of TLS 1.2 sessions for hours, and Python cannot switch that off.  It does
 not keep a session that ends without `close_notify`, so with TLS 1.2 this layer never sends one.
 The protocols above know where their messages end.  (Asking which sessions have a number, and so are
-kept, would leak 5 KiB each time: `session` of CPython 3.11.)  With Python 3.14 and later,
-OpenSSL keeps closed sessions nevertheless, up to its own limit of 20,480.
+kept, would leak 5 KiB each time: `session` of CPython 3.11.)  From 3.12.7 and 3.13.1 on, CPython
+tells OpenSSL that every connection has ended properly, so OpenSSL keeps up to 20,480 closed
+sessions.  Only a fatal alert would remove one, and none is possible after a peer's `close_notify`.
 """
 
 import asyncio
