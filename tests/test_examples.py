@@ -26,7 +26,7 @@ from kazoo.client import KazooClient
 
 from tests import debian
 from tests.pages import PAGES, ROOT, commands, example, examples, systemd_unit
-from tests.waiting import until
+from tests.waiting import PATIENT_ETCDCTL, until
 from zkpy.cli.main import COMMANDS, zkpy
 from zkpy.config import etcd_flags, parse, read_properties
 from zkpy.testing.realserver import HOST, RealEnsemble, RealServer, free_ports, opens_session
@@ -274,6 +274,7 @@ def machine(tmp_path_factory):
         "CURL_HOME": str(home),
         "ETCDCTL_API": "3",
         "ETCDCTL_ENDPOINTS": f"{HOST}:{ports[2379]}",
+        **PATIENT_ETCDCTL,
     }
 
     def put_in_place(text):

@@ -11,7 +11,7 @@ import pytest
 
 from tests import debian
 from tests.pages import example
-from tests.waiting import LIMIT_S
+from tests.waiting import LIMIT_S, PATIENT_ETCDCTL
 from zkpy.testing.realserver import free_ports
 
 SETTINGS = example("docs/guides/operations/ensemble.md", "etcdAddress")
@@ -38,8 +38,9 @@ def test_three_machines_serve_all_protocols(tmp_path):
         return re.sub("|".join(ports), lambda port: str(ports[port[0]]), text)
 
     def run(commands):
-        variables = os.environ | {"PATH": path, "ETCDCTL_API": "3", "no_proxy": "*"}
-        variables |= {"ETCDCTL_DIAL_TIMEOUT": "60s", "ETCDCTL_COMMAND_TIMEOUT": "60s"}
+        variables = (
+            os.environ | PATIENT_ETCDCTL | {"PATH": path, "ETCDCTL_API": "3", "no_proxy": "*"}
+        )
         command = ["bash", "-ec", move(commands)]
         return subprocess.check_output(command, env=variables, text=True, timeout=2 * LIMIT_S)
 

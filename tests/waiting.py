@@ -4,6 +4,8 @@ import threading
 import time
 
 LIMIT_S = 60
+PATIENT_ETCDCTL = {"ETCDCTL_DIAL_TIMEOUT": f"{LIMIT_S}s", "ETCDCTL_COMMAND_TIMEOUT": f"{LIMIT_S}s"}
+"""Variables for etcdctl, which otherwise waits 2 s for a connection and 5 s for an answer."""
 
 
 def until(condition, limit_s=LIMIT_S):

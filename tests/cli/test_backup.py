@@ -45,6 +45,13 @@ def members(tmp_path):
         members.end()
 
 
+def start(members):
+    """After a long election, Consul's port needs up to a second to notice the leader."""
+    members.start()
+    for each in members.all:
+        until(lambda port=each.consul: ask(port, "GET", "/v1/catalog/services")[0] == 200)
+
+
 class Consul:
     def __init__(self, port):
         self.port = port
@@ -77,7 +84,7 @@ def lock_in_etcd(etcd):
 def test_the_same_clients_go_on_after_the_loss_of_all_disks(members, tmp_path):
     """Each lock has one holder in the backup, a second one when the disks are lost, and a third one
     after the restore.  Only the third one's token may be valid then."""
-    members.start()
+    start(members)
     first, second, third = members.all
     early, late = members.connect(members.hosts), members.connect(members.hosts)
     etcd, consul = Etcd(first.etcd), Consul(second.consul)
@@ -124,7 +131,7 @@ def test_the_same_clients_go_on_after_the_loss_of_all_disks(members, tmp_path):
     assert restored.exit_code == 0, restored.output
     for each in members.all:
         (each.data / "myid").write_text(f"{each.number}\n")
-    members.start()
+    start(members)
 
     for client, session in zip((early, late), old_sessions, strict=True):
         until(lambda c=client, s=session: (c.client_id or (s,))[0] != s and c.connected)
@@ -160,7 +167,7 @@ def test_the_same_clients_go_on_after_the_loss_of_all_disks(members, tmp_path):
 def test_the_lowest_bound_of_an_ensemble_stops_the_writers_at_every_member(members):
     small = members.all[0]
     small.config.write_text(small.config.read_text() + "maxDataBytes=200kB\n")
-    members.start()
+    start(members)
     leader = members.find_leader()
     until(lambda: leader.monitor()["zk_stored_bytes_max"] == "200000")
     other = members.all[1]

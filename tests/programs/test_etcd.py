@@ -13,7 +13,7 @@ from tests import debian
 from tests.bench.etcd import build, start_etcd, start_zkpy
 from tests.differential.etcd import compare, compare_users
 from tests.pages import commands, example
-from tests.waiting import until
+from tests.waiting import PATIENT_ETCDCTL, until
 from zkpy.testing import Server
 from zkpy.testing.realserver import HOST, free_ports
 
@@ -50,7 +50,7 @@ def etcdctl(server):
         pytest.skip("etcdctl is missing: it is Debian's package etcd-client")
 
     def ask(*arguments, at=server.etcd, **options):
-        env = {**os.environ, "ETCDCTL_ENDPOINTS": at}
+        env = {**os.environ, **PATIENT_ETCDCTL, "ETCDCTL_ENDPOINTS": at}
         return run(program, *arguments, env=env, **options)
 
     return ask
@@ -92,11 +92,13 @@ def test_make_mirror_copies_keys_and_changes_from_etcd(etcdctl, tmp_path):
     with ExitStack() as stack:
         old = start_etcd(stack, tmp_path, 1, program).endpoints
         new = stack.enter_context(Server()).etcd
-        etcdctl("put", "before", "1", "--dial-timeout=60s", "--command-timeout=60s", at=old)
+        etcdctl("put", "before", "1", at=old)
         line = example(
             "docs/guides/moving/etcd.md", "make-mirror", {"OLD:2379": old, "NEW:2379": new}
         )
-        mirror = stack.enter_context(subprocess.Popen(line.split()))
+        mirror = stack.enter_context(
+            subprocess.Popen(line.split(), env=os.environ | PATIENT_ETCDCTL)
+        )
         stack.callback(mirror.terminate)
 
         def copied():
@@ -133,8 +135,7 @@ def test_etcd_goes_on_from_a_snapshot(server, etcdctl, tmp_path):
     with subprocess.Popen([build() / "server", f"--data-dir={data}", *options]) as etcd:
         try:
             theirs = f"{HOST}:{port}"
-            patience = "--dial-timeout=60s", "--command-timeout=60s"
-            after = json.loads(etcdctl(*wanted, *patience, at=theirs))
+            after = json.loads(etcdctl(*wanted, at=theirs))
             assert after["kvs"] == before["kvs"] and len(after["kvs"]) == 49
             assert after["header"]["revision"] == before["header"]["revision"]
             assert "granted with TTL(600s)" in etcdctl("lease", "timetolive", lease, at=theirs)
