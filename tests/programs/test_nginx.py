@@ -2,8 +2,7 @@
 
     scripts/test -e programs -- tests/programs/test_nginx.py -s
 
-also prints what docs/guides/programs/integrations.md tells: how many requests failed, and when
-nginx had followed.
+also prints how many requests failed, and when nginx had followed.
 """
 
 from contextlib import ExitStack
