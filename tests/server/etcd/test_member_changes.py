@@ -57,6 +57,7 @@ def single(tmp_path_factory):
         (["a:2380"], "etcdserver: given member URLs are invalid"),
         (["https://a,b:2380"], "etcdserver: given member URLs are invalid"),
         (["https://0.0.0.0:2380"], "etcdserver: given member URLs are invalid"),
+        (["https://[fe80::1%25eth9]:2380"], "etcdserver: given member URLs are invalid"),
         ([f"http://{HOST}:2380"], "zkpy: all peer URLs of this cluster use https"),
         (None, "etcdserver: Peer URLs already exists"),
     ],

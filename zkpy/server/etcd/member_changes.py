@@ -127,7 +127,8 @@ class MemberChanges:
             urls = list(dict.fromkeys(map(parse_url, texts)))
         except ValueError:
             raise Refusal(*BAD_URLS) from None
-        if not urls or not all(url.is_reachable for url in urls):
+        has_zone = any("%" in url.address.host for url in urls)  # an interface of one machine
+        if not urls or has_zone or not all(url.is_reachable for url in urls):
             raise Refusal(*BAD_URLS)
         if any(url.tls != self._members.peers_use_tls for url in urls):
             scheme = "https" if self._members.peers_use_tls else "http"

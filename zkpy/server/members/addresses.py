@@ -188,11 +188,21 @@ def no_look_up(host: str) -> list[str]:
     return []
 
 
+def is_usable(address: str) -> bool:
+    """An IPv6 address may name an interface that this machine does not have: `fe80::1%eth1`."""
+    try:
+        place(address, 0)
+    except (OSError, ValueError):
+        return False
+    return True
+
+
 def places_of(spec: ServerSpec, look: LookUp = no_look_up) -> Places:
     hosts = [
         (host, address)
         for address in spec.addresses
         for host in ([address.host] if is_address(address.host) else look(address.host))
+        if is_usable(host)
     ]
     quorum = tuple(place(host, address.quorum_port) for host, address in hosts)
     election = tuple(place(host, address.election_port) for host, address in hosts)
