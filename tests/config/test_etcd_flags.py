@@ -14,6 +14,8 @@ from zkpy.config.etcd_settings import load_flags, refuse_data_of_etcd
 from zkpy.offline import bootstrap
 
 THREE = "--name=b --initial-cluster=a=http://a:2380,b=http://b:2380,c=http://c:2380"
+LISTEN = "--listen-peer-urls=http://0.0.0.0:2380"
+ADVERTISE = "--initial-advertise-peer-urls=http://a:2380"
 SECURE = "--listen-client-urls=https://10.0.0.1:2379 --cert-file=s.crt --key-file=s.key"
 
 
@@ -81,15 +83,22 @@ def test_members_become_server_lines():
 @pytest.mark.parametrize(
     ("flags", "has_peer_port"),
     [
-        ("--initial-cluster=default=http://a:2380", True),
-        ("--initial-advertise-peer-urls=http://a:2380", True),
-        ("--listen-peer-urls=http://0.0.0.0:2380", False),
-        ("--initial-cluster=default=http://0.0.0.0:2380", False),
+        (f"{LISTEN} --initial-cluster=default=http://a:2380", True),
+        (f"{LISTEN} {ADVERTISE}", True),
+        (f"{LISTEN} {ADVERTISE} --initial-cluster=default=http://10.0.0.1:2380", True),
+        (LISTEN, False),
+        (ADVERTISE, False),
+        (f"{LISTEN} --initial-cluster=default=http://0.0.0.0:2380", False),
+        (f"{LISTEN} --initial-cluster=default=http://a:12380", False),
+        (f"{LISTEN},http://0.0.0.0:7001 {ADVERTISE}", False),
     ],
 )
 def test_a_single_member_opens_its_peer_port_if_others_could_find_it(flags, has_peer_port):
     config = load(flags)
     assert config.is_ensemble == config.etcd.manages_members == has_peer_port
+    assert ("--listen-peer-urls" in "".join(config.warnings)) == (
+        LISTEN in flags and not has_peer_port
+    )
 
 
 def test_only_a_joining_member_may_have_nameless_members_in_its_list():

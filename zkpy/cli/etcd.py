@@ -49,7 +49,7 @@ def etcd(print_config: bool, version: bool, flags: tuple[str, ...]) -> None:
 def load_config(arguments: tuple[str, ...], *, may_ask: bool = False) -> Config:
     """The members are those in the data.  Without data, they are those that a running member names
     if `may_ask`, and else those in the flags."""
-    from zkpy.server.members.joining import ask_for_seat, read_seat, warn_of_other_address
+    from zkpy.server.members.joining import find_seat, warn_of_other_address
 
     flags = read_flags(arguments, os.environ)
     flags.options[:0] = read_log_variables(os.environ)
@@ -57,9 +57,7 @@ def load_config(arguments: tuple[str, ...], *, may_ask: bool = False) -> Config:
     if may_ask:
         refuse_data_of_etcd(config)
         refuse_second_cluster(config)
-    seat = read_seat(config)
-    if seat is None and may_ask:
-        seat = ask_for_seat(config)
+    seat = find_seat(config, may_ask=may_ask)
     return config if seat is None else warn_of_other_address(load_flags(flags, seat), seat)
 
 

@@ -27,6 +27,7 @@ class Seat:
 
     server_id: int
     members: Configuration
+    """May lack this server, if it has been alone so far or is being removed."""
     exists: bool = True
     """Whether the cluster has been founded, so that this server must not found another."""
 
@@ -67,6 +68,8 @@ def take_initial_cluster(flags: dict[str, Flag], member: Flag) -> InitialCluster
     urls = {member.value: read_urls(advertised)}
     if cluster is not None:
         urls = _read_cluster(cluster, member, exists)
+        if advertised is not None and len(urls) == 1:  # etcd takes other names of one address
+            urls[member.value] = read_urls(advertised)
         if advertised is not None and set(read_urls(advertised)) != set(urls[member.value]):
             said = ",".join(map(str, urls[member.value]))
             raise advertised.error(f"{cluster.where} has {said} for {member.value}")
@@ -95,7 +98,8 @@ def number_members(names: Iterable[str]) -> dict[str, int]:
 def write_lines(seat: Seat, own: tuple[PeerAddress, ...], origin: Flag) -> Iterator[Setting]:
     """The members as settings.  This member's line has the addresses `own`."""
     servers = dict(seat.members.servers)
-    servers[seat.server_id] = attrs.evolve(servers[seat.server_id], addresses=own)
+    spec = servers.get(seat.server_id, ServerSpec(seat.server_id, own, False, None, ""))
+    servers[seat.server_id] = attrs.evolve(spec, addresses=own)
     for line in str(attrs.evolve(seat.members, servers=servers)).splitlines():
         yield origin.to_setting(*line.split("=", 1))
     yield origin.to_setting("reconfigEnabled", "true")

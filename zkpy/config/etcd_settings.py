@@ -107,13 +107,15 @@ class _Translation:
     def _join_members(self, member: Flag) -> Iterator[Setting]:
         initial = take_initial_cluster(self._left, member)
         seat, origin = self._seat or initial.propose_seat(), initial.origin
-        listen = self._left.pop("listen-peer-urls", None)
+        listen = self._left.get("listen-peer-urls")
         own = find_own_urls(initial, seat, listen)
         yield member.to_setting("serverId", str(seat.server_id))
         if seat.exists:
             yield origin.to_setting("db.autocreate", "false")
-        if not own:
-            return
+        is_alone = len(initial.urls) == 1 and set(seat.members.servers) <= {seat.server_id}
+        if not own or (is_alone and _list_ports(read_urls(listen)) != _list_ports(own)):
+            return  # no member needs the port, and the flags do not ask for this one
+        self._left.pop("listen-peer-urls", None)
         yield from write_lines(seat, to_peer_addresses(own), origin)
         yield from self._listen_for_members(listen, own)
         if self._has_tls(own, "peer-", origin):
@@ -125,7 +127,7 @@ class _Translation:
         urls = read_urls(listen)
         if listen is None or set(urls) == set(own):
             return
-        if {(u.tls, u.address.port) for u in urls} != {(u.tls, u.address.port) for u in own}:
+        if _list_ports(urls) != _list_ports(own):
             raise listen.error(f"scheme and port must be those that the members use: {own[0]}")
         hosts = {url.address.host for url in urls}
         if hosts == {""} or len(hosts) == 1 == len(own):
@@ -174,6 +176,10 @@ class _Translation:
             first, last = _find_version(low, 0), _find_version(high, len(PROTOCOLS) - 1)
             versions = ",".join(PROTOCOLS[first : last + 1])
             yield bound.to_setting(f"{keys}.enabledProtocols", versions)
+
+
+def _list_ports(urls: Iterable[Url]) -> set[tuple[bool, int]]:
+    return {(url.tls, url.address.port) for url in urls}
 
 
 def _find_version(flag: Flag | None, default: int) -> int:

@@ -203,6 +203,11 @@ def tell_next(config: Config) -> str:
     ids = [spec.server_id for spec in config.servers if spec.server_id != config.server_id]
     if not ids:
         return "Start this server."
+    if config.etcd.manages_members:
+        return (
+            "Start this server. Add the other members with `etcdctl member add`, unless `etcdctl "
+            "member list` shows them.\nStart them with EMPTY data directories: they copy its data."
+        )
     others = " ".join(f"server.{each}" for each in ids)
     how = "get votes by `zkpy reconfig --add`" if config.reconfig_enabled else "then vote, too"
     return (
