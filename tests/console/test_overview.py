@@ -78,6 +78,16 @@ def test_a_missing_voter_is_named_and_the_margin_is_gone():
     assert judge(view, members, notices(view, members))["level"] == "bad"
 
 
+def test_the_weights_in_the_log_decide_whether_one_more_server_may_fail():
+    three = LINES.removeprefix("\ndataDir=data\n")
+    view = view_of(LINES, membership=f"{three}server.4=zk4:2888:3888\nweight.4=0\nversion=5")
+    found = notices(view, see(view, {2: SERVING, 3: SERVING, 4: GONE}))
+    assert [each.what for each in found] == ["Server 4 does not answer."]
+    view = view_of(f"{LINES}weight.1=0\n", membership=f"{three}version=5")
+    margin, _ = notices(view, see(view, {2: SERVING, 3: GONE}))
+    assert margin.what == "One more failure stops all writes."
+
+
 def test_a_missing_observer_is_named_and_costs_no_quorum():
     view = view_of(LINES + "server.4=zk4:2888:3888:observer;2181\n")
     found = notices(view, see(view, {2: SERVING, 3: SERVING, 4: GONE}))

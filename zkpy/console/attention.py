@@ -10,6 +10,7 @@ from typing import Final
 import attrs
 
 from zkpy.admin.view import NS_PER_MS, ServerView
+from zkpy.base.membership import parse_configuration
 from zkpy.console.members import BAD, CARE, NOTE, Member
 from zkpy.state.quota import Excess
 from zkpy.state.size import WARNING_SHARE, show_bytes
@@ -114,9 +115,10 @@ def _quorum(facts: Facts) -> Iterator[Notice]:
     """Groups and weights have quorums that a count does not describe."""
     voters = [each for each in facts.members if each.votes]
     known = all(each.level != NOTE for each in voters)
-    config = facts.view.config
+    in_log = facts.view.status.membership
+    members = parse_configuration(in_log) if in_log else facts.view.config.membership
     serves = facts.view.mode not in ("", "read-only")
-    if not serves or not voters or not known or not config.membership.by_majority:
+    if not serves or not voters or not known or not members.by_majority:
         return
     missing = [str(each.id) for each in voters if not each.in_touch]
     if len(voters) - len(missing) > len(voters) // 2 + 1:
