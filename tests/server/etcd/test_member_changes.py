@@ -46,7 +46,7 @@ def wait_for_votes(member, *voters):
 @pytest.fixture(scope="module")
 def single(tmp_path_factory):
     with Cluster(tmp_path_factory.mktemp("single"), 2) as cluster:
-        start_first(cluster)
+        start_first(cluster, "-Daudit.enable=true")
         yield cluster.members[0]
 
 
@@ -86,6 +86,12 @@ def test_a_voter_that_never_starts_costs_no_quorum_and_can_be_moved_and_removed(
     assert single.list_members()[moved]["ID"] == added
     (left,) = single.call("cluster/member/remove", ID=added)["members"]
     assert left["name"] == single.name
+    for line in (
+        f"MemberAdd\tpeerURLs={absent.peer_url}",
+        f"MemberUpdate\tmember={int(added):x}\tpeerURLs={moved}",
+        f"MemberRemove\tmember={int(added):x}",
+    ):
+        until(lambda line=line: f"operation={line}\tresult=success" in single.log.read_text())
 
 
 def test_a_cluster_grows_and_shrinks_as_with_kubeadm(tmp_path):
@@ -176,3 +182,21 @@ def test_one_servers_data_becomes_a_cluster_by_the_same_list(tmp_path, is_restor
         wait_for_votes(first, *cluster.members)
         first.stop()
         assert has_the_key(cluster.members[1])
+
+
+@pytest.mark.slow
+def test_a_recovered_member_lists_only_itself_with_and_without_its_peer_port(tmp_path):
+    with Cluster(tmp_path, 2) as cluster:
+        first, second = start_first(cluster), cluster.members[1]
+        first.add(second)
+        second.start()
+        wait_for_votes(second, first, second)
+        cluster.stop()
+        recover = [*ZKPY[:-1], "recover", f"--data-dir={second.data}", "--accept-loss"]
+        subprocess.run(recover, check=True)
+        without_peers = "--initial-cluster= --listen-peer-urls= --peer-client-cert-auth=false"
+        for flags in (without_peers.split(), []):
+            second.start(*flags)
+            assert has_the_key(second)
+            until(lambda: len(second.list_members()) == 1)
+            second.stop()

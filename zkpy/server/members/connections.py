@@ -189,7 +189,9 @@ class OtherMembers:
         self._peers.leave(left)
         self._votes.leave(silent)
         log.info("listening for the other members on %s instead", describe_ports(own))
-        if self._config.dynamic_file is None:
+        if self._config.etcd.manages_members:
+            log.warning("change this member's peer URLs in its flags, too, before its next start")
+        elif self._config.dynamic_file is None:
             log.warning(
                 "%s still names the old ports: change server.%d there, or the next start listens "
                 "on them again",
