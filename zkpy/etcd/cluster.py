@@ -109,6 +109,7 @@ def status(api: EtcdService, call: Call, request: StatusRequest) -> StatusRespon
             *[f"memberID:{each.memberID} alarm:NOSPACE" for each in api.alarms],
         ],
         dbSizeInUse=now.size,
+        isLearner=any(each.isLearner for each in api.members() if now.member_id == each.ID),
         dbSizeQuota=max(api.keys.limits.data.bytes_max, 0),
         storageVersion=STORAGE_VERSION,
         downgradeInfo=DowngradeInfo(),

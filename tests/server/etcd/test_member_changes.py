@@ -102,6 +102,9 @@ def test_a_cluster_grows_and_shrinks_as_with_kubeadm(tmp_path):
         first.add(third)
         for each in (second, third):
             each.start()
+        second.wait()
+        assert second.call("maintenance/status")["isLearner"]
+        assert "isLearner" not in first.call("maintenance/status")
         until(lambda: first.refusal("cluster/member/promote", ID=learner) is None)
         wait_for_votes(third, first, second, third)
 
