@@ -36,10 +36,10 @@ def test_one_missed_mutant_fails_the_proof():
 
 
 def test_trace_hashes_depend_on_the_seed_alone():
-    hashes = trace_hashes([1], "1")
+    hashes = trace_hashes([6], "1")
     assert len(hashes) == 1
-    assert hashes == trace_hashes([1], "2")
-    assert hashes != trace_hashes([2], "1")
+    assert hashes == trace_hashes([6], "2")
+    assert hashes != trace_hashes([4], "1")
 
 
 def test_fuzzing_finds_a_crash(monkeypatch):
