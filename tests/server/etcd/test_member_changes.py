@@ -164,7 +164,15 @@ def test_a_member_that_was_off_follows_a_leader_that_it_has_never_heard_of(tmp_p
         newcomer = first.add(fourth)
         fourth.start()
         wait_for_votes(first, *cluster.members)
-        until(lambda: not first.refusal("maintenance/transfer-leadership", targetID=newcomer))
+
+        def hand_over():
+            """A slow handover is refused, but may still succeed, or end at another member."""
+            leader = cluster.find_leader()
+            if leader is not fourth:
+                leader.refusal("maintenance/transfer-leadership", targetID=newcomer)
+            return leader is fourth
+
+        until(hand_over)
         third.start()
         assert has_the_key(third)
 
