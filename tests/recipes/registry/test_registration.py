@@ -225,7 +225,7 @@ def test_instance_is_registered_again_after_an_expired_session(connect, proxy, r
     proxy.refuse()
     proxy.expire()
     until(lambda: owner(other, root) is None)
-    assert not registration.present
+    until(lambda: not registration.present)
     proxy.admit()
     until(lambda: owner(other, root) not in (None, first))
     registration.wait(LIMIT_S)
