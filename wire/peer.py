@@ -39,6 +39,8 @@ or taken back to the release before, one member at a time.
 - Terms and Successor came without a new version.  A leader that knows them sends a Ping with the
   round OFFER.  A learner that knows them answers with Terms, and an earlier one with the same Ping.
   Only a link on which Terms came carries either message.
+- The question for the members (`zkpy.server.members.inquiry`) has no version, because it takes the
+  place of the Hello.  An earlier release closes such a connection.
 - OLDEST_VERSION follows one release behind; then the old forms can be deleted.
 
 `tests/wire/golden` holds bytes that the oldest supported release wrote.

@@ -7,7 +7,7 @@ from typing import Final
 
 import click
 
-from zkpy.cli.serve import DATA_DIR, load_config
+from zkpy.cli.serve import data_dir_option, load_config
 
 REFUSED: Final = 1
 LOSS: Final = """\
@@ -19,9 +19,7 @@ DONE: Final = "Done: this server is the only voter of a new ensemble."
 
 @click.command(short_help="Let one member continue alone, without a majority.")
 @click.argument("zoo_cfg", metavar="[ZOO.CFG]", required=False)
-@click.option(
-    "--data-dir", metavar="DIR", help=f"The data directory. Default without ZOO.CFG: ./{DATA_DIR}."
-)
+@data_dir_option
 @click.option(
     "--accept-loss",
     is_flag=True,

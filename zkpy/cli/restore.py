@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import click
 
-from zkpy.cli.serve import DATA_DIR, load_config
+from zkpy.cli.serve import data_dir_option, load_config
 from zkpy.cli.snapshot import describe_backup
 from zkpy.config import Config
 
@@ -38,9 +38,7 @@ def without_collector(command: Command) -> Command:
 
 @click.command()
 @click.argument("paths", metavar="[ZOO.CFG] FILE", nargs=-1, required=True)
-@click.option(
-    "--data-dir", metavar="DIR", help=f"The data directory. Default without ZOO.CFG: ./{DATA_DIR}."
-)
+@data_dir_option
 @click.option(
     "--keep-revision",
     is_flag=True,

@@ -34,6 +34,11 @@ def note_jvm_options(_: click.Context, __: click.Parameter, given: tuple[str, ..
         click.echo(f"zkpy: -X{each} has no effect: it is an option of the JVM", err=True)
 
 
+data_dir_option: Final = click.option(
+    "--data-dir", metavar="DIR", help=f"The data directory. Default without ZOO.CFG: ./{DATA_DIR}."
+)
+
+
 def server_options(command: Callable[..., None]) -> Callable[..., None]:
     """The settings of a server: a file, and what wins over it."""
     for option in (
@@ -45,11 +50,7 @@ def server_options(command: Callable[..., None]) -> Callable[..., None]:
             help="Set a key of zoo.cfg or a system property of ZooKeeper. May be repeated. "
             "It overrides the file.",
         ),
-        click.option(
-            "--data-dir",
-            metavar="DIR",
-            help=f"The data directory. Default without ZOO.CFG: ./{DATA_DIR}.",
-        ),
+        data_dir_option,
         click.option(
             "--port",
             type=click.IntRange(0, 65535),

@@ -9,7 +9,7 @@ import click
 from zkpy import config as configs
 from zkpy.cli.options import source_options
 from zkpy.cli.restore import restore_backup, without_collector
-from zkpy.cli.serve import DATA_DIR, load_config
+from zkpy.cli.serve import data_dir_option, load_config
 
 NEXT_THERE: Final = """\
 Copy this directory into the empty dataDir of each ZooKeeper server, or restore it to zkpy by
@@ -69,9 +69,7 @@ def import_(
 
 @click.command()
 @click.argument("zoo_cfg", metavar="[ZOO.CFG]", required=False)
-@click.option(
-    "--data-dir", metavar="DIR", help=f"The data directory. Default without ZOO.CFG: ./{DATA_DIR}."
-)
+@data_dir_option
 @click.option(
     "--to",
     "target",

@@ -29,7 +29,13 @@ from zkpy.etcd.users import (
     is_password_of,
 )
 from zkpy.state.keys.keyspaces import ETCD_AUTH
-from zkpy.state.keys.refusals import LEASE_EXISTS, NO_SPACE, Refusal
+from zkpy.state.keys.refusals import (
+    FAILED_PRECONDITION,
+    INVALID_ARGUMENT,
+    LEASE_EXISTS,
+    NO_SPACE,
+    Refusal,
+)
 from zkpy.state.keys.row import Fields, key_of, value_of
 from zkpy.wire.etcd import (
     Compare,
@@ -69,27 +75,25 @@ from zkpy.wire.etcd_admin import (
     PermissionType,
 )
 
-_INVALID_ARGUMENT: Final = 3
-_FAILED_PRECONDITION: Final = 9
-NO_ROOT: Final = (_FAILED_PRECONDITION, "etcdserver: root user does not exist")
-NO_ROOT_ROLE: Final = (_FAILED_PRECONDITION, "etcdserver: root user does not have root role")
-USER_EXISTS: Final = (_FAILED_PRECONDITION, "etcdserver: user name already exists")
-ROLE_EMPTY: Final = (_INVALID_ARGUMENT, "etcdserver: role name is empty")
-ROLE_EXISTS: Final = (_FAILED_PRECONDITION, "etcdserver: role name already exists")
-ROLE_NOT_FOUND: Final = (_FAILED_PRECONDITION, "etcdserver: role name not found")
-NOT_GRANTED: Final = (_FAILED_PRECONDITION, "etcdserver: role is not granted to the user")
-PERMISSION_NOT_GIVEN: Final = (_INVALID_ARGUMENT, "etcdserver: permission not given")
+NO_ROOT: Final = (FAILED_PRECONDITION, "etcdserver: root user does not exist")
+NO_ROOT_ROLE: Final = (FAILED_PRECONDITION, "etcdserver: root user does not have root role")
+USER_EXISTS: Final = (FAILED_PRECONDITION, "etcdserver: user name already exists")
+ROLE_EMPTY: Final = (INVALID_ARGUMENT, "etcdserver: role name is empty")
+ROLE_EXISTS: Final = (FAILED_PRECONDITION, "etcdserver: role name already exists")
+ROLE_NOT_FOUND: Final = (FAILED_PRECONDITION, "etcdserver: role name not found")
+NOT_GRANTED: Final = (FAILED_PRECONDITION, "etcdserver: role is not granted to the user")
+PERMISSION_NOT_GIVEN: Final = (INVALID_ARGUMENT, "etcdserver: permission not given")
 PERMISSION_NOT_GRANTED: Final = (
-    _FAILED_PRECONDITION,
+    FAILED_PRECONDITION,
     "etcdserver: permission is not granted to the role",
 )
-NOT_ENABLED: Final = (_FAILED_PRECONDITION, "etcdserver: authentication is not enabled")
+NOT_ENABLED: Final = (FAILED_PRECONDITION, "etcdserver: authentication is not enabled")
 FAILED: Final = (
-    _INVALID_ARGUMENT,
+    INVALID_ARGUMENT,
     "etcdserver: authentication failed, invalid user ID or password",
 )
 NO_BCRYPT: Final = (
-    _INVALID_ARGUMENT,
+    INVALID_ARGUMENT,
     "zkpy: hashedPassword must be a bcrypt hash with a cost of at most 16, in base64",
 )
 BORN_BITS: Final = 48

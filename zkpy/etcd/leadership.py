@@ -5,12 +5,11 @@ from typing import Final
 from zkpy.etcd.api import EtcdService
 from zkpy.etcd.calls import Call, Procedure, Tick
 from zkpy.replica.keys.requests import server_id
-from zkpy.state.keys.refusals import UNAVAILABLE, Refusal
+from zkpy.state.keys.refusals import FAILED_PRECONDITION, UNAVAILABLE, Refusal
 from zkpy.wire.etcd_admin import MoveLeaderRequest, MoveLeaderResponse
 
-_FAILED_PRECONDITION: Final = 9
-NOT_LEADER: Final = (_FAILED_PRECONDITION, "etcdserver: not leader")
-BAD_TRANSFEREE: Final = (_FAILED_PRECONDITION, "etcdserver: bad leader transferee")
+NOT_LEADER: Final = (FAILED_PRECONDITION, "etcdserver: not leader")
+BAD_TRANSFEREE: Final = (FAILED_PRECONDITION, "etcdserver: bad leader transferee")
 PATIENCE_MS: Final = 4000
 """`etcdctl` waits 5 s for an answer."""
 

@@ -18,7 +18,7 @@ from bisect import bisect_right
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from zkpy.state.keys.refusals import Refusal
+from zkpy.state.keys.refusals import FAILED_PRECONDITION, INVALID_ARGUMENT, Refusal
 from zkpy.state.keys.row import key_of, value_of
 from zkpy.state.keys.table import SortedRows
 from zkpy.wire.etcd_admin import Permission, PermissionType
@@ -31,11 +31,9 @@ SECRET: Final = b"secret"
 USERS: Final = b"users/"
 ROLES: Final = b"roles/"
 
-_INVALID_ARGUMENT: Final = 3
 _PERMISSION_DENIED: Final = 7
-_FAILED_PRECONDITION: Final = 9
-USER_EMPTY: Final = (_INVALID_ARGUMENT, "etcdserver: user name is empty")
-USER_NOT_FOUND: Final = (_FAILED_PRECONDITION, "etcdserver: user name not found")
+USER_EMPTY: Final = (INVALID_ARGUMENT, "etcdserver: user name is empty")
+USER_NOT_FOUND: Final = (FAILED_PRECONDITION, "etcdserver: user name not found")
 DENIED: Final = (_PERMISSION_DENIED, "etcdserver: permission denied")
 
 _SCRYPT_COST: Final = 2**14

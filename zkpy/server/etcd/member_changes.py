@@ -14,13 +14,19 @@ import attrs
 from zkpy.base.membership import Configuration, PeerAddress, ServerSpec
 from zkpy.config.etcd_members import IDS
 from zkpy.config.urls import parse_url, to_peer_addresses
-from zkpy.etcd.cluster import NOT_FOUND
 from zkpy.replica.keys.requests import member_id, server_id
 from zkpy.server.driver import Driver
 from zkpy.server.etcd.members import Members
 from zkpy.server.in_process_client import RequestError
 from zkpy.server.members.own_seat import drop_weight, reconfigure
-from zkpy.state.keys.refusals import MAY_BE_DONE, UNAVAILABLE, Refusal
+from zkpy.state.keys.refusals import (
+    FAILED_PRECONDITION,
+    INVALID_ARGUMENT,
+    MAY_BE_DONE,
+    NOT_FOUND,
+    UNAVAILABLE,
+    Refusal,
+)
 from zkpy.wire.codes import ErrorCode
 from zkpy.wire.etcd_admin import (
     MemberAddRequest,
@@ -32,18 +38,16 @@ from zkpy.wire.etcd_admin import (
 )
 from zkpy.wire.protobuf_message import Message
 
-_INVALID_ARGUMENT: Final = 3
-_FAILED_PRECONDITION: Final = 9
 UNKNOWN_MEMBER: Final = (NOT_FOUND, "etcdserver: member not found")
-BAD_URLS: Final = (_INVALID_ARGUMENT, "etcdserver: given member URLs are invalid")
-URL_TAKEN: Final = (_FAILED_PRECONDITION, "etcdserver: Peer URLs already exists")
-NOT_A_LEARNER: Final = (_FAILED_PRECONDITION, "etcdserver: can only promote a learner member")
+BAD_URLS: Final = (INVALID_ARGUMENT, "etcdserver: given member URLs are invalid")
+URL_TAKEN: Final = (FAILED_PRECONDITION, "etcdserver: Peer URLs already exists")
+NOT_A_LEARNER: Final = (FAILED_PRECONDITION, "etcdserver: can only promote a learner member")
 NOT_IN_SYNC: Final = (
-    _FAILED_PRECONDITION,
+    FAILED_PRECONDITION,
     "etcdserver: can only promote a learner member which is in sync with leader",
 )
 NO_QUORUM: Final = (
-    _FAILED_PRECONDITION,
+    FAILED_PRECONDITION,
     "etcdserver: re-configuration failed due to not enough started members",
 )
 BUSY: Final = (UNAVAILABLE, "zkpy: another change of the members is under way: try again")
@@ -96,7 +100,7 @@ class MemberChanges:
         others = _remove(present, spec.server_id)
         if isinstance(request, MemberRemoveRequest):
             if not others.is_quorum(others.voters):
-                raise Refusal(_FAILED_PRECONDITION, "zkpy: the last voter cannot be removed")
+                raise Refusal(FAILED_PRECONDITION, "zkpy: the last voter cannot be removed")
             return spec.server_id, others
         if isinstance(request, MemberUpdateRequest):
             spec = attrs.evolve(spec, addresses=self._read_urls(request.peerURLs, others))
@@ -114,7 +118,7 @@ class MemberChanges:
         addresses = self._read_urls(request.peerURLs, present)
         free = [each for each in IDS if each not in present.servers]
         if not free:
-            raise Refusal(_FAILED_PRECONDITION, f"zkpy: a cluster has at most {len(IDS)} members")
+            raise Refusal(FAILED_PRECONDITION, f"zkpy: a cluster has at most {len(IDS)} members")
         used = self._members.find_started()
         chosen = self._rng.choice([each for each in free if each not in used] or free)
         new = _put(present, ServerSpec(chosen, addresses, request.isLearner, None, ""))
@@ -132,7 +136,7 @@ class MemberChanges:
             raise Refusal(*BAD_URLS)
         if any(url.tls != self._members.peers_use_tls for url in urls):
             scheme = "https" if self._members.peers_use_tls else "http"
-            raise Refusal(_INVALID_ARGUMENT, f"zkpy: all peer URLs of this cluster use {scheme}")
+            raise Refusal(INVALID_ARGUMENT, f"zkpy: all peer URLs of this cluster use {scheme}")
         addresses = to_peer_addresses(urls)
         if any(set(addresses) & set(spec.addresses) for spec in others.servers.values()):
             raise Refusal(*URL_TAKEN)
@@ -155,5 +159,5 @@ def _explain(request: Message, error: RequestError) -> Refusal:
     if error.code == ErrorCode.CONNECTION_LOSS:
         return Refusal(*MAY_BE_DONE)
     return Refusal(
-        _FAILED_PRECONDITION, f"zkpy: the leader refused the change with {error}: see its log"
+        FAILED_PRECONDITION, f"zkpy: the leader refused the change with {error}: see its log"
     )

@@ -5,10 +5,10 @@ raise Refusal(*COMPACTED)
 
 from typing import Final
 
-_INVALID_ARGUMENT: Final = 3
-_NOT_FOUND: Final = 5
+INVALID_ARGUMENT: Final = 3
+NOT_FOUND: Final = 5
 RESOURCE_EXHAUSTED: Final = 8
-_FAILED_PRECONDITION: Final = 9
+FAILED_PRECONDITION: Final = 9
 _OUT_OF_RANGE: Final = 11
 UNAVAILABLE: Final = 14
 
@@ -27,18 +27,18 @@ class Refusal(Exception):
         return self.message.partition(": ")[2] or self.message
 
 
-NO_KEY: Final = (_INVALID_ARGUMENT, "etcdserver: key is not provided")
-KEY_NOT_FOUND: Final = (_INVALID_ARGUMENT, "etcdserver: key not found")
-VALUE_PROVIDED: Final = (_INVALID_ARGUMENT, "etcdserver: value is provided")
-LEASE_PROVIDED: Final = (_INVALID_ARGUMENT, "etcdserver: lease is provided")
-INVALID_SORT: Final = (_INVALID_ARGUMENT, "etcdserver: invalid sort option")
+NO_KEY: Final = (INVALID_ARGUMENT, "etcdserver: key is not provided")
+KEY_NOT_FOUND: Final = (INVALID_ARGUMENT, "etcdserver: key not found")
+VALUE_PROVIDED: Final = (INVALID_ARGUMENT, "etcdserver: value is provided")
+LEASE_PROVIDED: Final = (INVALID_ARGUMENT, "etcdserver: lease is provided")
+INVALID_SORT: Final = (INVALID_ARGUMENT, "etcdserver: invalid sort option")
 TOO_MANY_OPERATIONS: Final = (
-    _INVALID_ARGUMENT,
+    INVALID_ARGUMENT,
     "etcdserver: too many operations in txn request",
 )
-DUPLICATE_KEY: Final = (_INVALID_ARGUMENT, "etcdserver: duplicate key given in txn request")
-TOO_LARGE: Final = (_INVALID_ARGUMENT, "etcdserver: request is too large")
-MALFORMED: Final = (_INVALID_ARGUMENT, "etcdserver: malformed request")
+DUPLICATE_KEY: Final = (INVALID_ARGUMENT, "etcdserver: duplicate key given in txn request")
+TOO_LARGE: Final = (INVALID_ARGUMENT, "etcdserver: request is too large")
+MALFORMED: Final = (INVALID_ARGUMENT, "etcdserver: malformed request")
 COMPACTED: Final = (_OUT_OF_RANGE, "etcdserver: mvcc: required revision has been compacted")
 FUTURE_REVISION: Final = (
     _OUT_OF_RANGE,
@@ -46,8 +46,8 @@ FUTURE_REVISION: Final = (
 )
 NO_SPACE: Final = (RESOURCE_EXHAUSTED, "etcdserver: mvcc: database space exceeded")
 TOO_MANY_REQUESTS: Final = (RESOURCE_EXHAUSTED, "etcdserver: too many requests")
-LEASE_NOT_FOUND: Final = (_NOT_FOUND, "etcdserver: requested lease not found")
-LEASE_EXISTS: Final = (_FAILED_PRECONDITION, "etcdserver: lease already exists")
+LEASE_NOT_FOUND: Final = (NOT_FOUND, "etcdserver: requested lease not found")
+LEASE_EXISTS: Final = (FAILED_PRECONDITION, "etcdserver: lease already exists")
 LEASE_TOO_LONG: Final = (_OUT_OF_RANGE, "etcdserver: too large lease TTL")
 NO_LEADER: Final = (UNAVAILABLE, "etcdserver: no leader")
 MAY_BE_DONE: Final = (
