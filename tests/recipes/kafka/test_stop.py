@@ -15,6 +15,7 @@ from zkpy.recipes.kafka.controller import Controller
 from zkpy.recipes.kafka.formats import Broker, Subscription, encode_broker
 from zkpy.recipes.kafka.paths import TopicPartition
 from zkpy.recipes.kafka.topics import create_topic
+from zkpy.recipes.kafka.worker import Worker
 from zkpy.testing.proxy import LIMIT_S, Fault, FaultProxy, Link
 
 Made = BrokerRegistration | Controller | Consumer
@@ -65,7 +66,7 @@ def await_work(made):
 
 @pytest.fixture(params=list(KINDS))
 def scene(request, place, witness, proxy):
-    """Wait until it works, and has no request in progress."""
+    """Wait until it works."""
     kind = KINDS[request.param]
     data = encode_broker(Broker.at(1, "h1", 9092))
     witness.client.create(paths.broker(1), data, makepath=True)
@@ -146,6 +147,7 @@ def test_later_znode_of_another_object_is_not_deleted(scene, spawn):
 
 def stop_meeting(fault, scene, spawn):
     """Stop with that fault, in vain; then again with more time, if the first time was too short."""
+    Worker.stop(scene.made)  # Otherwise a request of the worker's thread could meet the fault.
     timeout_s = 0.2
     scene.proxy.arm(fault)
     while not fault.met.is_set():
