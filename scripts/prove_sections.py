@@ -34,9 +34,9 @@ from tests.faults.figures import percentile
 from tests.programs import kubeadm_trial
 from tests.programs.control_plane import find_missing
 from tests.programs.kubernetes_trial import OBJECT_BYTES, Size, run_trial
+from tests.simulator.malformed_input import assault
 from tests.wire.test_peer import CASES, HELLO
 from zkpy.cli.simulate import Limits, Total, hunt_once, replay_line, run_parts
-from zkpy.simulator.malformed_input import assault
 from zkpy.simulator.mutants import MUTANTS
 from zkpy.simulator.simulation import DRAWN, Choice, run_seed
 from zkpy.simulator.starts import run_starts

@@ -15,6 +15,7 @@ from bisect import bisect_left
 from concurrent.futures import ProcessPoolExecutor
 from functools import partial
 
+from tests.simulator.single_server import Client, Solo
 from zkpy.base.compiled import COMPILED
 from zkpy.base.limits import Limits
 from zkpy.base.steps import batched
@@ -23,7 +24,6 @@ from zkpy.etcd.grpc import GrpcConnection
 from zkpy.replica.keys import work_limit
 from zkpy.replica.keys.work_limit import check_work
 from zkpy.replica.zookeeper.events import EVENT_WORK
-from zkpy.simulator.single_server import Client, Solo
 from zkpy.state.keys.keyspaces import CONSUL, ETCD
 from zkpy.state.keys.refusals import Refusal
 from zkpy.state.snapshot import SnapshotWriter

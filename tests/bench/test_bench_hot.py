@@ -12,6 +12,7 @@ import pytest
 from pytest_benchmark.fixture import BenchmarkFixture
 
 from tests.replica.lone_leader import Preparing
+from tests.simulator.single_server import Client, Solo
 from tests.state.anew import chunks_of
 from tests.state.driver import next_counter
 from zkpy.base import zxid as zxids
@@ -24,7 +25,6 @@ from zkpy.base.effects import (
     WriteIdentity,
     chain_next,
 )
-from zkpy.simulator.single_server import Client, Solo
 from zkpy.state import digest, snapshot
 from zkpy.state import znode as zn
 from zkpy.state.apply import Applied, ReplicatedState

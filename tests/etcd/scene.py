@@ -2,10 +2,10 @@
 
 import random
 
+from tests.simulator.single_server import Solo
 from zkpy.etcd.api import EtcdService
 from zkpy.etcd.calls import Call, Stream
 from zkpy.etcd.methods import METHODS
-from zkpy.simulator.single_server import Solo
 
 BY_NAME = {method.name.rpartition("/")[2]: method for method in reversed(METHODS)}
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from zkpy.simulator.single_server import Solo
+from tests.simulator.single_server import Solo
 
 
 @pytest.fixture

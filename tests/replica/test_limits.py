@@ -4,11 +4,11 @@ from types import SimpleNamespace
 
 import pytest
 
+from tests.simulator.single_server import Solo
 from zkpy.base.limits import Limits
 from zkpy.replica.learner import FORWARD_BYTES_MAX, LearnerBackend
 from zkpy.replica.status import Tables, WatchCounts, status_of
 from zkpy.replica.zookeeper.handshake_limit import TokenBucket
-from zkpy.simulator.single_server import Solo
 from zkpy.wire import forwarding, operations, records
 from zkpy.wire.client import Request, encode_frame
 from zkpy.wire.codes import XID_AUTH, ErrorCode, OpCode

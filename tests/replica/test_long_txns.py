@@ -4,7 +4,7 @@ from itertools import pairwise
 
 import pytest
 
-from zkpy.simulator.single_server import Solo
+from tests.simulator.single_server import Solo
 from zkpy.state.table import PART
 from zkpy.wire.codes import ErrorCode, OpCode
 from zkpy.wire.operations import MultiRequest

@@ -5,9 +5,9 @@ import sys
 
 import pytest
 
+from tests.simulator import malformed_input
+from tests.simulator.malformed_input import Arena, Case, assault, cases, packet
 from zkpy.replica.core import Replica
-from zkpy.simulator import malformed_input
-from zkpy.simulator.malformed_input import Arena, Case, assault, cases, packet
 from zkpy.wire.client import encode_frame
 from zkpy.wire.codes import OpCode
 from zkpy.wire.records import OPEN_ACL, CreateRequest

@@ -1,9 +1,9 @@
 """Sessions that come from ZooKeeper, or may go there."""
 
+from tests.simulator.single_server import Solo
 from zkpy.base.effects import Recovered
 from zkpy.replica.leader.prepare import Rules
 from zkpy.replica.zookeeper.local import LocalSessionRules
-from zkpy.simulator.single_server import Solo
 from zkpy.state.sessions import password_of
 
 TIMEOUT_MS = 4_000

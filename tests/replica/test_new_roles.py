@@ -9,13 +9,13 @@ import pytest
 from tests.replica.keys.test_requests import KeysClient
 from tests.replica.test_long_txns import create
 from tests.replica.test_reconfig import ONE, TWO, reconfig
+from tests.simulator.single_server import Solo
 from zkpy.base.limits import Limits
 from zkpy.base.membership import parse_configuration
 from zkpy.base.steps import batched
 from zkpy.replica.leader.expiry import INHERITED_AT_ONCE
 from zkpy.replica.status import status_of
 from zkpy.replica.zookeeper.local import LocalSessionRules
-from zkpy.simulator.single_server import Solo
 from zkpy.wire import forwarding
 from zkpy.wire import txn as txns
 from zkpy.wire.codes import ErrorCode, OpCode

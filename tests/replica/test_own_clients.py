@@ -1,8 +1,8 @@
 """Connections of the server itself: registrations with a TTL are sessions that such ones open."""
 
+from tests.simulator.single_server import Solo
 from zkpy.replica.zookeeper.identities import Authenticator
 from zkpy.replica.zookeeper.local import LocalSessionRules
-from zkpy.simulator.single_server import Solo
 from zkpy.wire.client import ClientConnection, Role
 from zkpy.wire.records import ConnectRequest, ConnectResponse
 

@@ -5,6 +5,7 @@ from collections import deque
 import pytest
 
 from tests.replica.keys.test_requests import KeysClient
+from tests.simulator.single_server import Client, Raw, Solo
 from zkpy.base.effects import EntryKind
 from zkpy.base.limits import Limits
 from zkpy.replica.backend import SESSION
@@ -16,7 +17,6 @@ from zkpy.replica.readers.relaying import EVERY, open_relay
 from zkpy.replica.zookeeper.digest_md5 import RANDOM_BYTES, Exchange
 from zkpy.replica.zookeeper.local import LocalSessionRules
 from zkpy.simulator.readers import fork
-from zkpy.simulator.single_server import Client, Raw, Solo
 from zkpy.state.keys.keyspaces import Keyspaces
 from zkpy.wire import forwarding
 from zkpy.wire import txn as txns

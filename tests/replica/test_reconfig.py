@@ -2,9 +2,9 @@
 
 import pytest
 
+from tests.simulator.single_server import Solo
 from zkpy.base.membership import parse_configuration
 from zkpy.replica.leader.prepare import Rules
-from zkpy.simulator.single_server import Solo
 from zkpy.wire import records
 from zkpy.wire.codes import ErrorCode, OpCode
 from zkpy.wire.etcd import RangeRequest

@@ -6,8 +6,8 @@ import random
 import pytest
 
 from tests.replica.test_readers import Crew
+from tests.simulator.single_server import Solo
 from zkpy.base.steps import STEP_NS
-from zkpy.simulator.single_server import Solo
 from zkpy.wire import txn as txns
 from zkpy.wire.client import WatchEvent
 from zkpy.wire.codes import XID_PING, OpCode

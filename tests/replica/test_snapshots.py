@@ -5,11 +5,11 @@ import random
 import pytest
 
 from tests.replica.test_steps import create_all
+from tests.simulator.single_server import Solo
 from zkpy.base.effects import SnapshotBegin
 from zkpy.base.errors import CorruptionError
 from zkpy.base.limits import Limits
 from zkpy.replica.snapshots import MAKE_ROOM_MS, OwnSnapshots, ReceivedSnapshot, SentSnapshots
-from zkpy.simulator.single_server import Solo
 from zkpy.state.apply import ReplicatedState
 from zkpy.state.keys.keyspace import Keyspace
 from zkpy.state.keys.keyspaces import ETCD

@@ -2,13 +2,13 @@
 
 import pytest
 
+from tests.simulator.single_server import Solo
 from zkpy.base.effects import Ready
 from zkpy.replica.core import READ_ONLY_AFTER_MS
 from zkpy.replica.leader.prepare import Rules
 from zkpy.replica.status import status_of
 from zkpy.replica.zookeeper.identities import Authenticator, digest_id
 from zkpy.replica.zookeeper.requests import REQUESTS_AT_ONCE
-from zkpy.simulator.single_server import Solo
 from zkpy.wire import operations, records
 from zkpy.wire.client import ClientConnection, Request, Role, WatchEvent
 from zkpy.wire.codes import XID_AUTH, XID_PING, XID_SET_WATCHES, ErrorCode, OpCode

@@ -5,10 +5,10 @@ import itertools
 import pytest
 
 from tests.replica.test_readers import Crew
+from tests.simulator.single_server import Solo
 from zkpy.base.steps import BYTES_OF_WORK, STEP_NS, WORK_BETWEEN_LOOKS
 from zkpy.replica.leader.prepare import Rules
 from zkpy.replica.zookeeper.requests import WRITE_BYTES_PER_PASS
-from zkpy.simulator.single_server import Solo
 from zkpy.wire.client import Request
 from zkpy.wire.codes import CreateMode, ErrorCode, EventType, OpCode
 from zkpy.wire.operations import MultiRequest

@@ -17,8 +17,8 @@ from kazoo.exceptions import KazooException
 from kazoo.security import make_digest_acl
 
 from tests.server.figures import keys_of
+from tests.simulator.malformed_input import CONNECT, cases, packet
 from tests.waiting import until
-from zkpy.simulator.malformed_input import CONNECT, cases, packet
 from zkpy.wire.client import encode_frame
 from zkpy.wire.codes import OpCode
 from zkpy.wire.records import ConnectRequest, GetDataRequest

@@ -20,6 +20,4 @@ model.py            the simple tree that both compare with
 mutants.py          old bugs, to test that seeds find them
 script.py           text scripts with their expected events
 timeline.py         the events of a run, for people
-single_server.py    one server alone, driven by packets
-malformed_input.py  malformed input
 """

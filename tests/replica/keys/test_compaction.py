@@ -3,9 +3,9 @@
 import pytest
 
 from tests.replica.keys.test_requests import KeysClient
+from tests.simulator.single_server import Solo
 from zkpy.base.data_limits import DataLimits
 from zkpy.replica.keys.compaction import CHANGES_MAX, LONG_BYTES, Compaction
-from zkpy.simulator.single_server import Solo
 from zkpy.state.keys.history import Change
 from zkpy.state.keys.keyspace import Keyspace
 from zkpy.state.keys.keyspaces import CONSUL, ETCD, Keyspaces

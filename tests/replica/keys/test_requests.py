@@ -4,9 +4,9 @@ import itertools
 
 import pytest
 
+from tests.simulator.single_server import Solo
 from zkpy.base.steps import STEP_NS, WORK_BETWEEN_LOOKS
 from zkpy.replica.keys import requests as module
-from zkpy.simulator.single_server import Solo
 from zkpy.state.keys import consul_rules
 from zkpy.state.keys.keyspaces import CONSUL, ETCD
 from zkpy.state.keys.refusals import Refusal

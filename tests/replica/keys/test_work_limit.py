@@ -3,8 +3,8 @@
 import pytest
 
 from tests.replica.keys.test_requests import KeysClient, fill
+from tests.simulator.single_server import Solo
 from zkpy.replica.keys.work_limit import BYTES_A_UNIT, DELETED, OPERATION, RELEASED
-from zkpy.simulator.single_server import Solo
 from zkpy.state.keys.keyspaces import CONSUL
 from zkpy.state.keys.refusals import RESOURCE_EXHAUSTED, Refusal
 from zkpy.wire import etcd as pb

@@ -7,9 +7,9 @@ import pytest
 from tests.etcd.scene import Scene
 from tests.offline.backups import states
 from tests.replica.keys.test_requests import KeysClient
+from tests.simulator.single_server import Solo
 from zkpy.base.data_limits import DataLimits
 from zkpy.replica.leader.bound import DataBound, pack_bound
-from zkpy.simulator.single_server import Solo
 from zkpy.state import snapshot
 from zkpy.state.apply import ReplicatedState
 from zkpy.state.keys.keyspaces import CONSUL, ETCD

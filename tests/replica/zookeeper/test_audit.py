@@ -2,11 +2,11 @@
 
 import pytest
 
+from tests.simulator.single_server import Solo
 from zkpy.base.membership import Configuration, parse_server
 from zkpy.replica.leader.prepare import Rules
 from zkpy.replica.zookeeper.identities import digest_id
 from zkpy.replica.zookeeper.local import LocalSessionRules
-from zkpy.simulator.single_server import Solo
 from zkpy.wire import operations, records
 from zkpy.wire.codes import CreateMode, OpCode
 from zkpy.wire.records import ACL, OPEN_ACL

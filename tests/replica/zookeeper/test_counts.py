@@ -1,8 +1,8 @@
 """What a member counts of its clients, in virtual time."""
 
+from tests.simulator.single_server import Solo
 from zkpy.replica.status import status_of
 from zkpy.replica.zookeeper.counts import ResponseSizes
-from zkpy.simulator.single_server import Solo
 from zkpy.wire import records
 from zkpy.wire.client import encode_reply
 from zkpy.wire.codes import EventType, OpCode

@@ -4,13 +4,13 @@ import struct
 
 import pytest
 
+from tests.simulator.single_server import Solo
 from zkpy.base.effects import EntryKind
 from zkpy.base.membership import Configuration, parse_server
 from zkpy.replica.core import READ_ONLY_AFTER_MS
 from zkpy.replica.read_only import ReadOnlyBackend
 from zkpy.replica.status import Tables
 from zkpy.replica.zookeeper.local import LocalSessionRules
-from zkpy.simulator.single_server import Solo
 from zkpy.wire import forwarding, operations, records, txn
 from zkpy.wire.codes import CreateMode, ErrorCode, OpCode
 from zkpy.wire.records import OPEN_ACL

@@ -4,9 +4,9 @@ import pytest
 
 from tests.replica.test_long_txns import create, wait
 from tests.replica.test_readers import Crew
+from tests.simulator.single_server import Solo
 from zkpy.base.limits import Limits
 from zkpy.base.zxid import COUNTER_MAX
-from zkpy.simulator.single_server import Solo
 from zkpy.state.listing import WIDE
 from zkpy.wire.client import Request
 from zkpy.wire.codes import XID_PING, CreateMode, ErrorCode, OpCode

@@ -7,9 +7,9 @@ import pytest
 
 from tests.replica.test_long_txns import create, wait
 from tests.replica.test_readers import Crew
+from tests.simulator.single_server import Solo
 from zkpy.replica.keys.roles import ENDED
 from zkpy.replica.zookeeper.events import EVENT_WORK
-from zkpy.simulator.single_server import Solo
 from zkpy.state.keys.keyspaces import ETCD
 from zkpy.wire import forwarding
 from zkpy.wire.client import Request, WatchEvent

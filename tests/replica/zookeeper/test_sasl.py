@@ -3,12 +3,12 @@
 import pytest
 
 from tests.replica.digest_client import respond
+from tests.simulator.malformed_input import CONNECT, packet
+from tests.simulator.single_server import Solo
 from zkpy.replica.leader.prepare import Rules
 from zkpy.replica.zookeeper.authentication import REFUSAL_MS
 from zkpy.replica.zookeeper.digest_md5 import SaslUsers, secret_of
 from zkpy.replica.zookeeper.identities import Authenticator
-from zkpy.simulator.malformed_input import CONNECT, packet
-from zkpy.simulator.single_server import Solo
 from zkpy.wire import records
 from zkpy.wire.client import encode_frame, encode_reply
 from zkpy.wire.codes import XID_AUTH, XID_PING, ErrorCode, OpCode

@@ -4,11 +4,11 @@ import asyncio
 
 import pytest
 
+from tests.simulator.single_server import Solo
 from zkpy.admin.metrics import Metrics
 from zkpy.base.limits import Limits
 from zkpy.server import driver
 from zkpy.server.disk.overlap import FEWEST
-from zkpy.simulator.single_server import Solo
 from zkpy.wire.client import Request
 from zkpy.wire.codes import OpCode
 from zkpy.wire.records import GetDataRequest, SetDataRequest

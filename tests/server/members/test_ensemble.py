@@ -12,7 +12,7 @@ import pytest
 
 from tests.server.figures import keys_of, left_out
 from tests.server.processes import LIMIT_S, Members, is_told
-from zkpy.simulator.malformed_input import packet
+from tests.simulator.malformed_input import packet
 from zkpy.testing.proxy import frames_of
 from zkpy.wire.client import encode_frame
 from zkpy.wire.codes import ErrorCode, OpCode

@@ -22,6 +22,7 @@ from websockets.sync.client import connect
 from tests.server.etcd.members import ask
 from tests.server.rights import patient_server, rules
 from tests.server.rights.rules import CHECK, KEY, LEASE, NODE, PATH, SERVICE, May
+from tests.simulator.malformed_input import packet
 from tests.waiting import until
 from zkpy.admin.commands import COMMANDS
 from zkpy.admin.documents import BY_NAME
@@ -31,7 +32,6 @@ from zkpy.etcd.json_codec import to_pieces
 from zkpy.etcd.methods import METHODS
 from zkpy.replica.zookeeper.optable import OPS
 from zkpy.server.http.console import ON_TREE
-from zkpy.simulator.malformed_input import packet
 from zkpy.testing import Ensemble
 from zkpy.testing.realserver import HOST, RealServer, free_ports
 from zkpy.wire.codes import ErrorCode, OpCode

@@ -18,10 +18,10 @@ from typing import Final
 
 import attrs
 
+from tests.simulator.single_server import Raw, Solo
 from zkpy.replica.leader.prepare import Rules
 from zkpy.replica.zookeeper.digest_md5 import SaslUsers, secret_of
 from zkpy.replica.zookeeper.identities import Authenticator
-from zkpy.simulator.single_server import Raw, Solo
 from zkpy.wire.client import encode_frame
 from zkpy.wire.codes import XID_AUTH, XID_PING, XID_SET_WATCHES, EventType, OpCode
 from zkpy.wire.jute import Record
