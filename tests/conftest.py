@@ -15,6 +15,9 @@ import random
 import pytest
 from hypothesis import HealthCheck, settings
 
+from tests import tiers
+from tests.markers import add_markers
+
 DEFAULT_SEED = 1
 ASYNC_LIMIT_S = 30
 """An async test that waits for ever is reported after this time."""
@@ -44,6 +47,24 @@ def pytest_addoption(parser):
         default="zkpy",
         help="what the recipes' tests run against; zookeeper is Apache's, from Debian's package",
     )
+    group.addoption(
+        "--part", action="append", choices=tiers.NAMES, help="run only this part of the suite"
+    )
+
+
+def pytest_itemcollected(item):
+    add_markers(item)
+
+
+def pytest_collection_modifyitems(config, items):
+    parts = config.getoption("part")
+    if parts:
+        chosen, others = [], []
+        for item in items:
+            part = tiers.part_of(item.nodeid, {mark.name for mark in item.iter_markers()})
+            (chosen if part in parts else others).append(item)
+        config.hook.pytest_deselected(items=others)
+        items[:] = chosen
 
 
 def pytest_report_header(config):

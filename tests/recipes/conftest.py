@@ -1,7 +1,7 @@
 """Fixtures of the recipes' tests: one server for the whole run, clients, proxies, own paths.
 
 `--server zookeeper` runs the same tests against Apache ZooKeeper. Without Debian's package they are
-skipped, with one line in the report. Tests that need a server are marked `served`.
+skipped, with one line in the report.
 """
 
 import contextlib
@@ -25,12 +25,6 @@ and a server on a busy machine may pause for seconds. No test waits for the whol
 """
 QUICK = {"max_tries": -1, "delay": 0.01, "backoff": 1, "max_jitter": 0.1}
 _places = count(1)
-
-
-def pytest_collection_modifyitems(items):
-    for item in items:
-        if "server" in getattr(item, "fixturenames", ()):
-            item.add_marker("served")
 
 
 @pytest.fixture(scope="session")

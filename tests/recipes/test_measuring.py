@@ -16,7 +16,7 @@ COMMANDS = {
 }
 
 
-@pytest.mark.slow
+@pytest.mark.sweep
 @pytest.mark.parametrize("command", COMMANDS.values(), ids=COMMANDS)
 def test_script_measures(command):
     subprocess.run([sys.executable, "-m", *shlex.split(command)], check=True, timeout=300)

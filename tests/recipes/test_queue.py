@@ -721,7 +721,7 @@ def test_queue_survives_a_fault_at_every_request(fault_at, scenario, play):
     assert meet_all(play, fault_at, 60) >= LEAST[scenario]
 
 
-@pytest.mark.slow
+@pytest.mark.sweep
 @SCENARIO
 def test_queue_survives_a_restart_of_the_server_at_every_request(restart_at, scenario, play):
     assert meet_all(play, restart_at, 60) >= LEAST[scenario]

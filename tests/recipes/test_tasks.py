@@ -196,7 +196,7 @@ def test_tasks_survive_a_fault_at_every_request(fault_at, play):
     assert meet_all(play, fault_at, LIMIT) >= 10
 
 
-@pytest.mark.slow
+@pytest.mark.sweep
 @pytest.mark.parametrize("play", ["board", "worker"], indirect=True)
 def test_tasks_survive_a_restart_of_the_server_at_every_request(restart_at, play):
     assert meet_all(play, restart_at, LIMIT) >= 10

@@ -86,7 +86,7 @@ TURMOILS = {
 
 LONGEST = "three restart in turn"
 PARAMS = [
-    pytest.param(each, marks=[pytest.mark.slow] if each == LONGEST else []) for each in TURMOILS
+    pytest.param(each, marks=[pytest.mark.sweep] if each == LONGEST else []) for each in TURMOILS
 ]
 
 

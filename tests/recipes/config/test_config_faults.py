@@ -101,7 +101,7 @@ def test_subscriber_survives_a_fault_at_every_request(fault_at, stage):
     assert 4 <= meet_all(stage, fault_at, LIMIT) < LIMIT
 
 
-@pytest.mark.slow
+@pytest.mark.sweep
 @pytest.mark.parametrize("stage", list(PLAYS), indirect=True)
 def test_restart_of_the_server_at_every_request_does_no_harm(restart_at, stage):
     assert 4 <= meet_all(stage, restart_at, LIMIT) < LIMIT

@@ -354,7 +354,7 @@ def test_new_consumer_survives_a_fault_at_each_request(fault_at, group, make_pro
     group.check_record(claims=4 * requests)
 
 
-@pytest.mark.slow
+@pytest.mark.sweep
 def test_releasing_consumer_survives_a_fault_at_each_request(fault_at, group, make_proxy):
     """Others come and go. The victim has to release partitions under faults, and must not delete
     later claims."""

@@ -580,7 +580,7 @@ def story(scene, client):
     scene.down(1, 2, 3)
 
 
-@pytest.mark.slow
+@pytest.mark.sweep
 def test_controller_survives_a_fault_at_each_request(fault_at, scene, make_proxy):
     requests = sweep(scene.place, make_proxy, fault_at, lambda client: story(scene, client))
     assert requests >= 60

@@ -54,7 +54,7 @@ def sweep(stage, scenario, fault_at, make):
         assert outcome.harms == [], f"at request {at}, {outcome.operation}"
 
 
-@pytest.mark.slow
+@pytest.mark.sweep
 def test_lock_survives_a_restart_of_the_server_at_every_request(restart_at, when, stage):
     requests = stage("turns", None).requests
     for at in range(1 if when is When.BEFORE else 2, requests + 1, 3):

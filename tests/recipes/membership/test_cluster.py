@@ -268,7 +268,7 @@ def test_membership_survives_a_fault_at_every_request(fault_at, play):
     assert threading.active_count() < 200
 
 
-@pytest.mark.slow
+@pytest.mark.sweep
 @pytest.mark.parametrize("play", ["member", "observer"], indirect=True)
 def test_membership_survives_a_restart_of_the_server_at_every_request(restart_at, play):
     assert 5 <= meet_all(play, restart_at, LIMIT) < LIMIT
