@@ -29,7 +29,7 @@ IMPORTS = """
 .base: .wire.codes
 .base.crc: zlib_ng
 .config: .base .wire.codes
-.config.etcd_flags: .base .config yaml
+.config.etcd_file: .base .config yaml
 .state: .base .wire
 .zab: .base .wire.errors .wire.peer
 .storage: .base

@@ -164,7 +164,7 @@ def test_the_flags_of_the_static_pod_are_accepted():
     pod = yaml.safe_load(example("docs/guides/programs/kubernetes.md", "kind: Pod"))
     config = load_flags(read_flags(pod["spec"]["containers"][0]["command"][1:], {}))
     assert config.membership.voters == [config.server_id] and config.etcd.manages_members
-    assert config.warnings == ("these have no effect on zkpy: --feature-gates, --snapshot-count",)
+    assert config.warnings == ("these have no effect on zkpy: --feature-gates",)
 
 
 def test_the_page_on_kubernetes_builds_the_image_that_replaces_etcds():

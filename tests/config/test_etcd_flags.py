@@ -60,7 +60,8 @@ def test_limits_take_etcds_values():
 
 
 def test_one_warning_names_all_that_has_no_effect():
-    flags = "--snapshot-count 10000 --experimental-initial-corrupt-check --auto-tls=false"
+    flags = "--snapshot-count 5000 --experimental-initial-corrupt-check --auto-tls=false"
+    flags += " --pre-vote --debug=false"
     links = {"ETCD_PORT": "tcp://10.0.0.1:2379", "ETCD_SERVICE_HOST": "10.0.0.1"}
     config = load(f"{flags} --watch-progress-notify-interval=5s", ETCD_NAEM="a", **links)
     assert config.warnings == (
@@ -153,7 +154,7 @@ def test_a_file_replaces_flags_and_variables(tmp_path):
     )
     config = load("--config-file etcd.yml", ETCD_NAME="other")
     assert (config.etcd.name, config.tls.key_store.key_path) == ("007", "k")
-    assert config.warnings == ("these have no effect on zkpy: log-outputs in etcd.yml, ETCD_NAME",)
+    assert config.warnings == ("these have no effect on zkpy: ETCD_NAME",)
 
 
 @pytest.mark.parametrize("side", ["peer", "client"])

@@ -144,3 +144,16 @@ def test_variables_that_a_file_replaces_do_not_stop_the_start(load, tmp_path):
     (tmp_path / "zoo.cfg").write_text(f"dataDir={tmp_path}\nclientPort=2181\n")
     config = load(file="zoo.cfg", ZOO_SERVERS="a=b", ZOO_CFG_EXTRA="c")
     assert config.warnings[0].endswith("beside zoo.cfg: ZOO_CFG_EXTRA, ZOO_SERVERS")
+
+
+@pytest.mark.parametrize("listed", ["", "0.0.0.0:", "10.0.0.1:"])
+def test_a_variable_does_not_widen_an_address_on_the_command_line(load, listed):
+    config = load(
+        "clientPortAddress=127.0.0.1",
+        "quorumListenAddress=127.0.0.1",
+        ZOO_MY_ID="1",
+        ZOO_SERVERS=LINES.replace(";", f";{listed}", 1),
+        ZOO_LISTEN_ALLIPS_ENABLED="yes",
+    )
+    assert (str(config.client), config.quorum_on_all_addresses) == ("127.0.0.1:2182", False)
+    assert "quorumListenOnAllIPs has no effect: -D sets quorumListenAddress" in config.warnings[0]

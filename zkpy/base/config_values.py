@@ -177,13 +177,13 @@ _SLIPS: Final = {
     "^~": "~ is not replaced here: write the whole path",
     r"\$|\{\{|<.*>|%\w+%|@\w+@": "was a variable of a template not set?",
     r"^[A-Za-z]:": "this is a path of Windows",
-    r"^\w+:/": "write a path, not a URL",
 }
 """Pattern -> what to tell people whose value has it."""
 
 
-def find_slip(text: str) -> str | None:
-    return next((said for pattern, said in _SLIPS.items() if re.search(pattern, text)), None)
+def find_slip(text: str, *, wants_url: bool = False) -> str | None:
+    slips = _SLIPS if wants_url else _SLIPS | {r"^\w+:/": "write a path, not a URL"}
+    return next((said for pattern, said in slips.items() if re.search(pattern, text)), None)
 
 
 def unicode(text: str) -> str:

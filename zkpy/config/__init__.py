@@ -31,7 +31,8 @@ Warnings contain no values, and errors none of secrets.
     build.py           settings -> Config
     files.py           the files of a server, and options -> Config
     images.py          the variables of ZooKeeper's container images -> settings
-    etcd_flags.py      etcd's flags, variables and file
+    etcd_flags.py      etcd's flags and variables
+    etcd_file.py       etcd's YAML file
     etcd_settings.py   those flags -> Config
     etcd_members.py    the flags that name members -> server lines
     principals.py      Kerberos principals -> names in ACLs

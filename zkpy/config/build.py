@@ -19,7 +19,7 @@ from zkpy.config.given import Given
 from zkpy.config.http import Admin, Catalog, read_admin, read_catalog
 from zkpy.config.ignored import LOUD
 from zkpy.config.log import Log
-from zkpy.config.member_lines import MemberLines
+from zkpy.config.member_lines import MemberLines, is_wildcard
 from zkpy.config.members_access import read_members_access
 from zkpy.config.ports import check_ports
 from zkpy.config.properties import Setting
@@ -50,7 +50,7 @@ def parse(settings: Iterable[Setting], source: str, server_id: int | None = None
         membership=members.configuration,
         observer=config.observer if own is None else own.observer,
     )
-    config = one_certificate.secure_clients(config)
+    config = one_certificate.secure_clients(_keep_quorum_address(config))
     _check_effects(config)
     etcd = read_etcd(given)
     if etcd.manages_members and not (config.reconfig_enabled and members.servers):
@@ -109,11 +109,17 @@ def _find_dirs(config: Config) -> tuple[str, str]:
 def _find_client(
     config: Config, members: MemberLines, own: ServerSpec | None
 ) -> ClientAddress | None:
-    """The address in the server's own line wins; clientPort may repeat it."""
+    """The address in the server's own line wins; clientPort may repeat it.  If a variable has that
+    line, it does not widen the address that an option or another variable names."""
     given, asked = config.given, config.client
     if own is None or own.client is None:
         return asked
     listed, line = own.client, members.lines[own.server_id]
+    host_line, host = line, given.lines.get("clientPortAddress")
+    if line.is_variable and host and host.where != "default":
+        named = given.value("clientPortAddress")
+        if not is_wildcard(named) and (is_wildcard(listed.host) or not host.is_variable):
+            listed, host_line = attrs.evolve(listed, host=named), host
     hosts = (ANY_ADDRESS, ANY_IPV4, listed.host)
     if (asked and asked.port != listed.port) or given.value("clientPortAddress") not in hosts:
         if line.where.rpartition(":")[0] == config.source:
@@ -122,7 +128,16 @@ def _find_client(
         given.warnings.append(
             f"{line.where}: clients are served on {listed}, not on the port in {config.source}"
         )
-    return attrs.evolve(listed, port_line=str(line), host_line=str(line))
+    return attrs.evolve(listed, port_line=str(line), host_line=str(host_line))
+
+
+def _keep_quorum_address(config: Config) -> Config:
+    """A variable does not widen the address that an option or a file names."""
+    wide, host = map(config.given.lines.get, ("quorumListenOnAllIPs", "quorumListenAddress"))
+    if wide is None or host is None or host.is_variable or not wide.is_variable:
+        return config
+    config.given.set_idle([wide.key], f": {host.where} sets {host.key}")
+    return attrs.evolve(config, quorum_on_all_addresses=False)
 
 
 @section()

@@ -1,7 +1,8 @@
 """etcd's flags: which exist, and the three places where `zkpy etcd` finds them.
 
 The command line wins over the variables `ETCD_*`.  As in etcd, a file named by `--config-file`
-replaces both.  `zkpy.config.etcd_settings` turns the flags into settings.
+replaces both.  `zkpy.config.etcd_file` reads that file, and `zkpy.config.etcd_settings` turns the
+flags into settings.
 """
 
 import re
@@ -13,7 +14,6 @@ import attrs
 from zkpy.base.errors import ConfigError
 from zkpy.config.ignored import meant_by
 from zkpy.config.properties import Setting, option_setting
-from zkpy.config.text import read_text
 
 KEYS_OF_FLAGS: Final = {
     "name": "etcdName",
@@ -99,20 +99,30 @@ SWITCHES: Final = """
     discovery-insecure-transport discovery-insecure-skip-tls-verify
 """.split()
 """Flags that take a value only after `=`."""
+NUMBERS: Final = """
+    max-txn-ops max-request-bytes quota-backend-bytes auth-token-ttl election-timeout
+""".split()
+"""The flags with an effect whose values are whole numbers."""
+DEFAULTS: Final = dict(
+    each.split("=")
+    for each in """
+    snapshot-count=10000 heartbeat-interval=100 max-snapshots=5 max-wals=5 logger=zap
+    log-outputs=stderr initial-cluster-token=etcd-cluster discovery-fallback=proxy
+    proxy-failure-wait=5000 proxy-refresh-interval=30000 proxy-dial-timeout=1000
+    proxy-write-timeout=5000 proxy-read-timeout=0 self-signed-cert-validity=1 pre-vote=true
+    strict-reconfig-check=true enable-grpc-gateway=true initial-election-tick-advance=true
+    txn-mode-write-with-shared-buffer=true tls-min-version=TLS1.2 tls-max-version=TLS1.3
+    """.split()
+)
+"""The values in etcd's sample file, and the switches that are on by default.  Such a value asks for
+nothing, so no warning names it."""
 KNOWN: Final = frozenset([*KEYS_OF_FLAGS, *TRANSLATED, *REFUSED, *WITHOUT_MEANING])
 
 PREFIX: Final = "ETCD_"
 SERVICE_LINK: Final = re.compile(r".*_(SERVICE_HOST|SERVICE_PORT(_.+)?|PORT_\d+_(TCP|UDP|SCTP).*)")
 """Kubernetes gives each pod such variables for every service, and NAME_PORT=tcp://..."""
-_SECTIONS: Final = {"client-transport-security": "", "peer-transport-security": "peer-"}
-"""The sections of etcd's file, and what the flags for their entries begin with."""
-_RENAMED: Final = {
-    "crl-file": "client-crl-file",
-    "allowed-hostname": "client-cert-allowed-hostname",
-    "peer-allowed-cn": "peer-cert-allowed-cn",
-    "peer-allowed-hostname": "peer-cert-allowed-hostname",
-}
-"""Entries of the file whose flags have other names."""
+_ON: Final = ("true", "t", "1")
+_OFF: Final = ("false", "f", "0")
 
 
 @attrs.frozen
@@ -130,9 +140,14 @@ class Flag:
     @property
     def is_on(self) -> bool:
         """The value of a switch, in any of the spellings that Go takes."""
-        if self.value.lower() not in ("true", "t", "1", "false", "f", "0"):
+        if self.value.lower() not in _ON + _OFF:
             raise self.error(f'must be true or false, not "{self.value}"')
-        return self.value.lower() in ("true", "t", "1")
+        return self.value.lower() in _ON
+
+    def asks_for_nothing(self, name: str) -> bool:
+        if name in SWITCHES:
+            return self.value.lower() in (_ON if name in DEFAULTS else _OFF)
+        return self.value == DEFAULTS.get(name)
 
 
 @attrs.define
@@ -163,11 +178,10 @@ def read_flags(arguments: Sequence[str], variables: Mapping[str, str]) -> Flags:
     file = flags.known.pop("config-file", None)
     if file is None:
         return flags
-    replaced = [flag.where for flag in flags.known.values()]
-    flags = Flags(unused=[*flags.unused, *replaced], options=flags.options)
-    for name, value in _flatten(_read_file(file)):
-        flags.take(name, Flag(value, f"{name} in {file.value}"))
-    return flags
+    in_file = _read_file(file, flags)
+    if not file.where.startswith("-"):
+        _keep_addresses(file, flags, in_file)
+    return in_file
 
 
 def find_variables(variables: Mapping[str, str]) -> Iterator[tuple[str, Flag]]:
@@ -200,26 +214,36 @@ def _read_arguments(flags: Flags, words: Iterator[str]) -> None:
         flags.take(name, Flag(given.strip(), f"--{written}"))
 
 
-def _read_file(file: Flag) -> dict[str, object]:
+def _read_file(file: Flag, given: Flags) -> Flags:
+    """The flags in the file, which replace those that are `given`."""
     try:
-        import yaml
+        from zkpy.config.etcd_file import read_entries, to_number, to_switch
     except ImportError:
         raise file.error("reading YAML needs the package PyYAML: pip install PyYAML") from None
-    try:
-        found = yaml.load(read_text(file.value), yaml.BaseLoader)  # all scalars stay text
-    except yaml.YAMLError as why:
-        raise file.error(f"{file.value} is not YAML: {' '.join(str(why).split())}") from None
-    if not isinstance(found, dict):
-        raise file.error(f"{file.value} must have lines such as `name: default`")
-    return found
+    replaced = [flag.where for flag in given.known.values()]
+    flags = Flags(unused=[*given.unused, *replaced], options=given.options)
+    for written, text, section, key in read_entries(file.value):
+        name = written.removeprefix("experimental-")
+        where = f"{written} in {file.value}"
+        if text is None and name in KNOWN:
+            raise ConfigError(f"{where}: must be one value, without further keys")
+        text = text or ""
+        if section and name not in KNOWN:
+            if key in SWITCHES and to_switch(text).lower() in _OFF:
+                continue  # the sample file of etcd 3.3 has `peer-client-cert-auth: false` there
+            raise ConfigError(
+                f"{file.value}: zkpy does not know {key} in {section}, which may protect "
+                "something: correct or remove that line"
+            )
+        text = to_switch(text) if name in SWITCHES else to_number(text) if name in NUMBERS else text
+        flags.take(written, Flag(text, where))
+    return flags
 
 
-def _flatten(entries: Mapping[str, object], prefix: str = "") -> Iterator[tuple[str, str]]:
-    """The entries of etcd's file as flags and their values."""
-    for name, value in entries.items():
-        if name in _SECTIONS and isinstance(value, dict):
-            yield from _flatten(value, _SECTIONS[name])
-        elif name not in _SECTIONS:
-            text = ",".join(map(str, value)) if isinstance(value, list) else str(value)
-            if text not in ("", "null", "~"):
-                yield _RENAMED.get(prefix + name, prefix + name), text
+def _keep_addresses(file: Flag, given: Flags, in_file: Flags) -> None:
+    """A variable must not open a port to more machines than the command line does."""
+    for name, flag in given.known.items():
+        other = in_file.known.get(name)
+        is_address = name.startswith("listen-") and flag.where.startswith("-")
+        if is_address and other is not None and other.value != flag.value:
+            raise flag.error(f"{file.where} replaces it with {other.where}: remove one of the two")

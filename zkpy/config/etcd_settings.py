@@ -92,7 +92,7 @@ class _Translation:
 
     def find_unused(self) -> list[str]:
         """Flags without a meaning here, and those for TLS or members that this server lacks."""
-        return [flag.where for flag in self._left.values()]
+        return [flag.where for name, flag in self._left.items() if not flag.asks_for_nothing(name)]
 
     def _serve_clients(self) -> Iterator[Setting]:
         listen = self._left.pop("listen-client-urls", CLIENT_URLS)

@@ -38,6 +38,11 @@ class Setting:
         return ":" in self.where
 
     @property
+    def is_variable(self) -> bool:
+        """Whether this comes from a variable of the environment."""
+        return re.fullmatch("[A-Z][A-Za-z0-9_]+", self.where) is not None
+
+    @property
     def shown(self) -> str:
         """The value, unless it may be a secret."""
         return "***" if is_secret(self.key) else self.value
@@ -46,7 +51,7 @@ class Setting:
         try:
             return parse(self.value)
         except ValueError as why:
-            slip = find_slip(self.value)
+            slip = find_slip(self.value, wants_url="://" in str(why))
             hint = f": {slip}" if slip is not None and slip not in str(why) else ""
             raise self.error(f"{why}{hint}") from None
 

@@ -15,6 +15,7 @@ import attrs
 
 from zkpy.base.membership import Configuration
 from zkpy.config import ClientAddress, Config, ServerSpec
+from zkpy.config.member_lines import is_wildcard
 from zkpy.replica.members_in_files import describe_members
 from zkpy.replica.membership import known_to, members_of
 from zkpy.server.members import dynamic
@@ -98,7 +99,8 @@ class MembershipWatch:
                 "%s still says client port %d: change it, or the next start listens there again",
                 *(config.source, config.client.port),
             )
-        self._client = ClientAddress(told.host or self._client.host, told.port)
+        host = self._client.host if is_wildcard(told.host) else told.host
+        self._client = ClientAddress(host, told.port)
         self._writer.submit(self._bind_clients, self._client, asyncio.get_running_loop())
 
     def _bind_clients(self, address: ClientAddress, loop: asyncio.AbstractEventLoop) -> None:
