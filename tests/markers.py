@@ -16,6 +16,7 @@ STARTERS = {
     "tests.server.etcd.members.Cluster": "ensemble",
     "tests.server.processes.Members": "ensemble",
     "tests.server.processes.Servers": "ensemble",
+    "zkpy.embedded.server.EmbeddedServer": "served",
     "zkpy.testing.plugin._zookeeper_server": "served",
     "zkpy.testing.realserver.RealServer": "served",
     "zkpy.testing.server.Server": "served",

@@ -51,9 +51,10 @@ IMPORTS = """
 .server.certificates.stores: LAYERS .server cryptography
 .server.certificates.facts: cryptography
 .simulator: LAYERS
-.testing: LAYERS .server kazoo pytest
+.embedded:
+.testing: LAYERS .embedded .server kazoo pytest
 .cli: .admin .base .config .etcd.cluster .etcd.users .offline .server .simulator .state
-    .storage .testing .wire click kazoo
+    .embedded .storage .testing .wire click kazoo
 .cli.register: .base .cli .recipes click kazoo
 .__main__: .cli
 zkpy:

@@ -1,4 +1,4 @@
-"""Generates the reference of `zkpy.recipes` and `zkpy.testing` from their docstrings."""
+"""Generates the reference of `zkpy.recipes`, `zkpy.embedded` and `zkpy.testing` from docstrings."""
 
 import ast
 import copy
@@ -26,6 +26,7 @@ MODULES = {f"docs/reference/python/{name}.md": [f"zkpy.recipes.{name}"] for name
 MODULES["docs/reference/python/calls.md"] += [
     f"zkpy.recipes.calls.{name}" for name in ("httpx", "requests", "aiohttp", "telemetry")
 ]
+MODULES["docs/reference/python/embedded.md"] = ["zkpy.embedded"]
 MODULES["docs/reference/python/testing.md"] = ["zkpy.testing"]
 INTERNAL = """
     *.families *.role *.holding *.PAUSE_S *.step *.own *.on_state *.on_stop *.wake *.is_stopping

@@ -13,6 +13,7 @@ from kazoo.security import OPEN_ACL_UNSAFE
 from tests.recipes.faults import until
 from zkpy.cli import requests
 from zkpy.testing import Ensemble, Server
+from zkpy.testing.realserver import free_ports
 
 pytestmark = pytest.mark.served
 ENDS_ABRUPTLY = """
@@ -197,3 +198,9 @@ def test_the_package_imports_neither_kazoo_nor_the_simulator():
     names = loaded.stdout.split()
     assert "zkpy.testing" in names
     assert not [each for each in names if each.startswith(("kazoo", "zkpy.testing.", "attr"))]
+
+
+def test_settings_may_choose_the_port():
+    (port,) = free_ports(1)
+    with Server(settings=f"clientPort={port}") as server:
+        assert server.hosts == f"127.0.0.1:{port}"

@@ -6,7 +6,8 @@ The table of commands is in `main`.  These modules are no commands of their own:
     of the shell  shell_commands; link, requests and watches, its connection
     of check      port_table
     shared        child, formatting, options, refusals, srvr
-    for tests     controlled_server, the process that `zkpy.testing.Server` starts
+    children      embedded_server and controlled_server, the processes that `zkpy.embedded` and
+                  `zkpy.testing` start
 """
 
 import sys

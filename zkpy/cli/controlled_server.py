@@ -1,7 +1,7 @@
-"""The process of a test's server: `python -m zkpy.cli.controlled_server FD LITTER ZOO.CFG`.
+"""The process of a test's server: `python -m zkpy.cli.controlled_server FD LITTER ARGUMENTS`.
 
-It is `zkpy serve`, except that its clock can be moved, and that it takes the commands of
-`zkpy.testing.control` from the socket FD.  `zkpy serve` itself has neither.
+It is `zkpy serve ARGUMENTS`, except that its clock can be moved, and that it takes the commands of
+`zkpy.testing.control` from the socket FD.
 
 If the test run is killed, the process ends, and deletes the folder LITTER, unless that is "".
 
@@ -16,11 +16,13 @@ standstill of the process, and give every session more time.
 import asyncio
 import contextlib
 import shutil
+import signal
 import socket
 import sys
 import time
 from typing import TYPE_CHECKING, Any, Final
 
+from zkpy.embedded.process import parent_ended
 from zkpy.testing.control import DONE
 
 if TYPE_CHECKING:
@@ -66,17 +68,14 @@ class Control:
         self._server = server
         self._clock = clock
         self._line = line
-        self.is_abandoned = False
-        """Whether the test run has ended without this process."""
 
     async def run(self) -> None:
         reader, writer = await asyncio.open_connection(sock=self._line)
-        async for command in reader:
-            name, *arguments = command.decode().split()
-            await getattr(self, f"do_{name}")(*map(int, arguments))
-            writer.write(f"{DONE}\n".encode())
-        self.is_abandoned = True
-        self._server.stop()
+        with contextlib.closing(writer):
+            async for command in reader:
+                name, *arguments = command.decode().split()
+                await getattr(self, f"do_{name}")(*map(int, arguments))
+                writer.write(f"{DONE}\n".encode())
 
     async def do_advance(self, ms: int, pinged: int, *members: int) -> None:
         from zkpy.server.clock import monotonic_ms
@@ -124,25 +123,23 @@ class Control:
 def main() -> None:
     clock, line = Clock(), socket.socket(fileno=int(sys.argv[1]))
     clock.install()
-    from zkpy import cli
-    from zkpy.server import app
+    from zkpy.cli.serve import build_config, run_and_leave, run_server, serve
+    from zkpy.server.startup_retry import retry_start
 
-    class ControlledServer(app.Server):
-        async def run(self) -> int:
-            control = Control(self, clock, line)
-            task = asyncio.ensure_future(control.run())
-            try:
-                return await super().run()
-            finally:
-                task.cancel()
-                with contextlib.suppress(asyncio.CancelledError):
-                    await task
-                if control.is_abandoned and sys.argv[2]:
-                    # The other servers of an ensemble do so, too.
-                    shutil.rmtree(sys.argv[2], ignore_errors=True)
+    options = serve.make_context("serve", sys.argv[3:]).params
 
-    app.Server = ControlledServer  # type: ignore[misc]
-    cli.main(["serve", *sys.argv[3:]])
+    def run() -> int:
+        try:
+            config = retry_start(lambda: build_config(**options))
+            return run_server(config, lambda server: Control(server, clock, line).run())
+        finally:
+            if parent_ended.is_set() and sys.argv[2]:
+                # The other servers of an ensemble do so, too.
+                shutil.rmtree(sys.argv[2], ignore_errors=True)
+
+    # Until the server handles the signal, it would end the process without that `finally`.
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit())
+    run_and_leave(run)
 
 
 if __name__ == "__main__":

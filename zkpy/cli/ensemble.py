@@ -34,12 +34,12 @@ from zkpy.cli.formatting import append_to_files
 from zkpy.cli.security import PLAIN
 from zkpy.cli.serve import EXIT_NOT_YET, EXIT_REFUSED
 from zkpy.cli.status import ask_all
+from zkpy.embedded.process import STOP_S, reap, spawn
 from zkpy.server.sockets import bind_one, place
 from zkpy.storage.identity import IDENTITY_NAME
-from zkpy.testing.realserver import free_ports
+from zkpy.testing.realserver import ZKPY, free_ports
 
 DIRECTORY: Final = "zkpy-ensemble"
-STOP_TIMEOUT_S: Final = 15.0
 LOOK_S: Final = 0.2
 LOOPBACK: Final = configs.LOOPBACK
 
@@ -226,7 +226,7 @@ class Running:
 
     def __init__(self, servers: list[Server]) -> None:
         self._servers = servers
-        self._children: list[subprocess.Popen[str]] = []
+        self._children: list[subprocess.Popen[bytes]] = []
         self._readers: list[threading.Thread] = []
         # Unlike an Event it can be set in a signal handler.
         self._ends: SimpleQueue[str] = SimpleQueue()
@@ -246,18 +246,16 @@ class Running:
         self._ends.put("")
 
     def _start(self, server: Server) -> None:
-        command = [sys.executable, "-m", "zkpy", "serve", str(server.config)]
-        # A process group of their own: Ctrl-C in the terminal reaches them once, through us.
-        child = subprocess.Popen(command, stderr=subprocess.PIPE, text=True, process_group=0)
+        child = spawn([*ZKPY, str(server.config)])
         reader = threading.Thread(target=self._follow, args=(server.number, child), daemon=True)
         reader.start()
         self._children.append(child)
         self._readers.append(reader)
 
-    def _follow(self, number: int, child: subprocess.Popen[str]) -> None:
-        assert child.stderr is not None
+    def _follow(self, number: int, child: subprocess.Popen[bytes]) -> None:
+        assert child.stdout is not None
         line = ""
-        for line in child.stderr:
+        for line in (each.decode(errors="replace") for each in child.stdout):
             self._show(f"{number} | {line.rstrip()}", is_needed=" INFO " not in line)
         code = child.wait()
         self.show_all(first=code != 0)
@@ -305,9 +303,6 @@ class Running:
         for child in self._children:
             child.terminate()
         for child in self._children:
-            try:
-                child.wait(STOP_TIMEOUT_S)
-            except subprocess.TimeoutExpired:
-                child.kill()
+            reap(child)
         for reader in self._readers:
-            reader.join(STOP_TIMEOUT_S)
+            reader.join(STOP_S)

@@ -5,7 +5,7 @@ import os
 import sys
 from collections.abc import Callable
 from functools import partial
-from typing import Final, NoReturn
+from typing import TYPE_CHECKING, Final, NoReturn
 
 import attrs
 import click
@@ -15,8 +15,12 @@ from zkpy.base.errors import ConfigError, Obstacle, StorageError
 from zkpy.cli.formatting import append_to_files
 from zkpy.config import Config, Setting, images
 from zkpy.config.log import read_log_variables
+from zkpy.embedded.process import end_with_parent
 from zkpy.server import log_format
 from zkpy.server.startup_retry import retry_start
+
+if TYPE_CHECKING:
+    from zkpy.server.app import Companion
 
 DATA_DIR: Final = "zkpy-data"
 EXIT_REFUSED: Final = 1
@@ -89,6 +93,7 @@ def run_and_leave(run: Callable[[], int]) -> NoReturn:
     """Run a server that returns its exit code.  If it does not start, the last line says why."""
     try:
         start_logging()
+        end_with_parent()
         code = run()
     except (ConfigError, StorageError) as why:
         tell_refusal(str(why))
@@ -123,12 +128,12 @@ def start_logging() -> None:
     )
 
 
-def run_server(config: Config) -> int:
+def run_server(config: Config, companion: "Companion | None" = None) -> int:
     """Imported here, so that `--help` and mistakes are answered at once."""
     from zkpy.server.app import run
 
     log_format.configure_log(config.log)
-    return run(config)
+    return run(config, companion=companion)
 
 
 def build_config(

@@ -18,7 +18,7 @@ import signal
 import socket
 import sys
 from asyncio import FIRST_COMPLETED
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from datetime import datetime
 from functools import partial
@@ -93,8 +93,13 @@ REMINDER_S: Final = 3600.0
 STOP_TIMEOUT_S: Final = 10.0
 """How long a stop waits for a write that is under way."""
 
+Companion = Callable[["Server"], Coroutine[None, None, None]]
+"""A task that runs beside a server, for the process that has started the server."""
 
-def run(config: Config, open_data: OpenData = open_storage) -> int:
+
+def run(
+    config: Config, open_data: OpenData = open_storage, companion: Companion | None = None
+) -> int:
     """Serve until a signal or a failure, and return the exit code.
 
     Raises ConfigError or StorageError if the server cannot start."""
@@ -162,6 +167,8 @@ def run(config: Config, open_data: OpenData = open_storage) -> int:
                 from zkpy.server.members.own_seat import keep_seat
 
                 tasks.append(asyncio.create_task(keep_seat(server.driver, replica, server.leave)))
+            if companion is not None:
+                tasks.append(asyncio.create_task(companion(server)))
             code = await server.run()
             for task in tasks:
                 task.cancel()
@@ -264,6 +271,8 @@ class Server:
         self.metrics = metrics or Metrics()
         self._started_ms = monotonic_ms()
         self.listening = asyncio.Event()
+        self.serving = asyncio.Event()
+        """Set when clients can open sessions for the first time."""
         self._loop = loop
         self._disk = disk
         self._sockets = sockets
@@ -369,6 +378,7 @@ class Server:
                 bootstrap.note_serving(self.config, self._ensemble.voters)
             if self._ensemble is None:
                 await self._welcome()
+            self.serving.set()
         code = await self._outcome
         self._shut_down(code)
         return code
@@ -482,6 +492,11 @@ class Server:
         if address is None:
             return self.config.etcd.urls[0].address
         return ClientAddress(address.host, (self._sockets or self._secure)[0].getsockname()[1])
+
+    @property
+    def hosts(self) -> ClientAddress:
+        """The address that a client on this machine dials."""
+        return find_local(self.address)
 
     @property
     def secure_port(self) -> int | None:
@@ -605,11 +620,14 @@ class Server:
             self._readers.inquiries.reset_connections()
 
 
+def find_local(address: ClientAddress) -> ClientAddress:
+    return ClientAddress(LOOPBACK if is_wildcard(address.host) else address.host, address.port)
+
+
 def banner(
     config: Config, address: ClientAddress, voters: VoterSet | None, secure_port: int | None = None
 ) -> str:
-    host = LOOPBACK if is_wildcard(address.host) else address.host
-    hosts = ClientAddress(host, address.port)
+    hosts = find_local(address)
     also = f", with TLS on port {secure_port}" if secure_port not in (None, address.port) else ""
     how = ", use_ssl=True" if config.client is None else ""
     has_port = config.client or config.secure

@@ -1,7 +1,7 @@
 """The line between a test and the process of its server.
 
-It is a socket pair whose other end the process inherits, so only the test can use it, and the
-process ends with the test run, however that ends.  A command is one line, and so is its answer:
+It is a socket pair whose other end the process inherits, so only the test can use it.  A command
+is one line, and so is its answer:
 
     advance MS PINGED [N ...]  the clock moves by MS; with PINGED=1, connected clients count as
                                heard from; a leader answers once the members N have answered it

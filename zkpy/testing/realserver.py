@@ -8,7 +8,6 @@ zoo.cfg as its last argument will do, so Apache ZooKeeper runs behind the same i
 
 import atexit
 import contextlib
-import os
 import random
 import signal
 import socket
@@ -23,6 +22,9 @@ from typing import Final, Self
 
 import attrs
 
+from zkpy.embedded.process import end as end
+from zkpy.embedded.process import spawn
+
 HOST: Final = "127.0.0.1"
 START_S: Final = 60.0
 POLL_S: Final = 0.02
@@ -33,7 +35,6 @@ PORTS_PER_BLOCK: Final = 50
 ZKPY: Final = (sys.executable, "-m", "zkpy", "serve")
 AS_ZOOKEEPER: Final = ("failoverTimeout=0", "failoverKeepsClients=false")
 """Tests count on a disconnection when they kill a leader."""
-_ROOT: Final = Path(__file__).resolve().parents[2]
 _CONFIG: Final = """\
 tickTime={tick_ms}
 initLimit=10
@@ -91,18 +92,9 @@ class RealServer:
     def _spawn(
         self, command: Sequence[str], handed: Sequence[int] = (), group: int | None = None
     ) -> subprocess.Popen[bytes]:
-        """`handed` are descriptors that the process inherits.  `group` is its process group, 0 for
-        one of its own."""
+        """By default Ctrl-C reaches the process, since ZooKeeper does not end with its parent."""
         with self.log.open("ab") as out:
-            return subprocess.Popen(
-                command,
-                stdin=subprocess.DEVNULL,
-                stdout=out,
-                stderr=subprocess.STDOUT,
-                env={**os.environ, "PYTHONPATH": str(_ROOT), "PYTHONSAFEPATH": "1"},
-                pass_fds=handed,
-                process_group=group,
-            )
+            return spawn(command, out, handed, group)
 
     def _write_config(self) -> Path:
         data = self.directory / f"data-{self.number}"
@@ -166,15 +158,6 @@ def opens_session(port: int) -> bool:
             s.sendall(_CLOSE)
             return bool(struct.unpack_from(">i", answer, 4)[0] > 0 and answers.read(4))
     return False
-
-
-def end(process: subprocess.Popen[bytes], how: int = signal.SIGTERM) -> None:
-    process.send_signal(how)
-    try:
-        process.wait(10)
-    except subprocess.TimeoutExpired:
-        process.kill()
-        process.wait()
 
 
 class RealEnsemble:

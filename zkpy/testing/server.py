@@ -16,6 +16,7 @@ from typing import Final
 
 from kazoo.client import KazooClient
 
+from zkpy.config.properties import read_properties
 from zkpy.testing.base import ZooKeeper
 from zkpy.testing.control import Line
 from zkpy.testing.realserver import HOST, RealServer, free_ports
@@ -49,9 +50,13 @@ class Server(ZooKeeper, RealServer):
         place = Path(self._scratch or str(directory))
         place.mkdir(parents=True, exist_ok=True)
         ZooKeeper.__init__(self)
-        (self.etcd_port,) = free_ports(1)
+        given = {each.key: each.value for each in read_properties(settings, "settings")}
+        port, self.etcd_port = (
+            int(given[key]) if key in given else free_ports(1)[0]
+            for key in ("clientPort", "etcdPort")
+        )
         more = f"{SETTINGS}etcdPort={self.etcd_port}\n{settings}\n"
-        RealServer.__init__(self, place, number=number, tick_ms=TICK_MS, more=more)
+        RealServer.__init__(self, place, number=number, tick_ms=TICK_MS, more=more, port=port)
         self._line: Line | None = None
         self._frozen = self._shut = False
 
@@ -162,8 +167,6 @@ class Server(ZooKeeper, RealServer):
     def _spawn(
         self, command: Sequence[str], handed: Sequence[int] = (), group: int | None = 0
     ) -> subprocess.Popen[bytes]:
-        """Ctrl-C reaches all processes of the terminal's group.  Without its server, the test run
-        would wait for it until clients give up."""
         line = Line()
         theirs = line.theirs.fileno()
         child = [sys.executable, "-m", "zkpy.cli.controlled_server", str(theirs), self.litter]
