@@ -35,11 +35,11 @@ from tests.programs import kubeadm_trial
 from tests.programs.control_plane import find_missing
 from tests.programs.kubernetes_trial import OBJECT_BYTES, Size, run_trial
 from tests.simulator.malformed_input import assault
+from tests.simulator.starts import run_starts
 from tests.wire.test_peer import CASES, HELLO
 from zkpy.cli.simulate import Limits, Total, hunt_once, replay_line, run_parts
 from zkpy.simulator.mutants import MUTANTS
 from zkpy.simulator.simulation import DRAWN, Choice, run_seed
-from zkpy.simulator.starts import run_starts
 from zkpy.simulator.swarm import KINDS
 from zkpy.simulator.world import SECOND
 from zkpy.wire.errors import RemoteProtocolError
@@ -140,9 +140,7 @@ def start_in_any_order(task: Task) -> list[Row]:
             for number, text in zip(seeds, pool.map(run_starts, seeds), strict=True):
                 if text:
                     broken += 1
-                    call = (
-                        f"from zkpy.simulator.starts import run_starts; print(run_starts({number}))"
-                    )
+                    call = f"import tests.simulator.starts as s; print(s.run_starts({number}))"
                     print(
                         f"VIOLATION in seed {number}: {text}\nreplay: python -c '{call}'",
                         flush=True,

@@ -2,7 +2,7 @@
 
 import pytest
 
-from zkpy.simulator.starts import run_starts
+from tests.simulator.starts import run_starts
 
 
 @pytest.mark.parametrize("number", range(16))

@@ -2,7 +2,6 @@
 
 simulation.py       one seed, from the draw of its faults to its verdict
 swarm.py            the faults of a run and their frequency
-starts.py           first starts in any order, with any data and any files
 setup.py            the configuration of an ensemble
 cluster.py          replicas, their disks and their links
 readers.py          members with reader processes
