@@ -46,8 +46,8 @@ class Counter:
 
     def close(self) -> None:
         """Delete the znode by which this object recognises its own additions, after any addition in
-        progress.  Call it when the session outlives the object.  You may use the object again
-        afterwards."""
+        progress.  Without this call, a later object of the client takes the znode over or deletes
+        it.  You may use the object again afterwards."""
         self._once.close()
 
     def _read(self, wait: Wait) -> tuple[int, int]:

@@ -25,11 +25,13 @@ without a condition, even if they belong to another taker by then (`tests/recipe
 shows two of these).
 """
 
+import heapq
 import logging
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
+from itertools import islice
 from typing import Final
 
 from kazoo.client import KazooClient, TransactionRequest
@@ -65,12 +67,25 @@ def free_entries(entries: Iterable[str], taken: Iterable[str]) -> list[str]:
 
     Numbers are compared as a server counts them, in 32 bits that overflow (see `locks/turn.py`).
     Names of another form are ignored."""
-    not_free = set(taken)
-    found = [
-        (int(match[1]), int(match[2]), name)
-        for name in entries
-        if name not in not_free and (match := ENTRY.fullmatch(name))
-    ]
+    return list(in_turn(entries, taken))
+
+
+def in_turn(entries: Iterable[str], taken: Iterable[str]) -> Iterator[str]:
+    """The names of `free_entries`, one at a time: most takers need only the first."""
+    free = set(entries).difference(taken)
+    if "--" in "".join(free):
+        yield from after_overflow(sorted(free))
+        return
+    # Without negative numbers, the order is that of the names.
+    heap = list(free)
+    heapq.heapify(heap)
+    while heap:
+        if ENTRY.fullmatch(name := heapq.heappop(heap)):
+            yield name
+
+
+def after_overflow(names: Iterable[str]) -> list[str]:
+    found = [(int(its[1]), int(its[2]), its[0]) for its in map(ENTRY.fullmatch, names) if its]
     origin = found[0][1] if found else 0
     return [name for _, _, name in sorted(found, key=lambda its: place_of(its[0], its[1], origin))]
 
@@ -194,8 +209,8 @@ class Queue:
 
     def close(self) -> None:
         """Delete the znode by which this object recognises its own writes, after any `put` or
-        `done` in progress.  Call it when the session outlives the object.  You may use the object
-        again afterwards."""
+        `done` in progress.  Without this call, a later object of the client takes the znode over
+        or deletes it.  You may use the object again afterwards."""
         self._once.close()
 
     def _take_in_line(self, wait: Wait, on_change: OnChange) -> "Item":
@@ -231,13 +246,13 @@ class Queue:
         self, wait: Wait, on_change: OnChange, most: int | None, watch: bool = False
     ) -> "Item | None":
         """Take a free item; None if there is none, or if other takers got the first `most`."""
-        for name in self._free(wait, watch)[:most]:
+        for name in islice(self._free(wait, watch), most):
             item = self._take(wait, name, on_change)
             if item is not None:
                 return item
         return None
 
-    def _free(self, wait: Wait, watch: bool) -> list[str]:
+    def _free(self, wait: Wait, watch: bool) -> Iterator[str]:
         """The free entries.  Both lists are requested at once; with `watch`, a later change of
         either one calls `_on_watch`."""
         told = self._on_watch if watch else None
@@ -245,7 +260,7 @@ class Queue:
         while True:
             asked = [self.client.get_children_async(each, watch=told) for each in places]
             try:
-                return free_entries(*map(wait.result, asked))
+                return in_turn(*map(wait.result, asked))
             except NoNodeError:
                 self._prepare(wait)
 

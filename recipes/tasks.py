@@ -75,8 +75,9 @@ class Job:
 def choose(tasks: Iterable[str], claims: Iterable[str], worker: str) -> str | None:
     """Choose a free task; workers get different ones, if there are enough (pure)."""
     taken = set(claims)
-    free = sorted(each for each in tasks if each not in taken and NUMBER.search(each))
-    return free[zlib.crc32(worker.encode()) % len(free)] if free else None
+    free = sorted(each for each in tasks if each not in taken)
+    first = zlib.crc32(worker.encode()) % len(free) if free else 0
+    return next(filter(NUMBER.search, free[first:] + free[:first]), None)
 
 
 @attrs.frozen

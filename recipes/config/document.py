@@ -13,7 +13,10 @@ old values would have to be kept as long as a client may read an old manifest. T
 document is the limit on its size.
 
 The revision is the znode's version with this document. So the server counts the revisions, and a
-znode that another program wrote is noticed.
+znode that another program wrote is noticed. A restore repeats revisions and versions, so only the
+whole document, with its id, tells whether a subscriber has seen it before.
+
+A *plain* znode holds the values alone, as another tool writes them.
 """
 
 import json
@@ -45,6 +48,9 @@ class Header:
     """The time of the publish in milliseconds, by the publisher's clock."""
     by: str
     note: str
+
+
+_HEADER: Final = Schema(Header)
 
 
 @attrs.frozen
@@ -80,38 +86,64 @@ def published(document: Document, schema: Schema[T]) -> Published[T]:
     return Published(value, document.revision, document.at, document.by, document.note)
 
 
-def encode(document: Document) -> bytes:
-    """Raises TooLargeError."""
-    text = json.dumps(
-        {"format": FORMAT, **attrs.asdict(document, recurse=False)},
-        ensure_ascii=False,
-        allow_nan=False,
-        separators=(",", ":"),
-    )
+def encode(document: Document, most: float = MAX_BYTES) -> bytes:
+    """Raises TooLargeError, InvalidConfigError."""
+    plain = {"format": FORMAT, **attrs.asdict(document, recurse=False)}
     try:
+        text = json.dumps(plain, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
         data = text.encode()
-    except UnicodeEncodeError as why:
-        raise InvalidConfigError([f"a string cannot be written as UTF-8: {why}"]) from why
-    if len(data) > MAX_BYTES:
-        raise TooLargeError(f"{len(data)} bytes: the limit is {MAX_BYTES}")
+    except ValueError as why:
+        raise InvalidConfigError([f"a value cannot be written as JSON in UTF-8: {why}"]) from why
+    if len(data) > most:
+        raise TooLargeError(f"{len(data)} bytes: the limit is {most}")
     return data
 
 
 def decode(data: bytes) -> Document:
     """Raises FormatError."""
-    try:
-        plain = json.loads(data, parse_constant=_no_constant)
-    except (ValueError, RecursionError) as why:
-        raise FormatError(f"not JSON: {why}") from why
+    plain = _parse(data)
     if not isinstance(plain, dict) or plain.pop("format", None) != FORMAT:
-        raise FormatError(f"not written by a ConfigPublisher, in format {FORMAT}")
+        raise FormatError(
+            f"not written by a ConfigPublisher, in format {FORMAT}: to follow the JSON of another"
+            " tool, subscribe with plain=True"
+        )
     values = plain.get("values")
     if not isinstance(values, dict):
         raise FormatError("not a configuration: values are no mapping")
     try:
-        return Document(**attrs.asdict(Schema(Header).read(plain)), values=values)
+        header = _HEADER.read(plain)
     except InvalidConfigError as why:
         raise FormatError(f"not a configuration: {why}") from why
+    return Document(header.revision, header.id, header.at, header.by, header.note, values)
+
+
+def decode_version(data: bytes, version: int) -> Document:
+    """The document in that version of a publisher's znode.  Raises FormatError."""
+    document = decode(data)
+    if document.revision != version:
+        raise FormatError(
+            f"revision {document.revision} does not match version {version} of its znode"
+        )
+    return document
+
+
+def decode_plain(data: bytes, version: int, at: int) -> Document:
+    """The document that a plain znode stands for.  Its first version, 0, is revision 1.  Raises
+    FormatError."""
+    values = _parse(data)
+    if not isinstance(values, dict):
+        raise FormatError("not a JSON object")
+    if values.keys() == {"format", *attrs.fields_dict(Document)}:
+        # A schema ignores unknown keys, so all fields would get their defaults.
+        raise FormatError("written by a ConfigPublisher: subscribe without plain=True")
+    return Document(version + 1, "", at, "", "", values)
+
+
+def _parse(data: bytes) -> Any:
+    try:
+        return json.loads(data, parse_constant=_no_constant)
+    except (ValueError, RecursionError) as why:
+        raise FormatError(f"not JSON: {why}") from why
 
 
 def _no_constant(name: str) -> float:
@@ -139,23 +171,7 @@ class Good(Generic[T]):
     published: Published[T]
 
 
-def judge(last: Good[T] | None, data: bytes, node: Node, schema: Schema[T]) -> Good[T] | bool:
-    """The document in that version of the znode; if it is not new, whether `last` is in force.
-
-    Raises FormatError, InvalidConfigError: the revision in force cannot be used."""
-    if last is not None and last.node.born == node.born and last.node.version >= node.version:
-        # Never go back: a server that lags behind may show an older version.
-        return last.node == node
-    if not data and node.version == 0:
-        return last is None
-    return examine(data, node, schema)
-
-
 def examine(data: bytes, node: Node, schema: Schema[T]) -> Good[T]:
     """Raises FormatError, InvalidConfigError."""
-    document = decode(data)
-    if document.revision != node.version:
-        raise FormatError(
-            f"revision {document.revision} does not match version {node.version} of its znode"
-        )
+    document = decode_version(data, node.version)
     return Good(node, document, published(document, schema))

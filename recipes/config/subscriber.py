@@ -12,6 +12,7 @@ reached, even after a restart; `Freshness.STALE` then marks it.
 
 import enum
 import logging
+import math
 import threading
 from collections.abc import Callable
 from pathlib import Path
@@ -20,14 +21,22 @@ from typing import Any, Generic, TypeVar
 import attrs
 from kazoo.client import KazooClient
 
-from zkpy.recipes.config.document import Good, Node, Published, encode, judge
+from zkpy.recipes.config.document import (
+    Good,
+    Node,
+    Published,
+    decode_plain,
+    decode_version,
+    encode,
+    published,
+)
 from zkpy.recipes.config.errors import ConfigError, InvalidConfigError, NotPublishedError
 from zkpy.recipes.config.publisher import check_value
 from zkpy.recipes.config.schema import Schema
 from zkpy.recipes.config.store import load, save
 from zkpy.recipes.shared.listeners import tell
 from zkpy.recipes.shared.loop import Loop
-from zkpy.recipes.shared.wait import Wait
+from zkpy.recipes.shared.wait import Found, Wait
 from zkpy.recipes.shared.watches import Watch
 
 log = logging.getLogger(__name__)
@@ -68,13 +77,18 @@ class ConfigSubscriber(Generic[T]):
         *,
         file: Path | str | None = None,
         accept: Callable[[T], object] | None = None,
+        plain: bool = False,
     ) -> None:
         """`file` holds the last good copy; each subscriber needs its own.  Without a file, a
         program that restarts has no value until a server answers.  `accept` is called with each new
         value first, and refuses it by raising.  It can try the value out, for example by opening a
-        connection pool."""
+        connection pool.
+
+        With `plain`, the znode holds the values as a JSON object, which another tool writes.  The
+        revision is then the znode's version plus 1."""
         self.client, self.path, self.schema = client, path.rstrip("/"), Schema(kind)
         self._file, self._accept = None if file is None else Path(file), accept
+        self._plain = plain
         self._listeners: list[Callable[[Published[T]], object]] = []
         self._telling = threading.RLock()
         """Held while a listener is called. A listener may take long, so other threads do not wait
@@ -86,6 +100,7 @@ class ConfigSubscriber(Generic[T]):
         """Whether the server has answered once, even if there was no configuration."""
         self.refused: Refused | None = None
         """The revision in force, if it was refused."""
+        self._refused_data = b""
         self.store_problem: OSError | ConfigError | None = None
         """The error, if the file could not be written."""
         self._loop = Loop(client, f"config {self.path}", self._step)
@@ -194,41 +209,49 @@ class ConfigSubscriber(Generic[T]):
         breaks = self._loop.breaks
         self._loop.sync(wait, self.path)
         found = wait.follow(wait.read, self.path, self._watch.of(self.path))
-        is_current = found is not None and self._on_read(found[0], node_of(found[1]))
+        is_current = found is not None and self._on_read(found)
         with self._loop.change():
             self.was_read = True
             self._read_after = breaks if is_current else -1
 
-    def _on_read(self, data: bytes, node: Node) -> bool:
-        """Whether our revision is now the one in force."""
-        if self.refused is not None and self.refused.node == node:
-            return False
-        try:
-            found = judge(self._good, data, node, self.schema)
-        except ConfigError as why:
-            self._refuse(node, str(why))
-            return False
-        return found if isinstance(found, bool) else self._adopt(found)
+    def _on_read(self, found: Found) -> bool:
+        """Whether our revision is now the one in force.
 
-    def _adopt(self, good: Good[T]) -> bool:
-        try:
-            self._try_out(good.published.value)
-        except InvalidConfigError as why:
-            self._refuse(good.node, str(why))
+        What was read is in force, even if its revision is smaller than ours, as after a restore:
+        a session never reads an older state than before, and a new session begins with a sync."""
+        data, node = found[0], node_of(found[1])
+        if self.refused is not None and (self.refused.node, self._refused_data) == (node, data):
             return False
-        self._keep(good)
+        if not data and node.version == 0:
+            return self._good is None
+        try:
+            good = self._examine(found, node)
+        except ConfigError as why:
+            log.error("%s: version %s is refused: %s", self.path, node.version, why)
+            with self._loop.change():
+                self.refused, self._refused_data = Refused(node, str(why)), data
+            return False
         self.refused = None
-        self._show(good)
+        if good is not None:
+            self._keep(good)
+            self._show(good)
         return True
+
+    def _examine(self, found: Found, node: Node) -> Good[T] | None:
+        """The revision in the znode; None if it is the one that we have.  Raises ConfigError."""
+        if self._plain:
+            document = decode_plain(found[0], node.version, found[1].mtime)
+        else:
+            document = decode_version(found[0], node.version)
+        if self._good is not None and self._good.document == document:
+            return None
+        new = published(document, self.schema)
+        self._try_out(new.value)
+        return Good(Node(node.born, document.revision), document, new)
 
     def _try_out(self, value: T) -> None:
         if self._accept is not None:
             check_value(self._accept, value)
-
-    def _refuse(self, node: Node, problem: str) -> None:
-        log.error("%s: version %s is refused: %s", self.path, node.version, problem)
-        with self._loop.change():
-            self.refused = Refused(node, problem)
 
     def _keep(self, good: Good[T]) -> None:
         """Write the file. An error is logged and does not hold back the revision; the next revision
@@ -236,7 +259,7 @@ class ConfigSubscriber(Generic[T]):
         if self._file is None:
             return
         try:
-            save(self._file, self.path, good.node, encode(good.document))
+            save(self._file, self.path, good.node, encode(good.document, math.inf))
         except (OSError, ConfigError) as why:
             log.error("%s: cannot write the copy %s: %s", self.path, self._file, why)
             self.store_problem = why

@@ -21,14 +21,20 @@ docs/guides/recipes/kafka.md lists the guarantees and their limits.  Besides:
 - pykafka's consumers use other names, so they need groups of their own.
 """
 
+from zkpy.recipes.kafka.assign import UnequalSubscriptions
 from zkpy.recipes.kafka.brokers import BrokerRegistration, list_brokers
 from zkpy.recipes.kafka.consumer import Consumer, NotOwner
 from zkpy.recipes.kafka.controller import Controller, NotController
+from zkpy.recipes.kafka.controller.cluster import StaleBroker
 from zkpy.recipes.kafka.fields import FormatError
 from zkpy.recipes.kafka.formats import Broker, Endpoint, Leadership, Replicas, Subscription, Topic
 from zkpy.recipes.kafka.paths import TopicPartition
-from zkpy.recipes.kafka.producer import ClusterView, NoLeader, choose
+from zkpy.recipes.kafka.placement import PlacementError
+from zkpy.recipes.kafka.producer import ClusterView, Metadata, NoLeader, Route, choose
 from zkpy.recipes.kafka.topics import (
+    StaleLeader,
+    TopicError,
+    TopicExists,
     add_partitions,
     change_isr,
     create_topic,
@@ -57,6 +63,14 @@ __all__ = [
     "Topic",
     "TopicPartition",
     "Znodes",
+    "StaleBroker",
+    "StaleLeader",
+    "TopicError",
+    "TopicExists",
+    "PlacementError",
+    "UnequalSubscriptions",
+    "Metadata",
+    "Route",
     "add_partitions",
     "change_isr",
     "choose",

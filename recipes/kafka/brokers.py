@@ -146,16 +146,19 @@ class BrokerRegistration(Worker):
 
 def list_brokers(zk: Znodes, watch: Callable[..., None] | None = None) -> dict[int, Broker]:
     """Return the live brokers by id, without those whose registration cannot be decoded."""
-    brokers: dict[int, Broker] = {}
-    for broker_id, node in read_brokers(zk, watch).items():
-        try:
-            brokers[broker_id] = decode_broker(broker_id, node.data)
-        except FormatError as why:
-            log.error("%s", why)
-    return brokers
+    found = {each: broker_at(each, node.data) for each, node in read_brokers(zk, watch).items()}
+    return {broker_id: its for broker_id, its in found.items() if its is not None}
 
 
-def is_kafkas(broker_id: int, data: bytes) -> bool:
+def broker_at(broker_id: int, data: bytes, stat: object = None) -> Broker | None:
+    try:
+        return decode_broker(broker_id, data)
+    except FormatError as why:
+        log.error("%s", why)
+        return None
+
+
+def is_kafkas(broker_id: int, data: bytes, stat: object = None) -> bool:
     """Whether one of Kafka's own brokers wrote the registration.
 
     Kafka's JSON has the same fields in the order of a hash table, so encoding them again gives
@@ -168,7 +171,11 @@ def is_kafkas(broker_id: int, data: bytes) -> bool:
 
 def read_brokers(zk: Znodes, watch: Callable[..., None] | None = None) -> dict[int, Znode]:
     """The registrations of all live brokers, by id."""
-    ids = sorted(int(name) for name in zk.children(paths.BROKER_IDS, watch) if is_number(name))
+    ids = broker_ids(zk, watch)
     found = zk.read_all(map(paths.broker, ids))
     read = {each: found[paths.broker(each)] for each in ids}
     return {broker_id: node for broker_id, node in read.items() if node is not None}
+
+
+def broker_ids(zk: Znodes, watch: Callable[..., None] | None) -> list[int]:
+    return sorted(int(name) for name in zk.children(paths.BROKER_IDS, watch) if is_number(name))

@@ -110,7 +110,7 @@ class Consumer(Worker):
         self._assigned, self._revoked, self._lost = on_assigned, on_revoked, on_lost
         self._lock = threading.Lock()
         self._owned: Owners = {}
-        self._reader = GroupReader(group, self.wake)
+        self._reader = GroupReader(client, group, self.wake)
         self._sent: dict[TopicPartition, None] = {}
         """Partitions whose owner znode may be ours: claimed, and not certainly released."""
         self._version: int = 0
@@ -208,6 +208,9 @@ class Consumer(Worker):
         return decode_offset(found.data) if found is not None and found.data else None
 
     # The loop.
+
+    def forget(self) -> None:
+        self._reader.forget()
 
     def on_state(self, state: str) -> None:
         if state != KazooState.LOST:

@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 
 import attrs
+from kazoo.client import KazooClient
 
 from zkpy.recipes.kafka import paths
 from zkpy.recipes.kafka.assign import Owners, Strategy
@@ -16,7 +17,8 @@ from zkpy.recipes.kafka.fields import FormatError
 from zkpy.recipes.kafka.formats import Subscription, ThreadId, decode_subscription
 from zkpy.recipes.kafka.paths import TopicPartition
 from zkpy.recipes.kafka.topics import partitions_of
-from zkpy.recipes.kafka.znodes import Znode, Znodes, log
+from zkpy.recipes.kafka.znodes import Znodes, log
+from zkpy.recipes.shared.children import Followed
 
 
 @attrs.frozen
@@ -65,61 +67,32 @@ def plan_change(owned: Owners, wanted: Owners | None) -> Change:
 class GroupReader:
     """Each watch is set before the data is read, and calls `wake`."""
 
-    def __init__(self, group: str, wake: Callable[..., None]) -> None:
+    def __init__(self, client: KazooClient, group: str, wake: Callable[..., None]) -> None:
         self._group, self._wake = group, wake
-        self._members: dict[str, Subscription] = {}
-        """They are read once, since an ids znode never changes."""
-        self._topics: dict[str, list[int]] = {}
-        """The topics' partitions, which are read again after a change: the data may be long."""
-        self._changed: dict[str, None] = {}
-        """Topics whose watch has fired."""
-        self._watches: dict[str, Callable[..., None]] = {}
+        self._members = Followed(client, wake, partial(paths.group_id, group), decode)
+        """A member's znode never changes, but the member may return with other topics."""
+        self._topics = Followed(client, wake, paths.topic, partitions_of, awaits=True)
 
     def read(self, zk: Znodes) -> GroupView:
-        members = self._read_members(zk, zk.children(paths.group_ids(self._group), self._wake))
+        found = zk.follow(self._members, zk.children(paths.group_ids(self._group), self._wake))
+        members = {name: its for name, its in found.items() if its is not None}
         brokers = zk.children(paths.BROKER_IDS, self._wake)
         topics = zk.children(paths.TOPICS, self._wake)
-        wanted = dict.fromkeys(topic for each in members.values() for topic in each.topics(topics))
-        found = {name: self._read_topic(zk, name) for name in wanted}
-        partitions = {name: numbers for name, numbers in found.items() if numbers is not None}
-        return GroupView(members, partitions, len(brokers))
+        wanted = (topic for each in members.values() for topic in each.topics(topics))
+        return GroupView(members, zk.follow(self._topics, wanted), len(brokers))
 
-    def _read_members(self, zk: Znodes, names: Sequence[str]) -> dict[str, Subscription]:
-        """The members' subscriptions.  A member whose data cannot be decoded counts as having none;
-        otherwise it would stop the whole group."""
-        nodes = {each: paths.group_id(self._group, each) for each in names}
-        found = zk.read_all(path for name, path in nodes.items() if name not in self._members)
-        new = {name: decode(name, found[path]) for name, path in nodes.items() if path in found}
-        known = {name: self._members.get(name) or new.get(name) for name in names}
-        self._members = {name: its for name, its in known.items() if its is not None}
-        return dict(self._members)
-
-    def _read_topic(self, zk: Znodes, name: str) -> list[int] | None:
-        if name in self._topics and name not in self._changed:
-            return self._topics[name]
-        # Before the request: a watch that fires from here on is for the next step.
-        self._changed.pop(name, None)
-        self._topics.pop(name, None)
-        watch = self._watches.setdefault(name, partial(self._on_topic, name))
-        node = zk.read(paths.topic(name), watch)
-        if node is None:
-            return None
-        self._topics[name] = partitions_of(name, node)
-        return self._topics[name]
-
-    def _on_topic(self, name: str, *_: object) -> None:
-        """The topic has changed, or the connection broke, which ends watches."""
-        self._changed[name] = None
-        self._wake()
+    def forget(self) -> None:
+        self._members.forget()
+        self._topics.forget()
 
 
-def decode(consumer: str, node: Znode | None) -> Subscription | None:
-    """A member's subscription.  None if it is being written, or cannot be decoded; the next step
-    reads it again."""
-    if node is None or not node.data:
+def decode(consumer: str, data: bytes, stat: object) -> Subscription | None:
+    """A member's subscription.  None if it is being written, or cannot be decoded: otherwise such a
+    member would stop the whole group."""
+    if not data:
         return None
     try:
-        return decode_subscription(node.data, f"consumer {consumer}")
+        return decode_subscription(data, f"consumer {consumer}")
     except FormatError as why:
         log.error("a member is treated as having no subscriptions: %s", why)
         return None

@@ -21,13 +21,14 @@ import attrs
 from kazoo.client import KazooClient
 
 from zkpy.recipes.kafka import paths
-from zkpy.recipes.kafka.brokers import list_brokers
+from zkpy.recipes.kafka.brokers import broker_at, broker_ids
 from zkpy.recipes.kafka.fields import FormatError
 from zkpy.recipes.kafka.formats import Broker, decode_leadership
 from zkpy.recipes.kafka.paths import TopicPartition
 from zkpy.recipes.kafka.topics import partitions_of
 from zkpy.recipes.kafka.worker import Worker
-from zkpy.recipes.kafka.znodes import Znode, log
+from zkpy.recipes.kafka.znodes import log
+from zkpy.recipes.shared.children import Followed
 
 _SEED: Final = 0x9747B28C
 _MIX: Final = 0x5BD1E995
@@ -49,6 +50,8 @@ class Metadata:
 
 @attrs.frozen
 class Route:
+    """The partition for a record, and the broker that leads it."""
+
     where: TopicPartition
     broker: Broker
 
@@ -92,6 +95,9 @@ class ClusterView(Worker):
         self.topics = tuple(dict.fromkeys(topics))
         self.metadata = Metadata()
         """The live brokers and the leader of each partition, which `choose` takes."""
+        self._brokers = Followed(client, self.wake, paths.broker, broker_at)
+        self._topics = Followed(client, self.wake, paths.topic, places_of, awaits=True)
+        self._leaders = Followed(client, self.wake, paths.state, leader_of, awaits=True)
 
     def wait_until_led(self, topic: str, partitions: int, timeout_s: float | None = None) -> bool:
         """Wait until the given number of a topic's partitions have a leader.  Returns False after
@@ -104,27 +110,33 @@ class ClusterView(Worker):
         return self.wait_until(is_led, timeout_s)
 
     def step(self) -> None:
-        """Read everything again, with watches; this takes one read for each followed partition."""
-        brokers = list_brokers(self.zk, self.wake)
-        leaders = {name: self._read_topic(name, brokers) for name in self.topics}
+        """Read the brokers, topics and partitions that have changed."""
+        found = self.zk.follow(self._brokers, broker_ids(self.zk, self.wake))
+        brokers = {broker_id: its for broker_id, its in found.items() if its is not None}
+        places = [
+            each for its in self.zk.follow(self._topics, self.topics).values() for each in its
+        ]
+        known = self.zk.follow(self._leaders, places)
+        leaders: dict[str, dict[int, int | None]] = {name: {} for name in self.topics}
+        for where in places:
+            leader = known.get(where)
+            leaders[where.topic][where.partition] = leader if leader in brokers else None
         with self._loop.change():
             self.metadata = Metadata(brokers, leaders)
 
-    def _read_topic(self, name: str, brokers: Mapping[int, Broker]) -> dict[int, int | None]:
-        node = self.zk.read(paths.topic(name), self.wake)
-        numbers = [] if node is None else partitions_of(name, node)
-        wanted = [TopicPartition(name, number) for number in numbers]
-        found = self.zk.read_all(map(paths.state, wanted), self.wake)
-        missing = [each for each in wanted if found[paths.state(each)] is None]
-        for each in missing:
-            found[paths.state(each)] = self.zk.read(paths.state(each), self.wake)
-        return {w.partition: _leader(found[paths.state(w)], brokers) for w in wanted}
+    def forget(self) -> None:
+        self._brokers.forget()
+        self._topics.forget()
+        self._leaders.forget()
 
 
-def _leader(node: Znode | None, brokers: Mapping[int, Broker]) -> int | None:
+def places_of(name: str, data: bytes, stat: object) -> list[TopicPartition]:
+    return [TopicPartition(name, number) for number in partitions_of(name, data)]
+
+
+def leader_of(where: TopicPartition, data: bytes, stat: object) -> int | None:
     try:
-        leader = decode_leadership(node.data).leader if node is not None else None
+        return decode_leadership(data).leader
     except FormatError as why:
-        log.error("a partition is treated as leaderless: %s", why)
+        log.error("partition %s is treated as leaderless: %s", where, why)
         return None
-    return leader if leader in brokers else None

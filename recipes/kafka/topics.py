@@ -124,10 +124,10 @@ def _check_collisions(name: str, existing: Iterable[str]) -> None:
         raise TopicExists(f"{name} collides with the existing topic {alike[0]}")
 
 
-def partitions_of(name: str, node: Znode) -> list[int]:
+def partitions_of(name: str, data: bytes, stat: object = None) -> list[int]:
     """The numbers of a topic's partitions.  As in Kafka, one that cannot be decoded has none."""
     try:
-        return sorted(decode_topic(name, node.data).partitions)
+        return sorted(decode_topic(name, data).partitions)
     except FormatError as why:
         log.error("topic %s is treated as empty: %s", name, why)
         return []

@@ -52,7 +52,7 @@ class Worker:
         self._begin_anew()
 
     def _begin_anew(self) -> None:
-        self._loop = Loop(self.client, self.name, self._step)
+        self._loop = Loop(self.client, self.name, self._step, self.forget)
         self.zk = Znodes(self.client, self.is_stopping)
 
     # --- for subclasses -----------------------------------------------------------------------
@@ -63,6 +63,10 @@ class Worker:
     def own(self) -> dict[str, bytes]:
         """The worker's ephemeral znodes, with their data, for the next worker of its name."""
         return {}
+
+    def forget(self) -> None:
+        """Forget the znodes that were read, with their watches.  Called between two steps after a
+        lost connection, and after the last step."""
 
     def on_state(self, state: str) -> None:
         """Called with each change of the connection, in kazoo's thread: it must not block."""
@@ -105,6 +109,8 @@ class Worker:
         self.client.remove_listener(self._listen)
         self.on_stop()
         has_ended = self._loop.stop(timeout_s)
+        if not self._loop.is_running:
+            self.forget()
         if self._leaving is not None and self._leaver is not threading.current_thread():
             has_ended &= not wait_for_futures([self._leaving], timeout_s).not_done
         return has_ended

@@ -15,7 +15,8 @@ from kazoo.client import KazooClient, TransactionRequest
 from kazoo.exceptions import ConnectionLoss, NodeExistsError, NoNodeError, OperationTimeoutError
 from kazoo.retry import InterruptedError, KazooRetry
 
-from zkpy.recipes.shared.wait import raise_first, refuse_forked
+from zkpy.recipes.shared.children import Followed, K, T
+from zkpy.recipes.shared.wait import Wait, raise_first, refuse_forked
 
 log = logging.getLogger(__name__)
 
@@ -99,6 +100,17 @@ class Znodes:
             found |= self._again(self._read_part, part, watch)
         if watch is not None and len(wanted) == 1 and found[wanted[0]] is None:
             return self._watch_absent(wanted[0], watch)
+        return found
+
+    def follow(self, nodes: Followed[K, T], keys: Iterable[K]) -> dict[K, T]:
+        """Read those of the znodes that have changed since the last call, and return all."""
+        wanted = list(keys)
+
+        def read() -> dict[K, T]:
+            with Wait(self.client) as wait:
+                return nodes.read(wait, wanted)
+
+        found: dict[K, T] = self._again(read)
         return found
 
     def _read_part(self, names: Sequence[str], watch: Watch | None) -> dict[str, Znode | None]:
@@ -210,7 +222,11 @@ def _znode(asked: Any) -> Znode | None:
         data, stat = asked.get()
     except NoNodeError:
         return None
-    return Znode(data or b"", stat.version, stat.czxid, stat.ephemeralOwner)
+    return znode_of(None, data or b"", stat)
+
+
+def znode_of(key: object, data: bytes, stat: Any) -> Znode:
+    return Znode(data, stat.version, stat.czxid, stat.ephemeralOwner)
 
 
 def chunks(items: Sequence[Any], size: int) -> Iterable[Sequence[Any]]:

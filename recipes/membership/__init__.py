@@ -3,7 +3,7 @@ or gone."""
 
 from zkpy.recipes.membership.member import ClusterMember
 from zkpy.recipes.membership.observer import ClusterObserver
-from zkpy.recipes.membership.view import Event, Kind, Member, Status, choose_master
+from zkpy.recipes.membership.view import Event, Kind, Member, Presence, Status, choose_master
 from zkpy.recipes.shared.wait import TimeUp
 
 __all__ = [
@@ -12,6 +12,7 @@ __all__ = [
     "Event",
     "Kind",
     "Member",
+    "Presence",
     "Status",
     "TimeUp",
     "choose_master",

@@ -1,16 +1,28 @@
 """`Departures`: the znode that lists the members that left on purpose.
 
-A znode may also disappear with its session. A member that leaves deletes its znode and records its
-departure in one multi, so that observers see both or neither.
+A znode may also disappear with its session. So a member's departure is recorded before its znode is
+deleted, or in the same multi.
+
+Only one of the members that leave at once can write the list. Each of the others then announces its
+departure, and the next writer records all that are announced. Without that, one member would leave
+in each round, while all others tried again.
+
+    PATH                        the list; see `zkpy.formats.departures`
+    PATH/leaving~<incarnation>  ephemeral, until that member has left
 """
 
+from collections.abc import Iterable
 from contextlib import suppress
+from typing import Final
 
 from kazoo.client import KazooClient, TransactionRequest
-from kazoo.exceptions import NodeExistsError
+from kazoo.exceptions import BadVersionError, NodeExistsError
 
 from zkpy.formats.departures import decode_departed, encode_departed
-from zkpy.recipes.shared.wait import Wait
+from zkpy.recipes.shared.nodes import Removal
+from zkpy.recipes.shared.wait import Wait, raise_first
+
+LEAVING: Final = "leaving~"
 
 
 class Departures:
@@ -23,13 +35,37 @@ class Departures:
         return frozenset(decode_departed(found[0]) if found else ())
 
     def leave(self, wait: Wait, node: str, incarnation: str, version: int = -1) -> None:
-        """Delete the znode and record the departure. Raises kazoo's errors: BadVersionError also if
-        another member has left at the same time, NoNodeError if the znode has gone."""
+        """Delete the znode and record the departure. Raises kazoo's errors: BadVersionError if the
+        znode has another version, NoNodeError if it has gone."""
+        if self._try(wait, node, version, incarnation, ()):
+            return
+        name = f"{LEAVING}{incarnation}"
+        try:
+            with suppress(NodeExistsError):
+                wait.result(self.client.create_async(f"{self.path}/{name}", ephemeral=True))
+            while not self._try(wait, node, version, incarnation, self._announced(wait)):
+                continue
+        finally:
+            Removal(self.client, self.path, name)
+
+    def _announced(self, wait: Wait) -> list[str]:
+        names = wait.children(self.path) or []
+        return [each.removeprefix(LEAVING) for each in names if each.startswith(LEAVING)]
+
+    def _try(self, wait: Wait, node: str, version: int, own: str, others: Iterable[str]) -> bool:
+        """Whether the znode is deleted; False if another member has just written the list."""
         while (found := wait.read(self.path)) is None:
             with suppress(NodeExistsError):
                 wait.result(self.client.create_async(self.path, encode_departed([]), makepath=True))
+        departed = decode_departed(found[0])
         request = TransactionRequest(self.client)
         request.delete(node, version)
-        departed = encode_departed([*decode_departed(found[0]), incarnation])
-        request.set_data(self.path, departed, found[1].version)
-        wait.commit(request)
+        if own not in departed:
+            # The list keeps its end, so our own departure comes last.
+            new = sorted({*others} - {*departed, own})
+            request.set_data(self.path, encode_departed([*departed, *new, own]), found[1].version)
+        results = wait.result(request.commit_async())
+        if any(isinstance(each, BadVersionError) for each in results[1:]):
+            return False
+        raise_first(results)
+        return True

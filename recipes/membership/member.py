@@ -3,10 +3,11 @@
 import logging
 import uuid
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Any
 
 from kazoo.client import KazooClient
-from kazoo.exceptions import BadVersionError, ConnectionClosedError, NoNodeError
+from kazoo.exceptions import ConnectionClosedError, NoNodeError
 
 from zkpy.recipes.membership.departures import Departures
 from zkpy.recipes.membership.node import DEPARTED, MEMBERS, check_name, encode_member
@@ -117,11 +118,6 @@ class ClusterMember:
         return True
 
     def _say_goodbye(self, wait: Wait) -> None:
-        while self._node.may_exist and self._node.create(wait):
-            try:
+        if self._node.may_exist and self._node.create(wait):
+            with suppress(NoNodeError):
                 self._departures.leave(wait, self._node.path, self.incarnation)
-            except BadVersionError:
-                continue
-            except NoNodeError:
-                return
-            return

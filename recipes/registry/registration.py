@@ -26,16 +26,16 @@ from kazoo.exceptions import (
     NoNodeError,
 )
 
+from zkpy.formats.instances import CLASS
 from zkpy.recipes.membership.departures import Departures
+from zkpy.recipes.registry.forms import OTHER, Forms
 from zkpy.recipes.registry.instance import (
-    FormatError,
     ServiceInstance,
     ServiceType,
-    decode,
     departures_of,
     encode,
 )
-from zkpy.recipes.registry.payload import form_of, is_default, like
+from zkpy.recipes.registry.payload import form_of, like
 from zkpy.recipes.shared.loop import Loop
 from zkpy.recipes.shared.wait import Found, TimeUp, Wait, is_closed, session_of
 from zkpy.recipes.shared.watches import Watch
@@ -43,10 +43,6 @@ from zkpy.recipes.shared.watches import Watch
 log = logging.getLogger(__name__)
 
 EVERY_S: Final = 5.0
-MOST_OTHERS: Final = 100
-"""How many other instances are read, and until how many their joins are watched."""
-OURS: Final = "ours"
-"""Stands for a payload that says nothing of the service's readers: this recipe wrote it."""
 MOVED: Final = (NoNodeError, NodeExistsError, BadVersionError)
 """Another client was faster: read the znode again."""
 
@@ -79,10 +75,8 @@ class ServiceRegistration:
         self.client = client
         self.path = f"{base.rstrip('/')}/{instance.name}/{instance.id}"
         self._health, self._every, self._is_healthy = health, every, True
-        self._others: dict[str, Any] = {}
-        """Payloads of other instances of the service, by id, as they were when they were seen."""
-        self._joined = False
-        """Whether an instance may have joined since."""
+        self._others: set[str] = set()
+        """The forms of payload that other programs use in the service."""
         self._instance = stamp(instance)
         self._wanted = encode(self._instance)
         self._there: bytes | None = None
@@ -99,7 +93,7 @@ class ServiceRegistration:
         """The session of another program that has registered this id, if any."""
         self._loop = Loop(client, f"instance {self.path}", self._step, self._on_broken)
         self._watch = Watch(client, self._on_change)
-        self._joins = Watch(client, self._on_joined)
+        self._forms = Forms(self._loop, self.path.rpartition("/")[0])
         self._departures = Departures(client, departures_of(self.path.rpartition("/")[0]))
 
     # --- what is known ----------------------------------------------------------------------
@@ -190,16 +184,15 @@ class ServiceRegistration:
         self._wanted, self._instance = encode(self._written(shown)), instance
 
     def _written(self, shown: ServiceInstance) -> ServiceInstance:
-        # Every reader accepts an instance of this recipe without a payload.
-        forms = [each for each in self._others.values() if each is not OURS]
-        return attrs.evolve(shown, payload=like(shown.payload, forms, shown.id, shown.name))
+        others = [{CLASS: each} for each in self._others]
+        return attrs.evolve(shown, payload=like(shown.payload, others, shown.id, shown.name))
 
     def _end(self, timeout: float | None = None) -> None:
         """`timeout` limits the wait for a health check that blocks the thread."""
         # Stop the loop first: a step in progress would set watches again.
         self._loop.stop(timeout)
         self._watch.close()
-        self._joins.close()
+        self._forms.close()
         self._there = None
 
     # --- the loop -----------------------------------------------------------------------------
@@ -207,15 +200,12 @@ class ServiceRegistration:
     def _on_broken(self) -> None:
         """The znode may have gone with the session, so it has to be read again."""
         self._is_outdated = True
+        self._forms.close()
         if self._leaving and is_closed(self.client):
             self._end()
 
     def _on_change(self) -> None:
         self._is_outdated = True
-        self._loop.wake()
-
-    def _on_joined(self) -> None:
-        self._joined = True
         self._loop.wake()
 
     def _step(self, wait: Wait) -> float | None:
@@ -224,8 +214,7 @@ class ServiceRegistration:
             self._withdraw(wait)
             return None
         self._check_health()
-        if self._joined:
-            self._match_others(wait)
+        self._match_others(wait)
         wanted, breaks = self._wanted, self._loop.breaks
         try:
             is_ours = self._hold(wait, wanted)
@@ -281,7 +270,7 @@ class ServiceRegistration:
 
     def _put(self, wait: Wait, session: int, wanted: bytes, found: Found | None) -> None:
         if found is None:
-            self._create(wait, session)
+            self._create(wait, session, wanted)
         elif found[1].ephemeralOwner == session:
             wait.result(self.client.set_async(self.path, wanted, found[1].version))
         else:
@@ -307,29 +296,17 @@ class ServiceRegistration:
         same session."""
         return session in self._sessions
 
-    def _match_others(self, wait: Wait) -> bytes:
-        """The data to write, in the form that the service's readers accept.
-
-        Until an instance of Spring's or Dubbo's shows the form, joins are watched: a Dubbo
-        application that starts after ours would read none of its own instances."""
-        service = self.path.rpartition("/")[0]
-        self._joined = False
-        is_known = any(map(form_of, self._others.values()))
-        watch = None if is_known or len(self._others) > MOST_OTHERS else self._joins.of(service)
-        names = wait.children(service, watch) or []
-        new = sorted({*names} - self._others.keys() - {self._instance.id})[:MOST_OTHERS]
-        asked = {each: self.client.get_async(f"{service}/{each}") for each in new}
-        found = {name: payload_at(wait, name, answer) for name, answer in asked.items()}
+    def _match_others(self, wait: Wait) -> None:
+        """Give the payload the form that the service's readers accept."""
+        before, found = self._others, self._forms.read(wait)
+        if found == before:
+            return
         with self._loop.change():
-            self._others |= found
+            self._others = found
             self._show(self._instance)
-        self._warn_readers([each for each in found.values() if each is not OURS])
-        return self._wanted
-
-    def _warn_readers(self, others: list[Any]) -> None:
-        """Metadata need a payload, which the readers of other payloads may not know."""
+        # Metadata need a payload, which the readers of other payloads may not know.
         own = form_of(self._written(self.instance).payload)
-        if own is not None and any(form_of(each) is None for each in others):
+        if own is not None and OTHER in found - before:
             log.warning(
                 "%s: the service has instances without metadata, from Java. Java programs that do"
                 " not know the class of ours, %s, find none of its instances: register without"
@@ -338,9 +315,8 @@ class ServiceRegistration:
                 own,
             )
 
-    def _create(self, wait: Wait, session: int) -> None:
+    def _create(self, wait: Wait, session: int, wanted: bytes) -> None:
         wait.ensure(self.path.rpartition("/")[0])
-        wanted = self._match_others(wait)
         is_new = session not in self._sessions
         self._sessions[session] = None
         # The create may be sent in a session that begins just now.
@@ -368,6 +344,7 @@ class ServiceRegistration:
                 log.debug("%s: read again after %r", self.path, why)
                 self._loop.wake()
                 return
+        self._forms.resign(wait)
         self._end()
 
     def _leave(self, wait: Wait, stat: Any) -> None:
@@ -383,17 +360,6 @@ class ServiceRegistration:
             log.error("%s", SomebodyElseError(self.path, session))
         with self._loop.change():
             self.rival = session
-
-
-def payload_at(wait: Wait, name: str, answer: Any) -> Any:
-    """The payload of an instance, or OURS; also if it cannot be read."""
-    node = wait.found(answer)
-    try:
-        found = decode(node[0] if node else b"", name)
-    except FormatError:
-        return OURS
-    is_ours = found.uri is not None if found.payload is None else is_default(found.payload, name)
-    return OURS if is_ours else found.payload
 
 
 def check_kind(instance: ServiceInstance) -> None:

@@ -1,17 +1,84 @@
-"""`Children`: the decoded znodes under a path, which a Loop keeps up to date.
+"""Decoded znodes, which the steps of a loop keep up to date.
 
-A child is read once, and again after its watch has fired.
+`Followed` has the znodes that its caller names, and `Children` all znodes under a path.  A znode is
+read once, and again after its watch has fired, so a change costs one request.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Hashable, Iterable
 from functools import partial
 from typing import Any, Generic, TypeVar
+
+from kazoo.client import KazooClient
 
 from zkpy.recipes.shared.loop import Loop
 from zkpy.recipes.shared.wait import Wait
 from zkpy.recipes.shared.watches import Watch
 
+K = TypeVar("K", bound=Hashable)
 T = TypeVar("T")
+
+
+class Followed(Generic[K, T]):
+    """Znodes by their keys.  One thread at a time reads them."""
+
+    def __init__(
+        self,
+        client: KazooClient,
+        wake: Callable[[], object],
+        path_of: Callable[[K], str],
+        decode: Callable[[K, bytes, Any], T],
+        *,
+        awaits: bool = False,
+    ) -> None:
+        """`wake` is called when a znode changes, and with `awaits` also when a missing one is
+        created.  `decode` is called with key, data and Stat."""
+        self._client, self._wake, self._path_of = client, wake, path_of
+        self._decode, self._awaits = decode, awaits
+        self._known: dict[K, T] = {}
+        self._watches: dict[K, Watch] = {}
+        self._fresh: dict[K, bool] = {}
+        """The znodes that were read, and whose watches have not fired since."""
+
+    def forget(self) -> None:
+        """Forget all znodes and their watches, so that they are read again."""
+        for key in list(self._watches):
+            self._drop(key)
+
+    def read(self, wait: Wait, keys: Iterable[K]) -> dict[K, T]:
+        """The znodes of these keys that exist.  The znodes of all other keys are forgotten."""
+        wanted = dict.fromkeys(keys)
+        for key in self._watches.keys() - wanted.keys():
+            self._drop(key)
+        # All requests are sent before the first answer is awaited.
+        asked = [(key, self._ask(key)) for key in wanted if not self._fresh.get(key)]
+        for key, answer in asked:
+            found = wait.found(answer)
+            if found is None and self._awaits:
+                path = self._path_of(key)
+                found = wait.follow(wait.read, path, self._watches[key].of(path))
+            if found is not None:
+                self._known[key] = self._decode(key, *found)
+            # The key is there already if its watch has fired meanwhile.
+            self._fresh.setdefault(key, found is not None or self._awaits)
+        return {key: self._known[key] for key in wanted if key in self._known}
+
+    def _drop(self, key: K) -> None:
+        watch = self._watches.pop(key, None)
+        if watch is not None:
+            watch.close()
+        self._known.pop(key, None)
+        self._fresh.pop(key, None)
+
+    def _ask(self, key: K) -> Any:
+        # Before the request: a watch that fires from here on is for the next step.
+        self._drop(key)
+        watch = self._watches[key] = Watch(self._client, partial(self._on_change, key))
+        path = self._path_of(key)
+        return self._client.get_async(path, watch=watch.of(path))
+
+    def _on_change(self, key: K) -> None:
+        self._fresh[key] = False
+        self._wake()
 
 
 class Children(Generic[T]):
@@ -19,55 +86,33 @@ class Children(Generic[T]):
 
     def __init__(self, loop: Loop, path: str, decode: Callable[[str, bytes, Any], T]) -> None:
         """`decode` is called with name, data and Stat."""
-        self._loop, self._path, self._decode = loop, path, decode
-        self._known: dict[str, T] = {}
-        """The children as last read; each has a watch."""
-        self._watches: dict[str, Watch] = {}
-        self._changed: dict[str, None] = {}
-        """Children whose watch has fired."""
-        self._watch = Watch(loop.client, loop.wake)
+        self._path, self._wake = path, loop.wake
+        self._nodes = Followed[str, T](
+            loop.client, loop.wake, lambda name: f"{path}/{name}", decode
+        )
+        self._watch = Watch(loop.client, self._on_change)
+        self._names: list[str] = []
+        self._changes, self._listed_after = 0, -1
+        """How often the watch has fired, and how often before `_names` was read."""
 
     def forget(self) -> None:
         """Forget all children, so that they are read again: the watches ended with the
         connection."""
-        for name in list(self._watches):
-            self._drop(name)
+        self._listed_after = -1
+        self._nodes.forget()
 
     def close(self) -> None:
-        """Remove all watches.  Call it once the loop has ended."""
+        """Remove all watches.  Call it between two steps, or once the loop has ended."""
         self.forget()
         self._watch.close()
 
     def read(self, wait: Wait) -> dict[str, T]:
         """The children by name; empty if the path does not exist."""
-        names = wait.follow(wait.children, self._path, self._watch.of(self._path)) or []
-        for name in [each for each in self._watches if each not in names]:
-            self._drop(name)
-        wanted = [each for each in names if each not in self._known or each in self._changed]
-        # All requests are sent before the first answer is awaited.
-        asked = [(name, self._ask(name)) for name in wanted]
-        for name, answer in asked:
-            found = wait.found(answer)
-            if found is None:
-                self._drop(name)
-            else:
-                self._known[name] = self._decode(name, *found)
-        return dict(self._known)
+        if (changes := self._changes) != self._listed_after:
+            self._names = wait.follow(wait.children, self._path, self._watch.of(self._path)) or []
+            self._listed_after = changes
+        return self._nodes.read(wait, self._names)
 
-    def _drop(self, name: str) -> None:
-        self._known.pop(name, None)
-        self._changed.pop(name, None)
-        watch = self._watches.pop(name, None)
-        if watch is not None:
-            watch.close()
-
-    def _ask(self, name: str) -> Any:
-        # Before the request: a watch that fires from here on is for the next step.
-        self._drop(name)
-        watch = self._watches[name] = Watch(self._loop.client, partial(self._on_change, name))
-        path = f"{self._path}/{name}"
-        return self._loop.client.get_async(path, watch=watch.of(path))
-
-    def _on_change(self, name: str) -> None:
-        self._changed[name] = None
-        self._loop.wake()
+    def _on_change(self) -> None:
+        self._changes += 1
+        self._wake()

@@ -7,24 +7,33 @@ arrives after the second. Only if the session has ended, and the note with it, t
 unknown.
 
     PARENT/<32 hex>   ephemeral; its version counts the multis of one object in one session
+
+A program may make an object for each request, and never close it.  The note of an object that is
+garbage therefore becomes a spare, which the client's next object with that PARENT takes over.
 """
 
+import collections
 import contextlib
+import threading
+import weakref
 from collections.abc import Callable, Iterator
 from typing import Any, Final
 
+import attrs
 from kazoo.client import KazooClient, TransactionRequest
 from kazoo.exceptions import BadVersionError, NoNodeError, SessionExpiredError
 from kazoo.protocol.serialization import Transaction
 
 from zkpy.recipes.shared.gate import ThreadGate
-from zkpy.recipes.shared.nodes import SessionNode
+from zkpy.recipes.shared.nodes import Removal, SessionNode
 from zkpy.recipes.shared.wait import UnknownOutcomeError, Wait, session_of
 
 Fill = Callable[[TransactionRequest], object]
 """Adds the caller's writes to a multi; called each time that the multi is sent."""
 LARGEST: Final = 1_048_000
 """The largest multi, in bytes.  By default, servers accept requests of up to 1,048,575."""
+MOST_SPARES: Final = 8
+"""The number of spare notes that a client keeps.  Its next multi deletes the older ones."""
 
 
 def is_too_large(request: TransactionRequest) -> bool:
@@ -33,6 +42,20 @@ def is_too_large(request: TransactionRequest) -> bool:
     It refuses by closing the connection, which a client takes for one more lost answer: the multi
     would be sent again for ever."""
     return len(Transaction(request.operations).serialize()) > LARGEST
+
+
+@attrs.frozen
+class Spare:
+    """A note without an object.  No multi that names it is on its way."""
+
+    parent: str
+    name: str
+    session: int
+    version: int
+
+
+_SPARES: Final = weakref.WeakKeyDictionary[KazooClient, collections.deque[Spare]]()
+_MUTEX: Final = threading.Lock()
 
 
 class Once:
@@ -44,6 +67,14 @@ class Once:
         self._sent = False
         """Whether the present multi may have been carried out."""
         self._gate = ThreadGate(reentrant=True)
+        with _MUTEX:
+            self._spares = _SPARES.setdefault(client, collections.deque())
+
+    def __del__(self) -> None:
+        # The garbage collector calls this between any two lines, so it takes no lock.
+        note = self._note
+        if note.session is not None:
+            self._spares.append(Spare(self.parent, note.name, note.session, self._version))
 
     def commit(self, wait: Wait, fill: Fill) -> list[Any]:
         """Send the multi, and return one result for each write.
@@ -53,6 +84,7 @@ class Once:
         have been carried out, but cannot be later than this object's next one.  Raises ValueError,
         without sending it, if the multi is too large, and RuntimeError if `fill` calls `commit`."""
         with self._alone(wait):
+            self._use_spares()
             try:
                 results: list[Any] | None = None
                 while results is None:
@@ -76,6 +108,19 @@ class Once:
             yield
         finally:
             self._gate.leave()
+
+    def _use_spares(self) -> None:
+        """Take over a spare if this object has no note, and delete the spares that are too many."""
+        with _MUTEX:
+            spares = [self._spares.popleft() for _ in range(len(self._spares))]
+            own = next((each for each in spares if each.parent == self.parent), None)
+            if own is not None and not self._note.name:
+                spares.remove(own)
+                self._note.name, self._note.session = own.name, own.session
+                self._version = own.version
+            self._spares.extend(spares[-MOST_SPARES:])
+        for each in spares[:-MOST_SPARES]:
+            Removal(self.client, each.parent, each.name)
 
     def _discard(self) -> None:
         """Delete the note: the server then refuses any multi that is still on its way."""

@@ -135,3 +135,13 @@ def retried(call):
             return call()
         except ConnectionLoss:
             continue
+
+
+def test_objects_that_are_garbage_leave_few_znodes(connect, root):
+    client = connect()
+    for number in range(1, 21):
+        assert Counter(client, f"{root}/same").add(1) == number
+    assert len(client.get_children(f"{root}/same")) == 1
+    for number in range(20):
+        Counter(client, f"{root}/{number}").add(1)
+    until(lambda: sum(len(client.get_children(f"{root}/{each}")) for each in range(20)) < 10)

@@ -33,7 +33,7 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import BadVersionError, NodeExistsError
 
 from zkpy.recipes.kafka import paths
-from zkpy.recipes.kafka.brokers import is_kafkas, read_brokers
+from zkpy.recipes.kafka.brokers import broker_ids, is_kafkas
 from zkpy.recipes.kafka.controller.active import (
     ActiveController,
     Asked,
@@ -48,6 +48,7 @@ from zkpy.recipes.kafka.paths import TopicPartition
 from zkpy.recipes.kafka.topics import prepare
 from zkpy.recipes.kafka.worker import LEAVE_S, Worker
 from zkpy.recipes.kafka.znodes import Znode, Znodes
+from zkpy.recipes.shared.children import Followed
 from zkpy.recipes.shared.wait import first_error
 
 log = logging.getLogger(__name__)
@@ -77,6 +78,8 @@ class Controller(Worker):
         self.active: ActiveController | None = None
         self._tell, self._unclean = tell, unclean
         self._prepared = False
+        self._brokers = Followed(client, self.wake, paths.broker, is_kafkas)
+        """For each registration, whether one of Kafka's own brokers wrote it."""
         self._kafkas: list[int] = []
         """Kafka's own brokers, to which it leaves the election."""
         self._tried: Term | None = None
@@ -134,6 +137,9 @@ class Controller(Worker):
 
     def own(self) -> dict[str, bytes]:
         return {paths.CONTROLLER: self._node} if self._node else {}
+
+    def forget(self) -> None:
+        self._brokers.forget()
 
     def on_stop(self) -> None:
         self._refuse(self._take_news()[1])  # the loop does not answer any more
@@ -229,8 +235,8 @@ class Controller(Worker):
         """Whether there are brokers of Kafka itself, and no `tell` to give them orders."""
         kafkas = []
         if self._tell is None:
-            found = read_brokers(self.zk, self.wake)
-            kafkas = [each for each, node in found.items() if is_kafkas(each, node.data)]
+            found = self.zk.follow(self._brokers, broker_ids(self.zk, self.wake))
+            kafkas = [each for each in found if found[each]]
         if kafkas and kafkas != self._kafkas:
             log.warning(
                 "%s: leaving the election to Kafka's own brokers %s, since it cannot send them"

@@ -1,12 +1,9 @@
-"""Documents as bytes, and a subscriber's decision on data that it has read."""
+"""Documents as bytes."""
 
 import json
-from contextlib import suppress
 
 import attrs
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 
 from tests.recipes.config.settings import Settings
 from zkpy.recipes.config import ConfigError, FormatError, Schema, TooLargeError
@@ -15,8 +12,9 @@ from zkpy.recipes.config.document import (
     Document,
     Node,
     decode,
+    decode_plain,
     encode,
-    judge,
+    examine,
 )
 from zkpy.recipes.config.publisher import names_to_purge
 
@@ -63,61 +61,34 @@ def test_too_large_document_is_refused():
         encode(document(1, label="x" * (MAX_BYTES - rest + 1)))
 
 
-# --- judge -----------------------------------------------------------------------------------
-
-
-def good(node):
-    return judge(None, encode(document(node.version)), node, SCHEMA)
-
-
-def test_new_revision_is_adopted():
-    last = good(Node(5, 1))
-    found = judge(last, encode(document(2, left=4)), Node(5, 2), SCHEMA)
-    assert found.published.value == Settings(left=4)
-    assert found.published.revision == 2
-
-
-def test_known_or_older_revision_changes_nothing():
-    last = good(Node(5, 3))
-    assert judge(last, encode(document(3)), Node(5, 3), SCHEMA) is True
-    assert judge(last, encode(document(2)), Node(5, 2), SCHEMA) is False
-    assert judge(last, b"", Node(9, 0), SCHEMA) is False
-    assert judge(None, b"", Node(5, 0), SCHEMA) is True
-
-
-def test_recreated_znode_starts_at_revision_one():
-    found = judge(good(Node(5, 30)), encode(document(1)), Node(9, 1), SCHEMA)
-    assert found.published.revision == 1
-
-
 @pytest.mark.parametrize(
     ("data", "problem"),
     [
         (b"", "not JSON"),
         (b"rubbish", "not JSON"),
+        (b'{"left":1}', "subscribe with plain=True"),
         (encode(document(3)), "revision 3 does not match version 2"),
         (encode(document(2, left="x")), "left: not an int"),
     ],
 )
 def test_unusable_revision_is_refused(data, problem):
     with pytest.raises(ConfigError, match=problem):
-        judge(good(Node(5, 1)), data, Node(5, 2), SCHEMA)
+        examine(data, Node(5, 2), SCHEMA)
 
 
-@given(st.lists(st.tuples(st.integers(1, 9), st.booleans())))
-def test_subscriber_never_goes_back_or_adopts_a_bad_revision(reads):
-    """Whatever versions the servers show, in any order."""
-    last = None
-    shown = []
-    for version, is_good in reads:
-        data = encode(document(version, left=version if is_good else "bad"))
-        with suppress(ConfigError):
-            found = judge(last, data, Node(1, version), SCHEMA)
-            if not isinstance(found, bool):
-                last = found
-                shown.append(last.published)
-    assert [each.revision for each in shown] == sorted({each.revision for each in shown})
-    assert all(each.value.left == each.revision for each in shown)
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_plain_znode_is_read_as_editors_save_it(encoding):
+    found = decode_plain('{\r\n  "label": "ü"\r\n}\r\n'.encode(encoding), 0, 17)
+    assert (found.revision, found.at, found.values) == (1, 17, {"label": "ü"})
+
+
+@pytest.mark.parametrize(
+    ("data", "problem"),
+    [(b"left: 1", "not JSON"), (b"[1]", "not a JSON object"), (encode(document(1)), "without")],
+)
+def test_unusable_plain_znode_is_refused(data, problem):
+    with pytest.raises(FormatError, match=problem):
+        decode_plain(data, 1, 0)
 
 
 # --- history -----------------------------------------------------------------------------------

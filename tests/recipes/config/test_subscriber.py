@@ -1,6 +1,7 @@
 """Subscribers: the revisions that they show, keep and refuse, through outages and restarts."""
 
 import contextlib
+import shutil
 import threading
 
 import pytest
@@ -8,6 +9,7 @@ from kazoo.exceptions import CancelledError
 
 from tests.recipes.config.settings import Mode, Settings
 from tests.recipes.faults import until
+from tests.recipes.servers import make_server
 from zkpy.recipes.config import (
     ConfigPublisher,
     ConfigSubscriber,
@@ -42,6 +44,23 @@ def test_subscriber_follows_each_revision(client, root, publisher):
         assert current(subscriber, 2) == Settings.pair(2)
     assert subscriber.freshness is Freshness.STALE
     assert subscriber.value == Settings.pair(2)
+
+
+def test_subscriber_follows_the_json_of_another_tool(connect, proxy, client, root, tmp_path):
+    options = {"plain": True, "file": tmp_path / "copy.json"}
+    with subscribed(client, root, **options) as subscriber:
+        client.create(root, b'{"left": 1}')
+        assert current(subscriber, 1) == Settings(left=1)
+        client.set(root, b'{"left": "many"}')
+        until(lambda: subscriber.refused)
+        assert subscriber.value == Settings(left=1)
+        client.set(root, b'{"left": 3, "unknown": "%b"}' % (b"x" * 600_000))
+        assert current(subscriber, 3) == Settings(left=3)
+    away = connect(proxy.hosts)
+    proxy.refuse()
+    proxy.cut()
+    with subscribed(away, root, **options) as subscriber:
+        assert (subscriber.revision, subscriber.value) == (3, Settings(left=3))
 
 
 def test_subscriber_without_a_configuration_has_no_value(client, root):
@@ -288,6 +307,38 @@ def test_subscriber_continues_after_a_restart_of_the_server(server, connect, pro
             server.restart()
         publisher.publish(Settings.pair(2))
         assert current(subscriber, 2) == Settings.pair(2)
+
+
+def test_subscribers_follow_a_restore_that_repeats_revisions(request, connect, tmp_path):
+    data, backup, file = tmp_path / "data-0", tmp_path / "backup", tmp_path / "copy.json"
+
+    def while_stopped(change):
+        client.stop()
+        own.stop()
+        change()
+        own.start()
+        client.start(LIMIT_S)
+
+    def restore():
+        shutil.rmtree(data)
+        backup.rename(data)
+
+    with make_server(request.config.getoption("server"), tmp_path) as own:
+        client = connect(own.hosts)
+        publisher = ConfigPublisher(client, "/config", Settings)
+        publisher.publish(Settings.pair(1))
+        while_stopped(lambda: shutil.copytree(data, backup))
+        publisher.publish(Settings.pair(2))
+        with subscribed(client, "/config", file=file) as earlier:
+            current(earlier, 2)
+        with subscribed(client, "/config") as running:
+            current(running, 2)
+            while_stopped(restore)
+            assert current(running, 1) == Settings.pair(1)
+            assert publisher.publish(Settings.pair(7)) == 2
+            assert current(running, 2) == Settings.pair(7)
+        with subscribed(client, "/config", file=file) as later:
+            assert current(later, 2) == Settings.pair(7)
 
 
 def test_stop_cancels_a_pending_request(connect, proxy, root, publisher):

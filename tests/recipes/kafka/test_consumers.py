@@ -146,6 +146,20 @@ def test_partitions_are_shared_when_consumers_come_and_go(group):
     group.check_record(claims=4 + 2 + 2)
 
 
+def test_member_that_returns_with_other_topics_between_two_steps(group):
+    first = Consumer(group.place.client(), "g", T, consumer_id=A)
+    second = group.start(B)
+    group.until(split(B, B, B, B))
+    first.step()
+    group.witness.until_children(paths.owners("g", "t"), lambda found: found == ["2", "3"])
+    second.stop()
+    third = group.start(B, subscription=Subscription({"other": 1}))
+    group.witness.until_children(paths.group_ids("g"), lambda found: B in found)
+    until(lambda: first.step() or sorted(first.owned) == P)
+    third.stop()
+    first.stop()
+
+
 def test_partition_that_stays_is_not_released(group):
     group.start(A)
     group.until(split(A, A, A, A))

@@ -584,3 +584,18 @@ def story(scene, client):
 def test_controller_survives_a_fault_at_each_request(fault_at, scene, make_proxy):
     requests = sweep(scene.place, make_proxy, fault_at, lambda client: story(scene, client))
     assert requests >= 60
+
+
+def test_new_broker_costs_a_candidate_one_read(place, proxy, witness):
+    scene = Scene(place, witness)
+    scene.up(*range(1, 21))
+    elected, candidate = Controller(place.client(), 1), Controller(place.client(proxy), 2)
+    elected.start()
+    scene.until_controller(1)
+    candidate.step()
+    before = len(proxy.seen)
+    scene.up(21)
+    candidate.step()
+    read = [each.path for each in proxy.seen[before:] if f"{paths.BROKER_IDS}/" in each.path]
+    assert read == [place.root + paths.broker(21)]
+    elected.stop()

@@ -86,3 +86,20 @@ def test_view_follows_brokers_and_topics(place, proxy, witness):
     assert view.failure is None
     view.stop()
     controller.stop()
+
+
+def test_one_changed_partition_is_one_read(place, proxy, witness):
+    witness.client.create(paths.broker(1), encode_broker(BROKERS[1]), makepath=True)
+    controller = Controller(place.client(), 1)
+    controller.start()
+    create_topic(witness.zk, "t", partitions=30)
+    view = ClusterView(place.client(proxy), ["t"])
+    view.start()
+    assert view.wait_until_led("t", 30, LIMIT_S)
+    controller.stop()
+    before, path = len(proxy.seen), paths.state(TopicPartition("t", 5))
+    witness.client.set(path, witness.read(path).data.replace(b'"leader":1', b'"leader":-1'))
+    assert view.wait_until(lambda: view.metadata.leaders["t"][5] is None, LIMIT_S)
+    assert [each.path for each in proxy.seen[before:]].count(place.root + path) == 1
+    assert len(proxy.seen) - before < 10
+    view.stop()

@@ -272,3 +272,22 @@ def test_membership_survives_a_fault_at_every_request(fault_at, play):
 @pytest.mark.parametrize("play", ["member", "observer"], indirect=True)
 def test_membership_survives_a_restart_of_the_server_at_every_request(restart_at, play):
     assert 5 <= meet_all(play, restart_at, LIMIT) < LIMIT
+
+
+def test_members_that_leave_at_once_need_few_requests_each(connect, proxy, root, watched, spawn):
+    client = connect(proxy.hosts)
+    members = [ClusterMember(client, root, f"m{number}") for number in range(60)]
+    for each in members:
+        each.join(LIMIT_S)
+    watched.wait(lambda found: len(found) == 60)
+    before = len(proxy.seen)
+    proxy.stall()
+    leaving = [spawn(each.leave, LIMIT_S) for each in members]
+    until(lambda: not any(each._loop.is_running for each in members))
+    proxy.flow()
+    for each in leaving:
+        each.result(LIMIT_S)
+    watched.wait(lambda found: not found)
+    assert (len(watched.told(Kind.LEFT)), watched.told(Kind.SUSPECT)) == (60, [])
+    assert len(proxy.seen) - before < 60 * 20
+    until(lambda: client.get_children(f"{root}/departed") == [])

@@ -7,6 +7,7 @@ import attrs
 import pytest
 from kazoo.client import KazooClient
 from kazoo.exceptions import CancelledError, ConnectionLoss
+from kazoo.security import READ_ACL_UNSAFE
 
 from tests.recipes.faults import begun_since, meet_all, until
 from zkpy.formats.instances import CLASS, DUBBO
@@ -86,6 +87,37 @@ def test_payload_follows_a_dubbo_application_that_starts_later(connect, root):
         for each in "ab":
             path = f"{root}/greeting/{each}"
             until(lambda path=path: form_of(decode(dubbo.get(path)[0], path[-1]).payload) == DUBBO)
+
+
+def test_instances_cost_few_requests_and_follow_dubbo_after_their_scout_has_left(
+    connect, proxy, root
+):
+    client, other = connect(proxy.hosts), connect()
+    instances = [ServiceInstance("orders", "h", 80, f"i{number}") for number in range(30)]
+    first, *rest = registrations = [ServiceRegistration(client, root, each) for each in instances]
+    for each in registrations:
+        each.register(LIMIT_S)
+    assert len(proxy.seen) < 30 * 12
+    assert first.deregister(LIMIT_S)
+    dubbos = attrs.evolve(ORDERS, payload={CLASS: DUBBO, "id": "a", "name": "orders"})
+    other.create(f"{root}/orders/a", encode(dubbos))
+
+    def forms():
+        return {form_of(each.payload) for each in find(other, root, "orders").instances.values()}
+
+    until(lambda: forms() == {DUBBO})
+    assert all(each.deregister(LIMIT_S) for each in rest)
+    assert other.exists(f"/zkpy/forms{root}/orders") is None
+
+
+def test_payload_follows_dubbo_where_an_acl_refuses_the_note(connect, root):
+    client = connect()
+    client.ensure_path(f"/zkpy/forms{root}")
+    client.set_acls(f"/zkpy/forms{root}", READ_ACL_UNSAFE)
+    with ServiceRegistration(client, root, ORDERS):
+        dubbos = ServiceInstance("orders", "h", 81, "b", payload={CLASS: DUBBO})
+        client.create(f"{root}/orders/b", encode(dubbos))
+        until(lambda: form_of(shown(client, root).payload) == DUBBO)
 
 
 def test_metadata_beside_instances_without_them_cause_a_warning(connect, root, caplog):
