@@ -44,9 +44,10 @@ from zkpy.simulator.swarm import KINDS
 from zkpy.simulator.world import SECOND
 from zkpy.wire.errors import RemoteProtocolError
 from zkpy.wire.link import PeerConnection
-from zkpy.wire.peer import Notification, decode_notification
+from zkpy.wire.peer import Notification
 from zkpy.wire.peer import encode_message as encode
-from zkpy.wire.peer import encode_notification as encode_vote
+from zkpy.wire.votes import decode_notification
+from zkpy.wire.votes import encode_notification as encode_vote
 
 ROOT: Final = Path(__file__).resolve().parents[1]
 BESIDE: Final = ROOT / "tests" / "recipes" / "beside"

@@ -12,17 +12,11 @@ packed by hand, since it carries every write:
     5 Synced    leader -> learner   answer that client once you have applied this zxid
     6 Refused   leader -> learner   this write is refused: its error code
     7 Room      learner -> leader   the learner's disk is nearly full, or has room again
-    11 Listed   learner -> leader   the members that its files name, once the leader has asked
-
-   This one is sent only to a leader that keeps clients (`wire.peer.Terms`):
-
-    12 Kept     learner -> leader   these sessions have stayed connected through the election
-
-   These are sent only when all members read them (see `zkpy.replica.keys.roles`):
-
     8 KeysWrite   learner -> leader   a write to a keyspace
     9 Leases      learner -> leader   renew these leases, or say how much time they have left
     10 LeaseTimes leader -> learner   their times
+    11 Listed   learner -> leader   the members that its files name, once the leader has asked
+    12 Kept     learner -> leader   these sessions have stayed connected through the election
 
     Forward = byte 0 (no array begins so), uint64 incarnation of its server, int32 count of lists,
               lists of identities, writes up to the end
@@ -181,8 +175,7 @@ class LeaseTimes:
 
 @dataclass(slots=True)
 class Listed:
-    """`server.N`, `group.N` and `weight.N` lines.  Only a leader that asks for it knows this
-    message (see `zkpy.replica.members_in_files`)."""
+    """`server.N`, `group.N` and `weight.N` lines (see `zkpy.replica.members_in_files`)."""
 
     text: str
 

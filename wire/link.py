@@ -8,6 +8,7 @@ returns the Hello alone, so that the caller can refuse the member before it read
 from enum import Enum
 from typing import Final
 
+from zkpy.wire import version_3
 from zkpy.wire.buffers import FrameBuffer
 from zkpy.wire.errors import LocalProtocolError, RemoteProtocolError
 from zkpy.wire.peer import (
@@ -55,13 +56,14 @@ FRAME_BYTES_MAX: Final = 64 * 1024 * 1024
 class PeerConnection:
     """Bytes in, messages out, for one link; knows the order of the handshake."""
 
-    __slots__ = ("_buffer", "_hears", "_says", "phase", "side", "version")
+    __slots__ = ("_buffer", "_hears", "_old", "_says", "phase", "side", "version")
 
     def __init__(self, side: Side, frame_bytes_max: int = FRAME_BYTES_MAX) -> None:
         self.side = side
         self.phase = Phase.HELLO
         self.version = PROTOCOL_VERSION
         """The version that both sides speak, once the other side's Hello is here."""
+        self._old: version_3.OldLink | None = None
         self._hears = LEGAL[side, Phase.HELLO]
         self._says = _HELLO_FIRST
         self._buffer = FrameBuffer(frame_bytes_max, 1)
@@ -76,7 +78,7 @@ class PeerConnection:
             raise LocalProtocolError(f"the {self.side.value} may not send {type(message).__name__}")
         if self._says is _HELLO_FIRST:
             self._says = _SAYS[self.side]
-        return encode_pieces(message)
+        return encode_pieces(message) if self._old is None else self._old.encode(message)
 
     def receive_data(self, data: bytes) -> list[object]:
         """All messages that these bytes complete, the other side's Hello first."""
@@ -112,7 +114,9 @@ class PeerConnection:
             if end > size or not 0 < length <= limit:
                 self._buffer.check(length)
                 break
-            messages.append(self._decode(number, data, pos + FRAME.size, end))
+            message = self._decode(number, data, pos + FRAME.size, end)
+            if message is not None:
+                messages.append(message)
             pos = end
             if one:
                 break
@@ -129,6 +133,8 @@ class PeerConnection:
             raise RemoteProtocolError(f"the {self.side.value} received {name}{wanted}")
         if cls is Propose:
             return decode_propose(data, pos, end)
+        if self._old is not None:
+            return self._old.decode(cls, data[pos:end])
         message = DECODERS[cls](data[pos:end])
         if isinstance(message, Hello):
             self._accept(message)
@@ -139,6 +145,8 @@ class PeerConnection:
         if len(hello.cluster_id) != len(NO_CLUSTER):
             raise RemoteProtocolError("Hello has a cluster id of the wrong length")
         self.version = min(hello.version, PROTOCOL_VERSION)
+        if self.version == version_3.VERSION:
+            self._old = version_3.OldLink(self.side is Side.LEADER)
         self._enter(Phase.OPEN)
 
     def _enter(self, phase: Phase) -> None:

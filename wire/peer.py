@@ -1,4 +1,4 @@
-"""Messages between members: those of links, their frames, and election datagrams.
+"""Messages between members: those of links, their frames, and votes.
 
 A learner opens a link to its leader.
 
@@ -15,40 +15,32 @@ leader those in `LEADER_SAYS`.  Any other message is a RemoteProtocolError and e
 `wire.link`, which cuts the frames.  Where members authenticate by SASL, Login comes before all that
 (`server.members.links_sasl`).
 
-    datagram   >4sBBB16sqQQQqqqq magic "zkE1", version, role, standing, cluster id, sender,
-               its incarnation, its sequence number, echo of the receiver's incarnation,
-               round, vote: server id, vote: zxid, epoch; 32 bytes of HMAC-SHA-256 over all
-               that precedes (zeros if there is no key)
+`wire.votes` has the bytes of a vote.
 
 Versions.  Members of two neighbouring releases work together, so that an ensemble can be updated,
 or taken back to the release before, one member at a time.
 
-- Hello and datagrams carry the sender's PROTOCOL_VERSION.  On a link both sides speak the lower
+- Hello and votes carry the sender's PROTOCOL_VERSION.  On a link both sides speak the lower
   of their two versions, `PeerConnection.version`.  A member below OLDEST_VERSION is refused, and
   the server's log names it.
 - A new message or field, or a new meaning of an old one, needs a new version.  Raise
-  PROTOCOL_VERSION, go on reading the old form, and send the new form only on links that have its
-  version.  This holds for the contents of ReplicaMessage (`wire.forwarding`) and Ping, too.  Hello
-  never changes.  A datagram goes to members of unknown version: it may grow behind its last field,
-  where older members ignore the rest.
+  PROTOCOL_VERSION once in a release, and translate from and to the old form in one file, as
+  `wire.version_3` does: the core knows only the new form.  This holds for the contents of
+  ReplicaMessage (`wire.forwarding`), too.  Hello never changes.
 - Log entries and snapshots outlive their link, and any member may be sent them later: entry
   kinds, transactions (`wire.txn`), voter sets and their notes, the snapshot's format.  So a release
   writes only what the release before it can read: learn to read a new form in one release, and
   write it in the next.  A transaction also has to change the tree in the same way in both
   releases, down to the digest.
-- Terms and Successor came without a new version.  A leader that knows them sends a Ping with the
-  round OFFER.  A learner that knows them answers with Terms, and an earlier one with the same Ping.
-  Only a link on which Terms came carries either message.
 - The question for the members (`zkpy.server.members.inquiry`) has no version, because it takes the
-  place of the Hello.  An earlier release closes such a connection.
+  place of the Hello.
 - OLDEST_VERSION follows one release behind; then the old forms can be deleted.
 
-`tests/wire/golden` holds bytes that the oldest supported release wrote.
+`tests/wire/golden` holds the bytes of this version, and `test_version_3.py` those of the last one.
 `tests/faults/test_update.py` compares trees and snapshots of both releases, and updates a real
 ensemble member by member, and back.
 """
 
-import hmac
 import struct
 from collections.abc import Callable, Sequence
 from enum import IntEnum
@@ -60,13 +52,10 @@ import cbor2
 from zkpy.wire.entries import decode_entries, encode_entries
 from zkpy.wire.errors import RemoteProtocolError
 
-PROTOCOL_VERSION: Final = 3
-"""Commit 067abe6 refuses every other version: stay with 3 as long as it has to be understood."""
+PROTOCOL_VERSION: Final = 4
 OLDEST_VERSION: Final = 3
 NO_CLUSTER: Final = bytes(16)
 NO_VOTE: Final = -1
-OFFER: Final = -1
-"""The round of a Ping that asks for the learner's Terms."""
 LONG_BYTES: Final = 256 * 1024
 """Data of this size are sent without a copy, which takes 1 to 3 ms a megabyte of new memory."""
 Mark = tuple[int, int]
@@ -258,13 +247,18 @@ class Ping:
     """From leader to learner, and back with the same round: the answer confirms the leadership."""
 
     round: int
-    payload: bytes
+    sessions: bytes = b""
+    """The int64 ids of the sessions that a learner has heard from since its last ping."""
+    bytes_max: int | None = None
+    """A learner's bound on stored data, or 0 for none.  None while it is being synchronised."""
+    wants_lines: bool = False
+    """The leader asks for the server lines in the learner's files (`forwarding.Listed`)."""
 
 
 @attrs.define
 class Terms:
-    """How a change of leader goes.  A learner sends its own settings once.  The leader sends what
-    holds for the ensemble, and again whenever that changes."""
+    """How a change of leader goes.  A learner sends its own settings once, before AckEpoch.  The
+    leader sends what holds for the ensemble, and again whenever that changes."""
 
     failover_ms: int
     """After this much silence a learner doubts its leader; 0: only syncLimit counts."""
@@ -365,14 +359,10 @@ CHECKS: Final[dict[object, Callable[[object], bool]]] = {
     int: _is_int,
     bytes: lambda value: type(value) is bytes,
     bool: lambda value: type(value) is bool,
+    int | None: lambda value: value is None or _is_int(value),
     list[Mark]: _is_marks,
 }
 """Annotation of a field -> check of a decoded value."""
-
-
-def _checks_of(cls: type) -> list[Callable[[object], bool]]:
-    hints = get_type_hints(cls)
-    return [CHECKS[hints[field.name]] for field in attrs.fields(cls)]
 
 
 def _encode_fields(message: Any) -> list[bytes]:
@@ -381,21 +371,23 @@ def _encode_fields(message: Any) -> list[bytes]:
     return [cbor2.dumps(values)]
 
 
+def decode_fields(name: str, kinds: Sequence[object], body: bytes) -> list[Any]:
+    """The values of a message whose fields have these annotations."""
+    try:
+        values = cbor2.loads(body)
+    except (cbor2.CBORDecodeError, ValueError, OverflowError, RecursionError) as error:
+        raise RemoteProtocolError(f"{name} is not valid CBOR") from error
+    if type(values) is not list or len(values) != len(kinds):
+        raise RemoteProtocolError(f"{name} has the wrong number of fields")
+    if not all(CHECKS[kind](value) for kind, value in zip(kinds, values, strict=True)):
+        raise RemoteProtocolError(f"{name} has a field of the wrong type")
+    return values
+
+
 def _fields_decoder(cls: type) -> Callable[[bytes], object]:
-    checks = _checks_of(cls)
-
-    def decode(body: bytes) -> object:
-        try:
-            values = cbor2.loads(body)
-        except (cbor2.CBORDecodeError, ValueError, OverflowError, RecursionError) as error:
-            raise RemoteProtocolError(f"{cls.__name__} is not valid CBOR") from error
-        if type(values) is not list or len(values) != len(checks):
-            raise RemoteProtocolError(f"{cls.__name__} has the wrong number of fields")
-        if not all(check(value) for check, value in zip(checks, values, strict=True)):
-            raise RemoteProtocolError(f"{cls.__name__} has a field of the wrong type")
-        return cls(*values)
-
-    return decode
+    hints = get_type_hints(cls)
+    kinds = [hints[field.name] for field in attrs.fields(cls)]
+    return lambda body: cls(*decode_fields(cls.__name__, kinds, body))
 
 
 def _decode_ack_epoch(body: bytes) -> object:
@@ -449,7 +441,7 @@ DECODERS: Final[dict[type, Callable[[bytes], object]]] = _BY_HAND | {
     cls: _fields_decoder(cls) for cls in _BY_FIELDS
 }
 """For all but Propose."""
-_NUMBERS: Final = {cls: number for number, cls in TYPES.items()}
+NUMBERS: Final = {cls: number for number, cls in TYPES.items()}
 
 
 def check_version(version: int) -> None:
@@ -472,25 +464,16 @@ def encode_pieces(message: object) -> list[bytes]:
     parts = ENCODERS[cls](message)
     long = parts.pop() if len(parts[-1]) >= LONG_BYTES else b""
     body = b"".join(parts)
-    first = FRAME.pack(len(body) + len(long) + 1, _NUMBERS[cls]) + body
+    first = FRAME.pack(len(body) + len(long) + 1, NUMBERS[cls]) + body
     return [first, long] if long else [first]
 
 
-# --- election datagrams
-
-_NOTIFICATION: Final = struct.Struct(">4sBBB16sqQQQqqqq")
-_MAGIC: Final = b"zkE1"
-_MAC_BYTES: Final = 32
-NOTIFICATION_BYTES: Final = _NOTIFICATION.size + _MAC_BYTES
-NOTIFICATION_BYTES_MAX: Final = 512
-"""Limit for later versions."""
-_ROLES: Final = frozenset(int(role) for role in Role)
-_STANDINGS: Final = frozenset(int(standing) for standing in Standing)
+# --- elections
 
 
 @attrs.define
 class Notification:
-    """One election datagram: the sender's vote, or the leader that it has."""
+    """One message of the election: the sender's vote, or the leader that it has."""
 
     role: int
     standing: int
@@ -507,41 +490,11 @@ class Notification:
     leader: int
     """The member voted for or followed; NO_VOTE for none."""
     zxid: int
-    """Last zxid in that candidate's log; -1 from a learner that doubts its leader."""
+    """Last zxid in that candidate's log."""
     epoch: int
     """Epoch of the leader; 0 while looking for one."""
-
-
-def encode_notification(notification: Notification, key: bytes | None = None) -> bytes:
-    n = notification
-    head = _NOTIFICATION.pack(
-        *(_MAGIC, PROTOCOL_VERSION, n.role, n.standing, n.cluster_id, n.sid, n.incarnation),
-        *(n.sequence, n.echo, n.round, n.leader, n.zxid, n.epoch),
-    )
-    return head + (hmac.digest(key, head, "sha256") if key else bytes(_MAC_BYTES))
-
-
-def decode_notification(data: bytes, keys: Sequence[bytes] = ()) -> Notification:
-    """Decode a datagram; with keys, one of them must have signed it. RemoteProtocolError if it is
-    bad."""
-    if not NOTIFICATION_BYTES <= len(data) <= NOTIFICATION_BYTES_MAX:
-        raise RemoteProtocolError(f"datagram of {len(data)} bytes")
-    magic, version, role, standing, *rest = _NOTIFICATION.unpack_from(data)
-    if magic != _MAGIC:
-        raise RemoteProtocolError("datagram of another protocol")
-    check_version(version)
-    if len(data) > NOTIFICATION_BYTES and version <= PROTOCOL_VERSION:
-        raise RemoteProtocolError(f"datagram of {len(data)} bytes")
-    if role not in _ROLES or standing not in _STANDINGS:
-        raise RemoteProtocolError("datagram with an unknown role or standing")
-    if keys and not is_signed(data, keys):
-        raise RemoteProtocolError(
-            "datagram without a valid signature: compare electionKeyFile on all members"
-        )
-    return Notification(role, standing, *rest)
-
-
-def is_signed(data: bytes, keys: Sequence[bytes]) -> bool:
-    """Whether one of the keys has signed this datagram."""
-    head, mac = data[:-_MAC_BYTES], data[-_MAC_BYTES:]
-    return any(hmac.compare_digest(hmac.digest(key, head, "sha256"), mac) for key in keys)
+    doubts: bool = False
+    """The sender has not heard its leader for `failoverTimeout` (`zab.doubts`)."""
+    is_told: bool = False
+    """An operator lets that candidate, which is blank, found an ensemble without the voters that do
+    not answer.  So the others elect it, and need not wait for those voters, either."""

@@ -2,8 +2,8 @@
 Programs and settings that were written for the older release still work.
 
 The other release is the newest one with a tag that is not of this commit.  Before there is a tag,
-three commits count as releases.  Their source comes out of git's history; without that the test is
-skipped.
+four commits count as releases: the data and the settings of all are tested, and members mix with
+the last.  Their source comes out of git's history; without that the test is skipped.
 """
 
 import asyncio
@@ -38,7 +38,7 @@ from zkpy.wire.records import ReconfigRequest
 TTL_S = 5
 BEATS_MIN = 4
 ROOT = Path(__file__).parents[2]
-UNTAGGED = ("067abe6", "e8a4141", "05ba7302")
+UNTAGGED = ("067abe6", "e8a4141", "05ba7302", "c056f484")
 RECONFIG = """
 reconfigEnabled=true
 DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU="""
@@ -53,6 +53,9 @@ def find_older_releases():
     """The newest release tag in this commit's past, without its own; else `UNTAGGED`."""
     tags = run_git("tag", "--merged", "HEAD", "--no-contains", "HEAD", "--sort=-v:refname", "v*")
     return tuple(tags.stdout.decode().split()[:1]) or UNTAGGED
+
+
+with_last_release = pytest.mark.parametrize("older", find_older_releases()[-1:], indirect=True)
 
 
 @pytest.fixture(scope="module", params=find_older_releases())
@@ -226,6 +229,7 @@ async def replace_leader(cluster, leader):
 
 
 @pytest.mark.slow
+@with_last_release
 def test_members_are_updated_and_taken_back_one_by_one(older, tmp_path, seed):
     asyncio.run(update_and_take_back(older, tmp_path, seed))
 
@@ -285,6 +289,7 @@ async def reconfigure(cluster, session, sid):
 
 
 @pytest.mark.slow
+@with_last_release
 def test_services_keep_their_heartbeats_during_an_update(older, tmp_path):
     asyncio.run(update_under_heartbeats(older, tmp_path))
 
@@ -309,7 +314,7 @@ async def update_under_heartbeats(older, directory):
 
 
 def add_catalogs(cluster):
-    """Give each member a catalog's port from its next start on.  The older release has none."""
+    """Give each member a catalog's port from its next start on."""
     numbers = free_ports(len(cluster.members))
     for member, number in zip(cluster.members.values(), numbers, strict=True):
         with member.config.open("a") as config:

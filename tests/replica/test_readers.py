@@ -9,7 +9,7 @@ from tests.simulator.single_server import Client, Raw, Solo
 from zkpy.base.effects import EntryKind
 from zkpy.base.limits import Limits
 from zkpy.replica.backend import SESSION
-from zkpy.replica.keys.roles import READS_KEYS, LearnerKeys
+from zkpy.replica.keys.roles import LearnerKeys
 from zkpy.replica.read_only import ReadOnlyBackend
 from zkpy.replica.readers.moving import pack_client, unpack_client
 from zkpy.replica.readers.reader import ALIVE, PAGE_SIZE, READER_BITS, READY, SENT, Reader
@@ -17,7 +17,6 @@ from zkpy.replica.readers.relaying import EVERY, open_relay
 from zkpy.replica.zookeeper.digest_md5 import RANDOM_BYTES, Exchange
 from zkpy.replica.zookeeper.local import LocalSessionRules
 from zkpy.simulator.readers import fork
-from zkpy.state.keys.keyspaces import Keyspaces
 from zkpy.wire import forwarding
 from zkpy.wire import txn as txns
 from zkpy.wire.client import Request
@@ -447,12 +446,13 @@ def test_each_reader_serves_keys(crew):
 
 def test_a_write_that_the_leader_refused_waits_for_its_next_ping(crew):
     """Otherwise, reader and leader would send it to and fro."""
-    keys = crew.relay._keys = LearnerKeys(Keyspaces(), 1, lambda data: None)
-    keys.hear(1, READS_KEYS)
+    keys = crew.relay._keys = LearnerKeys(1, lambda data: None)
     assert keys.ready
     number = crew.readers[0].replica.keys.write(PutRequest(key=b"a"), crew.main.now)
     crew.relay.answer(number, Refused(number, ErrorCode.UNIMPLEMENTED))
     assert not keys.ready
+    keys.try_again()
+    assert keys.ready
 
 
 def test_keys_are_read_as_any_client_has_seen_them(crew):

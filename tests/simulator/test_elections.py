@@ -14,7 +14,8 @@ from zkpy.simulator.network import PEER
 from zkpy.simulator.world import MS, SECOND
 from zkpy.wire import records
 from zkpy.wire.codes import ErrorCode, OpCode
-from zkpy.wire.peer import NO_VOTE, Role, decode_notification, encode_notification
+from zkpy.wire.peer import NO_VOTE, Role
+from zkpy.wire.votes import decode_notification, encode_notification
 
 
 def leaderships(stage):

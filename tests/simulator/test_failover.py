@@ -107,10 +107,10 @@ def test_a_minority_stops_answering_when_the_majority_may_elect():
     assert all(replica.withheld for replica in minority)
 
 
-@pytest.mark.parametrize("earlier", [1, 2, 3, 4])
-def test_with_a_member_of_an_earlier_release_only_synclimit_counts(earlier):
+@pytest.mark.parametrize("opted_out", [1, 2, 3, 4])
+def test_with_a_member_without_a_failover_time_only_synclimit_counts(opted_out):
     """That member would answer its clients for syncLimit, while their sessions expire."""
-    stage = begin("run 1s", observers=1, earlier=earlier, **USUAL)
+    stage = begin("run 1s", observers=1, opted_out=opted_out, **USUAL)
     assert time_to_replace(stage, "power leader") > 9 * SECOND
     settle(stage)
 
@@ -129,10 +129,10 @@ def test_a_leader_hands_over_to_the_chosen_voter_at_once(voters):
     settle(stage)
 
 
-def test_a_leader_hands_over_to_any_voter_although_one_is_of_an_earlier_release():
-    stage = begin("run 1s", earlier=1, **USUAL)
-    assert play(stage, "hand-over leader 2") == ["refused"]
-    assert time_to_replace(stage, "hand-over leader") < 30 * MS
+@pytest.mark.parametrize("successor", ["", " 2"])
+def test_a_leader_hands_over_although_a_voter_has_no_failover_time(successor):
+    stage = begin("run 1s", opted_out=1, **USUAL)
+    assert time_to_replace(stage, f"hand-over leader{successor}") < 30 * MS
 
 
 def test_a_leader_does_not_hand_over_to_a_member_that_cannot_lead():

@@ -141,7 +141,7 @@ def test_without_a_new_leader_clients_get_no_answer_and_are_disconnected(timeout
     assert not asked.is_known
 
 
-@pytest.mark.parametrize("setup", [{"keeps_clients": 0}, {"earlier": 3}, {"earlier": 2}])
+@pytest.mark.parametrize("setup", [{"keeps_clients": 0}, {"opted_out": 3}, {"opted_out": 2}])
 def test_clients_are_disconnected_unless_both_leaders_keep_them(setup):
     stage = begin_with_clients(**setup)
     assert leader_of(stage).sid == 3

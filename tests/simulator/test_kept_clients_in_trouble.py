@@ -17,7 +17,7 @@ def server_of(stage, name):
     return stage.ensemble.members[stage.clients[name].server]
 
 
-@pytest.mark.parametrize("setup", [{"failover_ms": 0}, {"failover_ms": 9000}, {"earlier": 4}])
+@pytest.mark.parametrize("setup", [{"failover_ms": 0}, {"failover_ms": 9000}, {"opted_out": 4}])
 def test_a_member_that_is_cut_off_disconnects_its_clients_within_synclimit(setup):
     """The leader lives on, and lets their sessions expire."""
     stage = begin_with_clients(observers=1, **setup)

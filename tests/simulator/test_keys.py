@@ -9,12 +9,10 @@ from zkpy.replica.keys import watches
 from zkpy.replica.keys.leader_role import LeaderKeys
 from zkpy.replica.keys.requests import KeyRequests
 from zkpy.replica.keys.rights import RightsChanges
-from zkpy.replica.keys.roles import LearnerKeys
 from zkpy.replica.keys.watches import KeyWatches
 from zkpy.simulator import keys as simulated
 from zkpy.simulator.simulation import Choice, run_seed
 from zkpy.simulator.world import MS, SECOND, Violation
-from zkpy.state.keys.refusals import UNAVAILABLE
 from zkpy.wire.etcd import LeaseGrantRequest, PutRequest, WatchResponse
 
 SHORT = Choice(keys=True, seconds=4)
@@ -54,31 +52,12 @@ def ask(stage, member, request):
     return answer
 
 
-@pytest.mark.patches
-def test_no_key_is_written_before_every_member_can_read_it(monkeypatch):
-    """A member of the release before says nothing in its pings."""
-    mark = LearnerKeys.mark
-    monkeypatch.setattr(LearnerKeys, "mark", property(lambda self: b""))
-    stage = begin()
-    leader, follower = leader_of(stage), stage.ensemble.members[followers_of(stage)[0]]
-    request = PutRequest(key=b"a")
-    for member in (leader, follower):
-        refused = ask(stage, member, request)
-        assert refused.code == UNAVAILABLE and "can store keys" in refused.message
-    assert not leader.replica.state.keys.in_use
-    monkeypatch.setattr(LearnerKeys, "mark", mark)
-    assert ask(stage, follower, request).header.revision == 2
+def test_the_first_key_is_written_while_a_member_is_down():
+    stage = begin("kill 1", "run 1s")
+    for revision, sid in enumerate((2, 3), start=2):
+        member = stage.ensemble.members[sid]
+        assert ask(stage, member, PutRequest(key=b"a")).header.revision == revision
     settle(stage)
-
-
-def test_a_write_waits_while_the_leader_has_not_heard_from_all_members():
-    """The follower was told that all can store keys.  Then the leader lost sight of one."""
-    stage = begin()
-    leader, follower = leader_of(stage), stage.ensemble.members[followers_of(stage)[0]]
-    run(stage, SECOND)
-    assert follower.replica.backend.keys.ready
-    leader.replica.backend.gone(follower.replica.options.server_id)
-    assert ask(stage, follower, PutRequest(key=b"a")).header.revision == 2
 
 
 def test_a_lease_that_is_ending_is_renewed_for_no_client():

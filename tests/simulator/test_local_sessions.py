@@ -16,7 +16,6 @@ from tests.simulator.test_sessions import (
     opened,
     set_data,
 )
-from zkpy.replica.members_in_files import ASK
 from zkpy.simulator.setup import SUPERUSER, line_of
 from zkpy.simulator.world import MS, SECOND
 from zkpy.wire import forwarding, records
@@ -45,7 +44,7 @@ def test_only_its_server_knows_a_local_session(server):
     raw = opened(stage, server)
     member = stage.ensemble.members[server]
     assert local(stage) == [int(each == server) for each in stage.ensemble.members]
-    assert member.replica.backend.ping_payload() in (b"", ASK)
+    assert member.replica.backend.take_heard() == b""
     run(stage, SECOND)
     assert leader_of(stage).replica.state.zxid == last
     raw.ask(1, *create("/x"))
@@ -54,7 +53,7 @@ def test_only_its_server_knows_a_local_session(server):
     run(stage, 10 * MS)  # before the next ping
     assert errors(raw) == [0, 0]
     del raw.record.stream[-1], raw.record.ops[-1]  # the checkers look for each write in the log
-    assert member.replica.backend.ping_payload() in (b"", ASK)
+    assert member.replica.backend.take_heard() == b""
     assert_all_is_gone(stage)
     settle(stage)
 

@@ -1,8 +1,7 @@
-"""Messages between members, byte for byte as the oldest supported release writes them.
+"""Messages between members, byte for byte, in the present version of the protocol.
 
-golden/messages.txt was written by commit 067abe6, apart from Login, Terms and Successor, which
-came later.  A changed line is a member that cannot be updated while the ensemble runs: see
-"Versions" in `wire.peer` for how to add to the protocol.
+Once that version is released, a changed line of golden/messages.txt is a member that cannot be
+updated while the ensemble runs: see "Versions" in `wire.peer` for how to add to the protocol.
 """
 
 from pathlib import Path
@@ -16,10 +15,9 @@ from zkpy.wire.peer import (
     Hello,
     Successor,
     Terms,
-    decode_notification,
     encode_message,
-    encode_notification,
 )
+from zkpy.wire.votes import decode_notification, encode_notification
 from zkpy.zab.quorum import Members, Voter, VoterSet
 
 GOLDEN = Path(__file__).parent / "golden" / "messages.txt"

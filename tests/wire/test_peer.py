@@ -15,7 +15,6 @@ from zkpy.wire.peer import (
     LEARNER_SAYS,
     LONG_BYTES,
     NO_CLUSTER,
-    NOTIFICATION_BYTES,
     OLDEST_VERSION,
     PROTOCOL_VERSION,
     TYPES,
@@ -43,11 +42,10 @@ from zkpy.wire.peer import (
     Terms,
     Trunc,
     UpToDate,
-    decode_notification,
     encode_message,
-    encode_notification,
     encode_pieces,
 )
+from zkpy.wire.votes import NOTIFICATION_BYTES, decode_notification, encode_notification
 
 CLUSTER = bytes(range(16))
 BIG = (1 << 63) - 1
@@ -60,7 +58,7 @@ FROM_LEARNER = [
     SnapAck(3, 0x700000002),
     Joined(),
     Ack(0x700000009),
-    Ping(12, b"touched"),
+    Ping(12, b"sessions", 1 << 30),
     Terms(1200, True, False),
     ReplicaMessage(b"\x00forward"),
 ]
@@ -76,7 +74,7 @@ FROM_LEADER = [
     Propose(1, 1, (1 << 64) - 1, 9, [(0x800000001, 2, b""), (0x800000002, 0, b"x" * 300)]),
     Propose(0, 0, 0, 0, []),
     Commit(0x800000001, 0, 0),
-    Ping(13, b""),
+    Ping(13, wants_lines=True),
     Terms(0, False, True),
     Successor(2),
     ReplicaMessage(b""),
@@ -270,7 +268,8 @@ def test_a_vote_survives_encoding():
     assert len(data) == NOTIFICATION_BYTES <= 512
     assert decode_notification(data) == NOTE
     blank = attrs.evolve(NOTE, cluster_id=NO_CLUSTER, leader=-1, zxid=-1, echo=0)
-    assert decode_notification(encode_notification(blank)) == blank
+    for vote in (blank, attrs.evolve(NOTE, doubts=True), attrs.evolve(NOTE, is_told=True)):
+        assert decode_notification(encode_notification(vote)) == vote
 
 
 def test_a_vote_needs_the_signature_of_a_known_key():
@@ -322,7 +321,7 @@ def test_datagrams_of_newer_members_are_read(more):
     ("data", "why"),
     [
         (datagram(OLDEST_VERSION - 1), "protocol version 2"),
-        (datagram(PROTOCOL_VERSION, b"more"), "datagram of 123 bytes"),
+        (datagram(PROTOCOL_VERSION, b"more"), "datagram of 133 bytes"),
     ],
 )
 def test_datagrams_that_no_supported_release_sends_are_refused(data, why):

@@ -20,9 +20,8 @@ from zkpy.wire.peer import (
     Notification,
     Role,
     Standing,
-    decode_notification,
-    encode_notification,
 )
+from zkpy.wire.votes import decode_notification, encode_notification
 from zkpy.zab.election import JOINERS_MAX, ROUND_MAX
 
 LOG = log_to((1, 4))
@@ -50,7 +49,7 @@ class Voter(Driver):
 
     @property
     def vote(self):
-        return self.zab.election.vote[1]
+        return self.zab.election.vote.leader
 
 
 def test_a_member_votes_for_itself_first():

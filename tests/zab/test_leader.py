@@ -235,7 +235,7 @@ def test_the_history_is_committed_with_the_epoch_and_not_before():
     )
     sent = driver.tell(2, Ack(FIRST))
     assert driver.zab.member.window.committed == FIRST and driver.applied[-1] == FIRST
-    assert sent == [UpToDate(FIRST), Commit(FIRST, FIRST, 5)]
+    assert sent == [UpToDate(FIRST), Ping(0), Commit(FIRST, FIRST, 5)]
 
 
 def test_the_leader_counts_itself_only_when_it_is_durable():
@@ -584,7 +584,7 @@ def test_a_leader_with_a_hung_disk_gives_up_and_gets_no_votes():
     assert driver.is_writing()
     assert driver.zab.election.vote == NOBODY
     driver.save()
-    assert driver.zab.election.vote == (driver.zab.member.window.last, 1), "it is a candidate again"
+    assert driver.zab.election.vote.leader == 1, "it is a candidate again"
 
 
 def test_a_busy_disk_is_not_taken_for_a_hung_one():

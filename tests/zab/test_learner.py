@@ -33,6 +33,7 @@ from zkpy.wire.peer import (
     SnapChunk,
     SnapEnd,
     Standing,
+    Terms,
     Trunc,
     UpToDate,
 )
@@ -97,13 +98,13 @@ def test_a_promise_is_durable_before_it_is_sent():
     (step,) = driver.batch.steps
     assert isinstance(step, WriteIdentity) and step.identity.accepted_epoch == 3
     marks = [(OLD[3].zxid, OLD[3].chain), (OLD[2].zxid, OLD[2].chain)]
-    assert driver.save(2) == [AckEpoch(True, marks, OLD[3].zxid)]
+    assert driver.save(2) == [Terms(0, False, False), AckEpoch(True, marks, OLD[3].zxid)]
 
 
 def test_the_same_promise_again_does_not_count():
     driver = Driver(member(3), OLD)
     linked(driver)
-    (ack,) = driver.tell(2, LeaderInfo(3, CLUSTER, False))
+    _, ack = driver.tell(2, LeaderInfo(3, CLUSTER, False))
     assert isinstance(ack, AckEpoch) and not ack.fresh and driver.batch is None
 
 
@@ -179,7 +180,7 @@ def test_a_cut_where_logs_differ_leads_to_a_snap():
     driver.tell(2, Trunc(OLD[1].zxid, OLD[1].chain ^ 1, TARGET.zxid))
     assert gave_up(driver) and driver.zab.member.window.last == OLD[3].zxid
     linked(driver)
-    (ack,) = driver.tell(2, LeaderInfo(3, CLUSTER, False))
+    _, ack = driver.tell(2, LeaderInfo(3, CLUSTER, False))
     assert isinstance(ack, AckEpoch) and ack.marks == []
 
 
@@ -237,15 +238,16 @@ def test_digests_are_kept_until_they_are_reached():
     zab.on_digest_mismatch(driver.now)
     assert gave_up(driver)
     linked(driver)
-    (ack,) = driver.tell(2, LeaderInfo(3, CLUSTER, False))
+    _, ack = driver.tell(2, LeaderInfo(3, CLUSTER, False))
     assert isinstance(ack, AckEpoch) and ack.marks == []
 
 
 def test_a_learner_answers_pings_with_its_touched_sessions():
     driver = following()
-    driver.zab.member.ping_payload = lambda: b"touched"
-    assert driver.tell(2, Ping(7, b"from the leader")) == [Ping(7, b"touched")]
-    assert driver.zab.take_pings() == [(2, b"from the leader")] and driver.zab.take_pings() == []
+    driver.zab.member.make_ping = lambda number: Ping(number, b"sessions", 900)
+    asked = Ping(7, wants_lines=True)
+    assert driver.tell(2, asked) == [Ping(7, b"sessions", 900)]
+    assert driver.zab.take_pings() == [(2, asked)] and driver.zab.take_pings() == []
 
 
 def test_messages_of_replicas_use_the_same_link():
@@ -407,7 +409,7 @@ def test_a_damaged_member_counts_once_it_is_synchronised():
     driver = Driver(member(2), [], suspect=True)
     assert linked(driver) == [FollowerInfo(2, Standing.SUSPECT, CLUSTER)]
     driver.tell(2, LeaderInfo(3, CLUSTER, False))
-    (ack,) = driver.save(2)
+    _, ack = driver.save(2)
     assert isinstance(ack, AckEpoch) and ack.marks == []
     driver.tell(2, *SNAP)
     driver.zab.snap_loaded(driver.now)
@@ -419,7 +421,7 @@ def test_a_damaged_member_counts_once_it_is_synchronised():
 def test_a_blank_member_joins_without_counting():
     driver = Driver(None, [])
     assert linked(driver) == [FollowerInfo(0, Standing.BLANK, bytes(16))]
-    (ack,) = driver.tell(2, LeaderInfo(3, CLUSTER, False))
+    _, ack = driver.tell(2, LeaderInfo(3, CLUSTER, False))
     assert isinstance(ack, AckEpoch) and not driver.is_writing(), "its promise does not count"
     driver.tell(2, Diff(0, 0, TARGET.zxid), propose(NEW[:5]))
     assert isinstance(driver.batch.steps[0], WriteIdentity)

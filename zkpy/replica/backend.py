@@ -21,11 +21,12 @@ from zkpy.state.apply import ReplicatedState
 from zkpy.state.digest import Change
 from zkpy.wire import txn as txns
 from zkpy.wire.forwarding import Identities
+from zkpy.wire.peer import Ping
 from zkpy.wire.txn import Txn, TxnHeader
 from zkpy.zab.member import SnapEvent
 
 SESSION: Final = struct.Struct(">q")
-"""The format of a ping's payload: the ids of sessions heard from."""
+"""The format of a session's id in messages between members."""
 
 
 class Upstream(ABC):
@@ -78,12 +79,16 @@ class Backend(Upstream):
         numbers for other requests."""
 
     @abstractmethod
-    def touched(self, sid: int, payload: bytes) -> None:
-        """Handle the payload of another replica's ping."""
+    def hear(self, sid: int, ping: Ping) -> None:
+        """Handle another replica's ping."""
 
-    @abstractmethod
-    def ping_payload(self) -> bytes:
-        """The payload of the next ping to the leader."""
+    def take_heard(self) -> bytes:
+        """The sessions for a learner's next ping."""
+        return b""
+
+    def wants_lines(self) -> bool:
+        """Whether a leader's pings ask for the server lines in the files."""
+        return False
 
     @abstractmethod
     def decoded(self, entry: Entry) -> tuple[TxnHeader, Txn]:
@@ -184,14 +189,11 @@ class PassiveBackend(Backend):
     def gone(self, sid: int) -> None:
         """Nothing to do: no requests of other members wait here."""
 
-    def touched(self, sid: int, payload: bytes) -> None:
-        """Ignored: the payload was meant for an earlier backend, as a leader."""
+    def hear(self, sid: int, ping: Ping) -> None:
+        """Ignored: the ping was meant for an earlier backend, as a leader."""
 
     def left(self, link: ClientLink) -> None:
         """Nothing to do: the leader expires sessions."""
-
-    def ping_payload(self) -> bytes:
-        return b""
 
     def decoded(self, entry: Entry) -> tuple[TxnHeader, Txn]:
         return txns.decode(entry.data)

@@ -4,12 +4,12 @@ from collections.abc import Callable
 from typing import Any, Final, Protocol
 
 from zkpy.replica.backend import SESSION, PassiveBackend
-from zkpy.replica.members_in_files import ASK
 from zkpy.replica.zookeeper.handshake import Handshakes
 from zkpy.replica.zookeeper.links import ClientLink, LinkTable
 from zkpy.replica.zookeeper.requests import Requests
 from zkpy.wire import forwarding
 from zkpy.wire.forwarding import Identities
+from zkpy.wire.peer import Ping
 from zkpy.wire.txn import TxnHeader
 
 FORWARD_BYTES_MAX: Final = 1 << 20
@@ -104,7 +104,7 @@ class LearnerBackend(PassiveBackend):
         assert self._leader is not None, "no client is served without a leader"
         self._zab.send(self._leader, forwarding.encode(message))
 
-    def ping_payload(self) -> bytes:
+    def take_heard(self) -> bytes:
         """The sessions heard from since the last ping, for the leader, which expires sessions."""
         heard, self._left = self._left, {}
         for link in self._links.by_session.values():
@@ -113,9 +113,10 @@ class LearnerBackend(PassiveBackend):
                 heard[link.session] = None
         return b"".join(map(SESSION.pack, heard))
 
-    def touched(self, sid: int, payload: bytes) -> None:
-        """The leader asks for the members in the files; once is enough."""
-        if payload.startswith(ASK) and sid == self._leader and self._files:
+    def hear(self, sid: int, ping: Ping) -> None:
+        """The leader may ask for the members in the files; once is enough."""
+        self.keys.try_again()
+        if ping.wants_lines and sid == self._leader and self._files:
             files, self._files = self._files, ""
             self._send(forwarding.Listed(files))
 

@@ -1,10 +1,9 @@
 """The members that the servers' files name, and the change of members that follows from them.
 
 With `reconfigEnabled=false`, ZooKeeper's default, the `server.N` lines of zoo.cfg say who votes.
-The leader learns the lines of each server that runs: it asks in the payload of its pings (`ASK`),
-which older releases ignore, and the servers answer with `forwarding.Listed`.  Once all name the
-same members, and those that get a vote have all data, the leader proposes the change, as for a
-reconfig.  While the files differ, nothing changes.
+The leader learns the lines of each server that runs: it asks in its pings, and the servers answer
+with `forwarding.Listed`.  Once all name the same members, and those that get a vote have all data,
+the leader proposes the change, as for a reconfig.  While the files differ, nothing changes.
 
 Addresses follow the files, too, but only if all servers write them in the same way: some write
 0.0.0.0 for their own.
@@ -20,9 +19,6 @@ from zkpy.base.membership import Configuration, parse_configuration
 from zkpy.replica.membership import members_of, text_of
 from zkpy.zab.quorum import Members, Voter, VoterSet
 
-ASK: Final = b"servers?"
-"""A marker in pings.  It is as long as a session id, because the pings of learners consist of
-session ids."""
 UNREADABLE: Final = Members({})
 
 
@@ -113,7 +109,7 @@ class MembersInFiles:
     def _describe(self, sid: int) -> str:
         found = self._lists.get(sid)
         if found is None:
-            return "an older release, or reconfigEnabled=true"
+            return "reconfigEnabled=true"
         return describe_members(found)
 
 

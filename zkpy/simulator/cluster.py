@@ -35,7 +35,8 @@ from zkpy.storage.identity import IDENTITY_NAME
 from zkpy.storage.inspect import find_segments, open_segment
 from zkpy.wire.errors import RemoteProtocolError
 from zkpy.wire.link import PeerConnection, Side
-from zkpy.wire.peer import Hello, decode_notification, encode_notification
+from zkpy.wire.peer import Hello
+from zkpy.wire.votes import decode_notification, encode_notification
 
 DATA_DIR: Final = "/data"
 REDIAL: Final = 100 * MS

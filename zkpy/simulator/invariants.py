@@ -26,8 +26,6 @@ How the rules are checked:
     C11    expiry not before the timeout after the last touch    on every expiry proposed
     C13    no reply when the leader, or the quorum, was silent,
            or the server has long ceased to serve                on every send to a client
-
-It also checks that a member of an earlier release gets no message that it does not know.
 """
 
 import struct
@@ -53,15 +51,13 @@ from zkpy.base.effects import (
     chain_next,
 )
 from zkpy.base.zxid import show
-from zkpy.replica.members_in_files import ASK
 from zkpy.replica.membership import shown
 from zkpy.simulator.cluster import Member, SimulatedEnsemble, Watcher
 from zkpy.simulator.histories import Commit
 from zkpy.simulator.setup import Setup
 from zkpy.simulator.world import Violation
-from zkpy.wire import forwarding
 from zkpy.wire import txn as txns
-from zkpy.wire.peer import Ack, AckEpoch, LeaderInfo, Ping, ReplicaMessage, Role, Successor, Terms
+from zkpy.wire.peer import Ack, AckEpoch, LeaderInfo, Ping, Role
 from zkpy.wire.txn import LEADER, CloseSessionTxn, CreateSessionTxn, MultiTxn, TxnHeader
 from zkpy.zab.quorum import Members, VoterSet
 
@@ -298,13 +294,10 @@ class Invariants(Watcher):
         seen = self.seen[member.sid]
         now = member.clock.now_ms()
         seen.heard[sid] = now
-        if member.sid in self.setup.earlier and _is_new(message):
-            raise Violation("wire", f"server {member.sid} cannot read {message} of {sid}")
         if isinstance(message, LeaderInfo):
             seen.offered[sid] = message.epoch
-        elif isinstance(message, Ping) and not message.payload.startswith(ASK):
-            sessions = message.payload[: len(message.payload) // SESSION.size * SESSION.size]
-            for (session,) in SESSION.iter_unpack(sessions):
+        elif isinstance(message, Ping):
+            for (session,) in SESSION.iter_unpack(message.sessions):
                 seen.touched[session] = now
 
     def heard_client(self, member: Member, link: int) -> None:
@@ -627,13 +620,6 @@ class Invariants(Watcher):
             silent = heard.get(zab.leader, 0) < oldest
         if silent:
             raise Violation("C13", f"server {member.sid} answers clients though it is cut off")
-
-
-def _is_new(message: object) -> bool:
-    """Whether the message came with `failoverTimeout` and `failoverKeepsClients`."""
-    if isinstance(message, ReplicaMessage):
-        return isinstance(forwarding.decode(message.data), forwarding.Kept)
-    return isinstance(message, Terms | Successor)
 
 
 def is_quorum(sids: list[int], voters: VoterSet) -> bool:

@@ -115,7 +115,7 @@ def _plant_4643() -> Changes:
         if not member.may_lead:
             return NOBODY
         last = zxids.make(member.accepted_epoch, zxids.counter_of(member.window.last))
-        return last, member.me
+        return Vote(False, last, member.me)
 
     def is_ahead(self: Leading, last: int) -> bool:
         return False

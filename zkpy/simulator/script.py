@@ -136,7 +136,7 @@ class Stage:
         boots = options.pop("boot", "1") != "0"
         member_type = Member if options.pop("readers", "0") == "0" else ReadingMember
         ids = tuple(range(1, members + strangers + 1))
-        earlier = tuple(int(sid) for sid in options.pop("earlier", "").split(",") if sid)
+        opted_out = tuple(int(sid) for sid in options.pop("opted_out", "").split(",") if sid)
         numbers = {key: int(value) for key, value in options.items()}
         conditions = Conditions(delay=numbers.pop("delay", 300), jitter=numbers.pop("jitter", 0))
         # There is no randomness in the world, so only the members can change a trace.
@@ -144,7 +144,7 @@ class Stage:
             voters=ids[:voters],
             observers=ids[voters:members],
             strangers=ids[members:],
-            earlier=earlier,
+            opted_out=opted_out,
             pass_delay=0,
             steady=True,
         )

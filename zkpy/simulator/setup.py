@@ -82,8 +82,8 @@ class Setup:
     """`failoverTimeout`; 0: only syncLimit counts."""
     keeps_clients: bool = False
     """`failoverKeepsClients`."""
-    earlier: tuple[int, ...] = ()
-    """Servers that behave like the releases before these two settings."""
+    opted_out: tuple[int, ...] = ()
+    """Servers that have these two settings switched off."""
 
     @property
     def ids(self) -> tuple[int, ...]:
@@ -113,16 +113,11 @@ class Setup:
         voters = {sid: Voter(weight, group) for sid, weight, group in rows}
         return VoterSet(Members(voters, self.observers))
 
-    def has_terms(self, sid: int) -> bool:
-        """Whether that server knows the messages that came with these settings."""
-        return (self.failover_ms > 0 or self.keeps_clients) and sid not in self.earlier
-
     def zab_options(self, sid: int = 0) -> ZabOptions:
         return ZabOptions(
             self.founding_set(),
-            has_terms=self.has_terms(sid),
-            failover_ms=self.failover_ms,
-            keeps_clients=self.keeps_clients,
+            failover_ms=0 if sid in self.opted_out else self.failover_ms,
+            keeps_clients=self.keeps_clients and sid not in self.opted_out,
             claim=self.claim,
             keeps_members=self.changes,
             tick_ms=self.tick_ms,

@@ -53,7 +53,7 @@ LOCAL_CHANCE: Final = 0.15
 BATCHES_CHANCE: Final = 0.7
 KEYS_CHANCE: Final = 0.3
 FAILOVER_CHANCE: Final = 0.6
-EARLIER_CHANCE: Final = 0.25
+OPTED_OUT_CHANCE: Final = 0.25
 SMALL_WINDOW_BYTES: Final = 100_000
 LEADER_TICKS: Final = 40
 """Ticks from the last repair to a leader. One failed attempt, up to its initLimit, is included."""
@@ -156,14 +156,14 @@ def draw_plan(seed: int, choice: Choice = DRAWN) -> Plan:
 
 
 def _draw_failover(rng: random.Random, setup: Setup) -> Setup:
-    """Mostly both settings, and sometimes with servers of an earlier release."""
+    """Mostly both settings, and sometimes with servers that have neither."""
     ticks, keeps = rng.choice([(0.6, True), (0.6, True), (1.5, True), (0.6, False), (0, True)])
-    count = rng.choice((1, 1, 2)) if rng.random() < EARLIER_CHANCE else 0
+    count = rng.choice((1, 1, 2)) if rng.random() < OPTED_OUT_CHANCE else 0
     return attrs.evolve(
         setup,
         failover_ms=int(ticks * setup.tick_ms),
         keeps_clients=keeps,
-        earlier=tuple(rng.sample(setup.ids, count)),
+        opted_out=tuple(rng.sample(setup.ids, count)),
     )
 
 

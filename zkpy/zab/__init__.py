@@ -9,7 +9,7 @@ pass of the driver is
     commits   for entry in zab.take_committed(): apply it (all kinds; TXN enters the tree,
               CONFIG is mirrored, EPOCH only advances the zxid)
     messages  for sid, data in zab.take_replica_messages(): what replicas sent by `send`
-    touches   for sid, data in zab.take_pings(): payloads that came with pings
+    pings     for sid, ping in zab.take_pings(): replicas fill them in by `member.make_ping`
     proposals zab.propose(EntryKind.TXN, data) while zab.serving and zab.role is LEADING
     effects   ready = zab.ready(state.zxid, state.digest, now), after everything
               committed was applied

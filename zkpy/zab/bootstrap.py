@@ -22,16 +22,11 @@ and stops if it meets another ensemble that runs.
 from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import IntEnum
-from typing import Final
 
 from zkpy.wire.peer import NO_CLUSTER
 from zkpy.zab.quorum import VoterSet
 from zkpy.zab.standing import FOUNDERS, SETTLED
 from zkpy.zab.stuck_election import Word
-
-FORWARD: Final = 1 << 62
-"""This bit is set in the zxid of a blank member's vote if it is TOLD to go on.  No log gets there.
-So the others elect this member, and need not wait for missing ones, either."""
 
 
 class Claim(IntEnum):

@@ -6,14 +6,9 @@ that leader too, looks for a leader, or has another one.  So a member that is cu
 whose link flaps, cannot unseat a leader that a majority hears.  Raft calls this a pre-vote.
 """
 
-from typing import Final
-
 from zkpy.wire.peer import Notification, Role
 from zkpy.zab.quorum import VoterSet
 from zkpy.zab.silence import PULSES
-
-DOUBT: Final = -1
-"""In place of the zxid in the datagram of a member with a leader: it doubts that leader."""
 
 
 class Doubts:
@@ -45,7 +40,7 @@ class Doubts:
     def note(self, n: Notification, leader: int, epoch: int, now: int) -> None:
         """Note what a voter says, while this member has that leader."""
         has_left = n.role == Role.LOOKING or n.leader != leader or n.epoch > epoch
-        if has_left or n.zxid == DOUBT:
+        if has_left or n.doubts:
             self._deserters[n.sid] = now
         else:
             self._deserters.pop(n.sid, None)
@@ -53,7 +48,7 @@ class Doubts:
     def needs_answer(self, n: Notification, gap_ms: int, now: int) -> bool:
         """Whether the datagram is a doubt that has to be answered.  An answer may be a doubt or a
         vote, which are answered in turn, so there is at most one within `gap_ms`."""
-        if n.role == Role.LOOKING or n.zxid != DOUBT:
+        if n.role == Role.LOOKING or not n.doubts:
             return False
         self._answered = {sid: at for sid, at in self._answered.items() if now - at < gap_ms}
         if n.sid in self._answered:

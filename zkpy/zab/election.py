@@ -25,12 +25,12 @@ count; it gets one short answer, from which the sender learns the echo.
 
 from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from zkpy.base import zxid as zxids
 from zkpy.wire.peer import NO_CLUSTER, NO_VOTE, Notification, Role, Standing
-from zkpy.zab.bootstrap import FORWARD, Beginner, Claim
-from zkpy.zab.doubts import DOUBT, Doubts
+from zkpy.zab.bootstrap import Beginner, Claim
+from zkpy.zab.doubts import Doubts
 from zkpy.zab.member import Member
 from zkpy.zab.standing import FOUNDERS, RECORDED, SETTLED
 from zkpy.zab.stuck_election import Word, why_stuck
@@ -45,9 +45,17 @@ JOINERS_MAX: Final = 64
 """Limit on remembered senders that no configuration names, since any host can claim to be one."""
 REMIND_MS: Final = 60_000
 """The alarm that no leader can be elected is repeated after this time."""
-Vote = tuple[int, int]
-"""Last zxid of the candidate, its server id: the greater vote is better."""
-NOBODY: Final[Vote] = (-1, NO_VOTE)
+
+
+class Vote(NamedTuple):
+    """A candidate, with the fields of a `Notification`.  The greater vote is better."""
+
+    is_told: bool
+    zxid: int
+    leader: int
+
+
+NOBODY: Final = Vote(False, -1, NO_VOTE)
 
 
 @dataclass(slots=True)
@@ -147,7 +155,7 @@ class Election:
         self.looking = False
         self.why_stuck = self.alarm = None
         self._role, self._epoch = role, epoch
-        self.vote = (self._last, leader)
+        self.vote = self._vote_for(leader)
 
     def doubt(self, doubts: bool, limit_ms: int, now: int) -> bool:
         """Tell the others whether this member doubts its leader; returns whether a quorum does."""
@@ -157,13 +165,11 @@ class Election:
         return self.doubts.are_shared(member.voters, member.me, now)
 
     def _own_vote(self) -> Vote:
-        return (self._last, self.member.me) if self.member.may_lead else NOBODY
+        return self._vote_for(self.member.me) if self.member.may_lead else NOBODY
 
-    @property
-    def _last(self) -> int:
+    def _vote_for(self, leader: int) -> Vote:
         member = self.member
-        told = member.claim and member.may_found
-        return member.window.last | (FORWARD if told else 0)
+        return Vote(member.claim > Claim.NONE and member.may_found, member.window.last, leader)
 
     def go_on(self, now: int) -> None:
         """An operator lets this member begin an ensemble now.  The shell repeats it while the
@@ -198,7 +204,7 @@ class Election:
         if self.looking:
             asks = self._note(n, now)
         elif self._is_kin(n) and member.voters.is_voter(n.sid):
-            self.doubts.note(n, self.vote[1], self._epoch, now)
+            self.doubts.note(n, self.vote.leader, self._epoch, now)
         if self.doubts.needs_answer(n, member.options.resend_ms, now) or asks or not known:
             self._answer(n)
         return True
@@ -254,7 +260,7 @@ class Election:
     def _note_ballot(self, n: Notification, now: int) -> bool:
         if n.round < self.round:
             return True
-        vote = (n.zxid, n.leader)
+        vote = Vote(n.is_told, n.zxid, n.leader)
         later = n.round > self.round
         if later:
             self.round = n.round
@@ -263,7 +269,7 @@ class Election:
         has_missed = not later and n.sid not in self._ballots and vote < self.vote
         self._ballots[n.sid] = _Ballot(vote, now)
         self._adopt(max(vote, self._own_vote() if later else self.vote), now, later)
-        return has_missed and self.member.options.has_terms
+        return has_missed
 
     def _adopt(self, vote: Vote, now: int, always: bool) -> None:
         changed = vote != self.vote
@@ -311,8 +317,7 @@ class Election:
         if member.standing in SETTLED and any(member.cluster_id):
             return n.cluster_id == member.cluster_id
         founded = n.standing == Standing.MEMBER or n.cluster_id == member.cluster_id
-        told = n.zxid & FORWARD > 0
-        return founded or (member.may_found and (told or self._has_all()))
+        return founded or (member.may_found and (n.is_told or self._has_all()))
 
     # --- members of other ensembles
 
@@ -448,7 +453,7 @@ class Election:
         member = self.member
         if self._has_begun or not member.others:
             return True
-        if member.may_found and self.vote[0] & FORWARD:
+        if member.may_found and self.vote.is_told:
             return True
         beginner = self._beginner()
         may = beginner.may_begin(self._heard, now - self._began, now)
@@ -502,7 +507,7 @@ class Election:
     def _elected(self, now: int) -> int | None:
         """The winner by votes. Only voters count them; other members wait for a leader's answer."""
         member = self.member
-        candidate = self.vote[1]
+        candidate = self.vote.leader
         if candidate == NO_VOTE or not member.stands:
             return None
         ballots = [sid for sid, ballot in self._ballots.items() if ballot.vote == self.vote]
@@ -526,7 +531,7 @@ class Election:
         too), would put it back at once.
         """
         me, past = self.member.me, zxids.epoch_of(self.member.window.last)
-        if self.vote[1] != me:
+        if self.vote.leader != me:
             return []
         return [
             sid
@@ -563,7 +568,6 @@ class Election:
     def _notification(self, echo: int) -> Notification:
         member = self.member
         self._sequence += 1
-        zxid, leader = self.vote
         standing, cluster_id = member.announced
         return Notification(
             self._role,
@@ -574,7 +578,9 @@ class Election:
             self._sequence,
             echo,
             self.round,
-            leader,
-            DOUBT if self.doubts.is_own else zxid,
+            self.vote.leader,
+            self.vote.zxid,
             self._epoch,
+            self.doubts.is_own,
+            self.vote.is_told,
         )

@@ -30,7 +30,6 @@ from zkpy.base import zxid as zxids
 from zkpy.base.effects import EntryKind
 from zkpy.wire.peer import (
     NO_CLUSTER,
-    OFFER,
     Ack,
     AckEpoch,
     Diff,
@@ -132,7 +131,7 @@ class Leading(ActiveRole):
         self._departs_at = 0
         """When the waiting proposals leave."""
         self._stream = Stream(member)
-        self.keeps_clients = options.has_terms and options.keeps_clients
+        self.keeps_clients = options.keeps_clients
         self._silence: Silence | None = None
         """The silence of the quorum; None without a failover time."""
         self._pulse_at = now
@@ -264,12 +263,9 @@ class Leading(ActiveRole):
         self.member.back_at = now + self.member.options.init_ms
 
     def hand_over(self, successor: int | None, why: str, now: int) -> bool:
-        """Propose nothing more, and give up when the successor has all entries.
-
-        A chosen successor needs the help of all other voters, which have to know `Successor`."""
+        """Propose nothing more, and give up when the successor has all entries."""
         able = self.successors
-        knows = all(self.progress[sid].terms is not None for sid in able)
-        is_possible = bool(able) if successor is None else successor in able and knows
+        is_possible = bool(able) if successor is None else successor in able
         if self.serving and is_possible:
             self._hand_over = _HandOver(successor, why, now + self.member.options.hand_over_ms)
             self.serving = False
@@ -288,9 +284,8 @@ class Leading(ActiveRole):
         if is_ready:
             self.member.back_at = now + self.member.options.hand_over_ms
         if is_ready and successor is not None:
-            for sid, progress in self.progress.items():
-                if progress.terms is not None:
-                    self.member.send(sid, Successor(successor))
+            for sid in self.progress:
+                self.member.send(sid, Successor(successor))
 
     def hear_looking(self, vote: Notification, again: bool) -> None:
         """A supporter that changed its mind will not complete the quorum (ZOOKEEPER-3109).
@@ -337,8 +332,6 @@ class Leading(ActiveRole):
         progress = Progress(info.accepted_epoch, info.standing, info.cluster_id, now)
         progress.since = self.window.last
         self.progress[sid] = progress
-        if member.options.has_terms:
-            member.send(sid, Ping(OFFER, b""))
         if not self.epoch:
             self.maybe_choose_epoch(now)
             return
@@ -613,9 +606,7 @@ class Leading(ActiveRole):
         if has_all and self._is_proven(sid, progress):
             progress.up_to_date = True
             self.member.send(sid, UpToDate(self.window.committed))
-            payload = self.member.ping_payload()
-            if payload:  # a question that need not wait for the next round
-                self.member.send(sid, Ping(self.round, payload))
+            self.member.send(sid, self.member.make_ping(self.round))  # its answer need not wait
 
     def _is_proven(self, sid: int, progress: Progress) -> bool:
         """Whether a learner that did not count may become a member: an entry that was proposed
@@ -778,13 +769,12 @@ class Leading(ActiveRole):
         for sid, progress in self.progress.items():
             keeps_clients = self.keeps_clients and progress.heard >= lately
             terms = Terms(failover_ms, keeps_clients, self._is_cut_off)
-            if progress.terms is not None and progress.terms != terms:
+            if progress.failover_ms is not None and progress.terms != terms:
                 progress.terms = terms
                 self.member.send(sid, terms)
 
     def on_terms(self, sid: int, terms: Terms, now: int) -> None:
-        progress = self.progress[sid]
-        progress.failover_ms, progress.terms = terms.failover_ms, Terms(0, False, False)
+        self.progress[sid].failover_ms = terms.failover_ms
         self._agree_on_terms(now)
 
     def _maybe_resign(self, now: int) -> None:
@@ -817,23 +807,19 @@ class Leading(ActiveRole):
 
     def _begin_round(self) -> None:
         self.round += 1
-        payload = self.member.ping_payload() if self.progress else b""
-        for sid in self.progress:
-            self.member.send(sid, Ping(self.round, payload))
+        if self.progress:
+            ping = self.member.make_ping(self.round)
+            for sid in self.progress:
+                self.member.send(sid, ping)
         self._confirm()
 
     def on_ping(self, sid: int, ping: Ping, now: int) -> None:
         progress = self.progress[sid]
-        if ping.round == OFFER and self.member.options.has_terms:
-            progress.failover_ms = 0  # an earlier release sends every ping back
-            self._agree_on_terms(now)
-        elif progress.answered <= ping.round <= self.round:
-            progress.answered = ping.round
-        else:
+        if not progress.answered <= ping.round <= self.round:
             self.drop(sid)
             return
-        if ping.payload:
-            self.member.pings.append((sid, ping.payload))
+        progress.answered = ping.round
+        self.member.pings.append((sid, ping))
         self._confirm()
 
     def _confirm(self) -> None:

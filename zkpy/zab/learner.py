@@ -23,7 +23,6 @@ from zkpy.base import zxid as zxids
 from zkpy.wire.errors import RemoteProtocolError
 from zkpy.wire.peer import (
     NO_CLUSTER,
-    OFFER,
     Ack,
     AckEpoch,
     Commit,
@@ -294,11 +293,13 @@ class Learning(ActiveRole):
             member.write_identity(accepted_epoch=info.epoch)
 
     def maybe_promise(self) -> None:
-        """ACKEPOCH, once the promise is durable (D2)."""
+        """The learner's settings and ACKEPOCH, once the promise is durable (D2)."""
         member = self.member
         if not member.is_recorded:
             return
         self._enter(Phase.PROMISED)
+        options = member.options
+        member.send(self.leader, Terms(options.failover_ms, options.keeps_clients, False))
         member.send(self.leader, AckEpoch(self._fresh, self._marks(), member.window.last))
 
     def _marks(self) -> list[tuple[int, int]]:
@@ -439,15 +440,11 @@ class Learning(ActiveRole):
 
     def on_ping(self, ping: Ping) -> None:
         member = self.member
-        options = member.options
-        if ping.round == OFFER and options.has_terms:
-            member.send(self.leader, Terms(options.failover_ms, options.keeps_clients, False))
-            return
         member.watch_disk(self._heard)
-        if ping.payload:
-            member.pings.append((self.leader, ping.payload))
-        payload = member.ping_payload() if self.phase is Phase.BROADCAST else b""
-        member.send(self.leader, Ping(ping.round, payload))
+        member.pings.append((self.leader, ping))
+        is_synchronised = self.phase is Phase.BROADCAST
+        answer = member.make_ping(ping.round) if is_synchronised else Ping(ping.round)
+        member.send(self.leader, answer)
 
     def on_terms(self, terms: Terms) -> None:
         """A leader that says that it is cut off counts as silent from then on.  It may only be

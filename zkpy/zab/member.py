@@ -25,7 +25,7 @@ from zkpy.base.effects import (
     WriteIdentity,
 )
 from zkpy.wire.errors import RemoteProtocolError
-from zkpy.wire.peer import NO_CLUSTER, Standing
+from zkpy.wire.peer import NO_CLUSTER, Ping, Standing
 from zkpy.zab.bootstrap import Claim
 from zkpy.zab.counts import Timings
 from zkpy.zab.disk_watch import DiskWatch
@@ -49,9 +49,6 @@ class ZabOptions:
     """Limit for discovery and synchronisation."""
     sync_ticks: int = 5
     """After this much silence a link is given up, and a leadership without a quorum."""
-    has_terms: bool = False
-    """Whether the member knows `wire.peer.Terms`.  Without them it behaves like the releases before
-    them, whatever the next two fields say."""
     failover_ms: int = 0
     """After this much silence a majority may replace the leader; 0: only after `sync_ticks`."""
     keeps_clients: bool = False
@@ -208,10 +205,6 @@ class _Batch:
         self.chunks = chunks
 
 
-def no_payload() -> bytes:
-    return b""
-
-
 class Member:
     """The part of a Zab that outlives its roles."""
 
@@ -262,13 +255,14 @@ class Member:
         """Sent behind all other messages of a pass, so that no answer overtakes its commit."""
         self.closes: list[int] = []
         self.replica_messages: list[tuple[int, bytes]] = []
-        self.pings: list[tuple[int, bytes]] = []
+        self.pings: list[tuple[int, Ping]] = []
         self.snaps: list[SnapEvent] = []
         self.digests: dict[int, int] = {}
         self.halt: str | None = None
         self.warning: str | None = None
         """See `take_warnings`."""
-        self.ping_payload: Callable[[], bytes] = no_payload
+        self.make_ping: Callable[[int], Ping] = Ping
+        """Returns the ping of that round, with the fields that the replica fills in."""
         self.staging: Staging | None = None
         self._steps: list[DiskStep] = []
         self._batch: _Batch | None = None

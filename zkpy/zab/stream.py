@@ -88,10 +88,9 @@ class Progress:
     watch: Stopwatch | None = None
     """Times its ACKs, once it is a member that is up to date."""
     failover_ms: int | None = None
-    """The learner's own failover time; 0 for a release without one; None until it has answered the
-    offer."""
-    terms: Terms | None = None
-    """The terms that it was told last; None unless it knows that message."""
+    """The learner's own failover time; None until it has sent its Terms."""
+    terms: Terms = field(default_factory=lambda: Terms(0, False, False))
+    """The terms that it was told last."""
 
     def enter(self, stage: Stage) -> None:
         assert (self.stage, stage) in STAGES, f"from {self.stage} to {stage}"

@@ -10,7 +10,7 @@ from typing import Final
 
 from zkpy.base.effects import DiskBatch, Entry, Identity
 from zkpy.base.zxid import COUNTER_MAX
-from zkpy.wire.peer import Notification, ReplicaMessage, Role
+from zkpy.wire.peer import Notification, Ping, ReplicaMessage, Role
 from zkpy.zab.counts import Counts
 from zkpy.zab.election import Election
 from zkpy.zab.leader import Leading
@@ -453,8 +453,8 @@ class Zab:
         messages, self.member.replica_messages = self.member.replica_messages, []
         return messages
 
-    def take_pings(self) -> list[tuple[int, bytes]]:
-        """Payloads that came with pings: (server id, data); empty ones left out."""
+    def take_pings(self) -> list[tuple[int, Ping]]:
+        """The pings that have come, each with its sender."""
         pings, self.member.pings = self.member.pings, []
         return pings
 

@@ -9,7 +9,7 @@ from tests.offline.backups import states
 from tests.replica.keys.test_requests import KeysClient
 from tests.simulator.single_server import Solo
 from zkpy.base.data_limits import DataLimits
-from zkpy.replica.leader.bound import DataBound, pack_bound
+from zkpy.replica.leader.bound import DataBound
 from zkpy.state import snapshot
 from zkpy.state.apply import ReplicatedState
 from zkpy.state.keys.keyspaces import CONSUL, ETCD
@@ -178,19 +178,11 @@ def test_an_ensemble_without_keys_gets_none_for_the_alarm(world, client):
 
 def test_the_lowest_bound_of_all_members_applies():
     bound = DataBound(ReplicatedState.founded(), 1, 900, lambda *line: None)
-    session = (0xFE << 56 | 7).to_bytes(8, "big")
-    bound.hear(2, pack_bound(500) + session + b"\1", [2, 3])
-    bound.hear(3, session + b"\1", [2, 3])  # an earlier release tells no bound
+    bound.hear(2, 500, [2, 3])
+    bound.hear(3, 0, [2, 3])  # 3 has no bound
     assert bound.bytes_max == 500
-    bound.hear(3, pack_bound(700), [3])  # 2 has left the ensemble
+    bound.hear(3, 700, [3])  # 2 has left the ensemble
     assert bound.bytes_max == 700
-
-
-def test_a_session_of_server_255_is_no_bound():
-    bound = DataBound(ReplicatedState.founded(), 1, 0, lambda *line: None)
-    session = 0xFF << 56 | states.NOW_MS % 2**40 << 16
-    bound.hear(255, session.to_bytes(8, "big"), [255])
-    assert bound.bytes_max == 0
 
 
 def test_the_size_follows_from_the_data_alone():

@@ -33,8 +33,8 @@ from zkpy.wire.peer import (
     Notification,
     Role,
     encode_message,
-    encode_notification,
 )
+from zkpy.wire.votes import encode_notification
 
 NONE = None
 """A member without SASL, such as one of an earlier release."""

@@ -14,8 +14,8 @@ from zkpy.wire.peer import (
     Hello,
     Notification,
     encode_message,
-    encode_notification,
 )
+from zkpy.wire.votes import encode_notification
 
 pytestmark = pytest.mark.served
 

@@ -19,9 +19,8 @@ from zkpy.server.sockets import bind_everywhere, close_all
 from zkpy.wire.peer import (
     NO_CLUSTER,
     Notification,
-    decode_notification,
-    encode_notification,
 )
+from zkpy.wire.votes import decode_notification, encode_notification
 
 LOOKING, FOLLOWING = 0, 1
 TURN_MAX = 64

@@ -1,14 +1,13 @@
 """What a leader does for keys: it proposes its clients' writes, the ends of expired leases
-(`lease_expiry`), compactions (`compaction`) and the alarm at the bound (`space_alarm`).  It also
-knows whether all members can store keys.
+(`lease_expiry`), compactions (`compaction`) and the alarm at the bound (`space_alarm`).
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from typing import Any
 
 from zkpy.replica.keys.compaction import Compaction
 from zkpy.replica.keys.lease_expiry import LeaseExpiry
-from zkpy.replica.keys.roles import READS_KEYS, KeysRole, has_mark
+from zkpy.replica.keys.roles import KeysRole
 from zkpy.replica.keys.space_alarm import find_correction
 from zkpy.state.apply import ReplicatedState
 from zkpy.state.keys import keyspaces
@@ -24,21 +23,15 @@ class LeaderKeys(KeysRole):
         self,
         state: ReplicatedState,
         propose: Callable[[TxnHeader, KeysTxn], None],
-        members: Callable[[], Iterable[int]],
         header: Callable[[int], TxnHeader],
         clock: Callable[[], int],
         compaction: Compaction,
     ) -> None:
-        """`members()` gives the ids of all other members, and `header(number)` the header for a
-        write of this member's own client."""
+        """`header(number)` gives the header for a write of this member's own client."""
         self._keys = state.keys
         self._propose = propose
-        self._members = members
         self._header = header
         self._clock = clock
-        self._readers: dict[int, None] = {}
-        """The members that read transactions on keys."""
-        self._all_read = not self._missing()
         self._leases = LeaseExpiry(state, clock())
         self._compaction = compaction
         self._alarm_for = False, 0
@@ -46,38 +39,14 @@ class LeaderKeys(KeysRole):
         of the alarm's keyspace."""
 
     def end(self) -> None:
-        """See `Backend.end`.  The four callbacks refer to the backend, which refers to this."""
-        self._propose = self._members = self._header = self._clock = _ended
+        """See `Backend.end`.  The three callbacks refer to the backend, which refers to this."""
+        self._propose = self._header = self._clock = _ended
 
-    # --- versions
+    # --- requests
 
     @property
     def ready(self) -> bool:
-        return self._keys.in_use or self._all_read
-
-    @property
-    def mark(self) -> bytes:
-        return READS_KEYS if self.ready else b""
-
-    def _missing(self) -> list[int]:
-        return [sid for sid in self._members() if sid not in self._readers]
-
-    def why_not(self) -> str:
-        return f"members {self._missing()} have not said that they can store keys: update them"
-
-    def hear(self, sid: int, payload: bytes) -> bool:
-        if has_mark(payload):
-            self._readers[sid] = None
-        before = self.ready
-        self._all_read = not self._missing()
-        return self.ready and not before
-
-    def forget(self, sid: int) -> None:
-        """The link with a learner has ended; it may come back with another release."""
-        self._readers.pop(sid, None)
-        self._all_read = not self._missing()
-
-    # --- requests
+        return True
 
     def submit(self, number: int, txn: KeysTxn) -> None:
         self._propose(self._header(number), txn)

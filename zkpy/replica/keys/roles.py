@@ -1,15 +1,9 @@
-"""The way of a member's requests on keys to the leader.  `leader_role` is the leader's side.
-
-Neighbouring versions.  A member's pings end with one byte behind the session ids, where earlier
-releases ignore it.  A learner's says that it reads transactions on keys, the leader's that all
-members do.  Once a keyspace exists, that is known for good.
-"""
+"""The way of a member's requests on keys to the leader.  `leader_role` is the leader's side."""
 
 import struct
 from collections.abc import Callable
 from typing import Final
 
-from zkpy.state.keys.keyspaces import Keyspaces
 from zkpy.wire import forwarding
 from zkpy.wire.txn import KeysTxn
 
@@ -17,19 +11,10 @@ FIRST_KEYS_NUMBER: Final = 1 << 62
 """Requests on keys have higher numbers than this, and requests on znodes lower ones."""
 NUMBER_BITS: Final = 40
 """The bits that count the requests of one process.  Reader n begins to count at n << 40."""
-READS_KEYS: Final = b"\1"
-"""The last byte of a ping."""
-_MARKED: Final = 1
-"""The length of a ping's payload with that byte, modulo that of a session id."""
 ENDED: Final = -1
 """The time left of a lease whose end is proposed."""
 _LEASE: Final = struct.Struct(">q")
 _TIME: Final = struct.Struct(">qq")
-
-
-def has_mark(payload: bytes) -> bool:
-    """Whether a ping's payload says that its sender reads keys, or that all members do."""
-    return len(payload) % _LEASE.size == _MARKED and payload.endswith(READS_KEYS)
 
 
 class KeysRole:
@@ -38,15 +23,6 @@ class KeysRole:
     @property
     def ready(self) -> bool:
         """Whether writes are accepted."""
-        return False
-
-    @property
-    def mark(self) -> bytes:
-        """The last byte of this member's pings, if they have one."""
-        return READS_KEYS
-
-    def hear(self, sid: int, payload: bytes) -> bool:
-        """A ping has come; returns whether this leader accepts writes from now on."""
         return False
 
     def why_not(self) -> str:
@@ -58,7 +34,10 @@ class KeysRole:
         raise AssertionError("no leader")
 
     def refused(self) -> None:
-        """The leader has refused a write, because a member may not read it."""
+        """The leader has refused a write for the time being."""
+
+    def try_again(self) -> None:
+        """A ping of the leader has come."""
 
     def ask(self, space: int, leases: list[int], renew: bool) -> None:
         """Renew leases, or ask how much time they have left; only if `ready`.  A sync has to
@@ -98,31 +77,29 @@ class KeysRole:
 class LearnerKeys(KeysRole):
     """Sends everything to the leader."""
 
-    def __init__(self, keys: Keyspaces, incarnation: int, send: Callable[[bytes], object]) -> None:
-        self._keys = keys
+    def __init__(self, incarnation: int, send: Callable[[bytes], object]) -> None:
         self._incarnation = incarnation
         self._send = send
         self._times: dict[tuple[int, int], int] = {}
         """What the leader has last said of leases that were asked about."""
-        self._all_read = False
-        """Whether the leader has said that all members read keys."""
+        self._is_refused = False
+        """A leader of version 3 refuses the first key until it has heard all members."""
 
     @property
     def ready(self) -> bool:
-        return self._keys.in_use or self._all_read
-
-    def hear(self, sid: int, payload: bytes) -> bool:
-        self._all_read = has_mark(payload)
-        return False
+        return not self._is_refused
 
     def why_not(self) -> str:
-        return "not every member of the ensemble can store keys yet: update all of them"
+        return "no leader that takes keys: update all members, and start them"
 
     def submit(self, number: int, txn: KeysTxn) -> None:
         self._send(forwarding.encode(forwarding.KeysWrite(number, self._incarnation, txn.encode())))
 
     def refused(self) -> None:
-        self._all_read = False  # until its next ping says that all do
+        self._is_refused = True
+
+    def try_again(self) -> None:
+        self._is_refused = False
 
     def ask(self, space: int, leases: list[int], renew: bool) -> None:
         packed = b"".join(map(_LEASE.pack, leases))

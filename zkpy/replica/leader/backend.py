@@ -26,7 +26,7 @@ from zkpy.replica.leader.moves import Moves
 from zkpy.replica.leader.pending import Pending
 from zkpy.replica.leader.prepare import Preparer, Rules
 from zkpy.replica.leader.session_ends import LongEnds
-from zkpy.replica.members_in_files import ASK, MembersInFiles, describe_members
+from zkpy.replica.members_in_files import MembersInFiles, describe_members
 from zkpy.replica.membership import (
     MembershipRules,
     configuration_of,
@@ -46,6 +46,7 @@ from zkpy.wire import forwarding
 from zkpy.wire import txn as txns
 from zkpy.wire.codes import ErrorCode, OpCode
 from zkpy.wire.forwarding import Identities
+from zkpy.wire.peer import Ping
 from zkpy.wire.records import DeleteContainerRequest
 from zkpy.wire.txn import (
     LEADER,
@@ -193,7 +194,7 @@ class LeaderBackend(Backend):
         self._bound.measure(now)
         compaction = Compaction(state.keys, limits.data, tell, now)
         self._leader_keys = LeaderKeys(
-            state, self._submit_keys, self._others, self._header_of, self._read_now, compaction
+            state, self._submit_keys, self._header_of, self._read_now, compaction
         )
         self.keys = self._leader_keys
         self._rights = RightsChanges(state.zxid)
@@ -260,9 +261,6 @@ class LeaderBackend(Backend):
     def _submit_keys(self, header: TxnHeader, txn: KeysTxn) -> None:
         """Append a write to a keyspace to the log.  It is decided when it is applied."""
         if not self._zab.serving:
-            return
-        if not self._leader_keys.ready:  # a member has left since its server was told
-            self._refuse(header, ErrorCode.UNIMPLEMENTED)
             return
         has_no_room = self._low_space or (self._bound.is_full and self._bound.refuses_keys(txn))
         if has_no_room and header.origin != LEADER:
@@ -515,13 +513,13 @@ class LeaderBackend(Backend):
         self._ends.gone(sid)
         self._moves.gone(sid)
         self._without_room.pop(sid, None)
-        self._leader_keys.forget(sid)
         if self._plan is not None:
             self._plan.forget(sid)
 
-    def touched(self, sid: int, payload: bytes) -> None:
-        self._bound.hear(sid, payload, self._others())
-        for session in _sessions_in(payload):
+    def hear(self, sid: int, ping: Ping) -> None:
+        if ping.bytes_max is not None:
+            self._bound.hear(sid, ping.bytes_max, self._others())
+        for session in _sessions_in(ping.sessions):
             self._expiry.touch(session, self.now)
 
     def left(self, link: ClientLink) -> None:
@@ -529,8 +527,8 @@ class LeaderBackend(Backend):
         due."""
         self._expiry.touch(link.session, link.heard_ms)
 
-    def ping_payload(self) -> bytes:
-        return b"" if self._plan is None else ASK
+    def wants_lines(self) -> bool:
+        return self._plan is not None
 
     def _close_due_sessions(self) -> None:
         for session in self._expiry.due(self.now, self._heard_ms):
@@ -698,7 +696,7 @@ class LeaderBackend(Backend):
 
 
 def _sessions_in(data: bytes) -> list[int]:
-    """A ping may have other bytes behind the last whole id."""
+    """Bytes behind the last whole id are ignored."""
     whole = data[: len(data) // SESSION.size * SESSION.size]
     return [session for (session,) in SESSION.iter_unpack(whole)]
 

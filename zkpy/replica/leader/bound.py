@@ -5,7 +5,7 @@ apply differently, whatever its memory or its release.  Writes that are under wa
 reached are still applied, which exceeds it by at most `outstanding_bytes_max` for each member.
 
 Every member holds all data, so the lowest bound of all members applies.  A learner tells its bound
-in its pings, as the id of a session that cannot exist.  Earlier releases ignore unknown sessions.
+in its pings.
 
 An operator must be able to connect, log in and delete, and services must not fail because of the
 bound.  So new sessions, etcd's logins and changes of a service's health have a reserve above it.
@@ -14,8 +14,6 @@ bound.  So new sessions, etcd's logins and changes of a service's health have a 
 from collections.abc import Callable
 from typing import Final
 
-from zkpy.base.data_limits import BYTES_MAX
-from zkpy.replica.backend import SESSION
 from zkpy.state import acl as acls
 from zkpy.state import znode as zn
 from zkpy.state.apply import ReplicatedState
@@ -44,20 +42,6 @@ REPORT_MS: Final = 10_000
 """The least time between two lines in the log, unless the state of affairs gets worse."""
 ROOM, NEAR, FULL = 0, 1, 2
 
-_NO_SERVER: Final = -1 << 56
-"""A bound has 255 in its top byte, as the id of a session of server 255 has.  The other bytes of
-such an id come from the clock, and make a number above `BYTES_MAX`."""
-
-
-def pack_bound(bytes_max: int) -> bytes:
-    """What a learner's ping begins with."""
-    return SESSION.pack(_NO_SERVER + bytes_max) if bytes_max > 0 else b""
-
-
-def _unpack_bound(payload: bytes) -> int:
-    first: int = SESSION.unpack_from(payload)[0] if len(payload) >= SESSION.size else 0
-    return first - _NO_SERVER if _NO_SERVER < first <= _NO_SERVER + BYTES_MAX else 0
-
 
 class DataBound:
     """Compares the stored data with the bound, during one leadership."""
@@ -85,9 +69,9 @@ class DataBound:
         """The worst level that was reported since `_reported_at`."""
         self._reported_at = -REPORT_MS
 
-    def hear(self, sid: int, payload: bytes, members: list[int]) -> None:
+    def hear(self, sid: int, bytes_max: int, members: list[int]) -> None:
         """Take the bound in a learner's ping.  `members` are the ids of all other members."""
-        self._bounds[sid] = _unpack_bound(payload)
+        self._bounds[sid] = max(bytes_max, 0)
         known = [self._server_id, *members]
         self._bounds = {each: size for each, size in self._bounds.items() if each in known}
         self.bytes_max = min([size for size in self._bounds.values() if size], default=0)

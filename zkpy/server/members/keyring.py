@@ -18,7 +18,7 @@ from typing import Any, Final
 import attrs
 
 from zkpy.server.clock import monotonic_ms
-from zkpy.wire.peer import is_signed
+from zkpy.wire.votes import is_signed
 
 ASK_MS: Final = 3_000
 """The least time between two connections to one member for a key."""

@@ -134,16 +134,17 @@ class Peers:
 
     def send(self, messages: Sequence[tuple[int, object]]) -> None:
         """Send messages with one write per link, and one for each long piece.  A message for
-        several links is encoded once."""
+        several links is encoded once for each version."""
         frames: dict[int, list[bytes]] = {}
-        made: dict[int, list[bytes]] = {}
+        made: dict[tuple[int, int], list[bytes]] = {}
         for sid, message in messages:
             link = self.up.get(sid)
             if link is None:
                 continue
-            pieces = made.get(id(message))
+            key = id(message), link.wire.version
+            pieces = made.get(key)
             if pieces is None:
-                pieces = made[id(message)] = link.wire.send_pieces(message)
+                pieces = made[key] = link.wire.send_pieces(message)
             for piece in pieces:
                 if len(piece) < LONG_BYTES:
                     frames.setdefault(sid, []).append(piece)

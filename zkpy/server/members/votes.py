@@ -34,7 +34,8 @@ from zkpy.server.log_limits import Complaints
 from zkpy.server.members.addresses import Directory
 from zkpy.server.sockets import Place, plain_host
 from zkpy.wire.errors import RemoteProtocolError
-from zkpy.wire.peer import NO_VOTE, Notification, Role, decode_notification, encode_notification
+from zkpy.wire.peer import NO_VOTE, Notification, Role
+from zkpy.wire.votes import decode_notification, encode_notification
 
 if TYPE_CHECKING:
     from zkpy.server.members.keyring import Keyring
@@ -165,7 +166,7 @@ class Votes:
         if self._keyring is None or self._keyring.can_follow(notification.leader):
             self._receive(sid, notification)
         elif notification.role == Role.LOOKING:
-            self._receive(sid, attrs.evolve(notification, leader=NO_VOTE, zxid=-1))
+            self._receive(sid, attrs.evolve(notification, leader=NO_VOTE, zxid=-1, is_told=False))
 
     def _may_introduce(self, sid: int, host: str) -> bool:
         """Whether a datagram from an unexpected address, without the right echo, has an answer."""
