@@ -1,11 +1,13 @@
 """etcd's API on one member in virtual time, without sockets: calls go in as requests."""
 
 import random
+from functools import partial
 
 from tests.simulator.single_server import Solo
 from zkpy.etcd.api import EtcdService
 from zkpy.etcd.calls import Call, Stream
 from zkpy.etcd.methods import METHODS
+from zkpy.server.etcd.port import list_unapplied
 
 BY_NAME = {method.name.rpartition("/")[2]: method for method in reversed(METHODS)}
 
@@ -63,6 +65,7 @@ class Scene:
             lambda job, done: done(job.work()),
             fail,
         )
+        self.api.list_unapplied = partial(list_unapplied, self.solo.replica)
         self.token = ""
         self.passes = 0
         self.run()

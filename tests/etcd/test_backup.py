@@ -1,11 +1,18 @@
 """zkpy/etcd/backup.py: what the file has.  In tests/programs/test_etcd.py, etcd reads it."""
 
+import dataclasses
 import hashlib
 import struct
+from itertools import pairwise
 
 import pytest
 
+from tests.etcd import stores
+from tests.etcd.scene import Scene
+from zkpy.etcd.backup import NO_DATA
 from zkpy.etcd.bolt_format import StoredLease
+from zkpy.etcd.users import USER_EMPTY
+from zkpy.state.keys.row import key_of
 from zkpy.wire.etcd import (
     DeleteRangeRequest,
     LeaseGrantRequest,
@@ -14,7 +21,15 @@ from zkpy.wire.etcd import (
     RequestOp,
     TxnRequest,
 )
-from zkpy.wire.etcd_admin import AlarmAction, AlarmRequest, AlarmType, AuthUserAddRequest
+from zkpy.wire.etcd_admin import (
+    AlarmAction,
+    AlarmRequest,
+    AlarmType,
+    AuthRoleAddRequest,
+    AuthUserAddRequest,
+    AuthUserGrantRoleRequest,
+)
+from zkpy.zab.quorum import VoterSet
 
 PAGE = 4096
 LEAF = 2
@@ -33,13 +48,15 @@ class File:
         self.buckets = {
             name: list(self.read(struct.unpack("<QQ", value)[0])) for name, value in buckets.items()
         }
+        for entries in self.buckets.values():
+            assert all(one < other for (one, _), (other, _) in pairwise(entries))
         assert self.seen == {*range(self.pages)}
 
     def read(self, number):
         """The entries of a tree, in its order."""
         start = number * PAGE
         own, kind, count, more = struct.unpack_from("<QHHI", self.data, start)
-        assert own == number
+        assert own == number and (kind == LEAF or count >= 2)
         self.seen |= {*range(number, number + more + 1)}
         for at in range(start + 16, start + 16 + 16 * count, 16):
             if kind == LEAF:
@@ -54,7 +71,10 @@ class File:
 
 
 def save(scene):
-    call = scene.start("Snapshot")
+    return unpack(scene.start("Snapshot"))
+
+
+def unpack(call):
     assert call.status == (0, "")
     *parts, last = call.messages
     data = b"".join(part.blob for part in parts)
@@ -119,3 +139,53 @@ def test_users_are_there_for_zkpy_to_restore(scene):
     scene.ask("UserAdd", AuthUserAddRequest(name="ann", password="pw"))
     scene.ask("Alarm", AlarmRequest(action=AlarmAction.ACTIVATE, alarm=AlarmType.NOSPACE))
     assert [key for key, _ in save(scene)[b"zkpyAuth"]] == [b"users/ann"]
+
+
+@pytest.mark.parametrize("shape", stores.SHAPES)
+def test_a_store_of_any_shape_keeps_the_rules_of_bbolt(shape):
+    store = stores.Store(shape)
+    buckets = File(store.pack()[:-32]).buckets
+    assert sorted(row for _, row in buckets[b"key"]) == sorted(store.rows)
+    assert len(buckets[b"lease"]) == len(store.leases)
+    assert dict(buckets[b"zkpyAuth"]) == store.users
+
+
+def save_at_survivor(before):
+    """The call at that member after a restart, as one of three voters without the others.  Its log
+    does not say that the last write is committed."""
+    disk, three = before.solo.recovered(), VoterSet.of([1, 2, 3]).encode()
+    identity = dataclasses.replace(disk.identity, voters=three, proposed_voters=three)
+    scene = Scene(recovered=dataclasses.replace(disk, identity=identity), voters=(1, 2, 3))
+    call = scene.start("Snapshot")
+    scene.advance(4000)
+    assert not scene.api.status.leader
+    return call, scene
+
+
+def test_a_member_without_a_quorum_gives_all_that_its_log_has(scene):
+    lease = scene.ask("LeaseGrant", LeaseGrantRequest(TTL=60)).ID
+    scene.ask("Put", PutRequest(key=b"first", lease=lease))
+    scene.ask("Put", PutRequest(key=b"last", lease=lease))
+    call, survivor = save_at_survivor(scene)
+    assert [key_of(row) for _, row in unpack(call)[b"key"]] == [b"first", b"last"]
+    state = survivor.api.keys.keyspace(1)
+    assert (state.table.count, state.leases[lease].keys) == (1, [b"first"])
+
+
+@pytest.mark.parametrize("is_last_write", [True, False])
+def test_a_member_without_a_quorum_gives_protected_keys_to_no_stranger(scene, is_last_write):
+    scene.ask("Put", PutRequest(key=b"secret"))
+    scene.ask("UserAdd", AuthUserAddRequest(name="root", password="pw"))
+    scene.ask("RoleAdd", AuthRoleAddRequest(name="root"))
+    scene.ask("UserGrantRole", AuthUserGrantRoleRequest(user="root", role="root"))
+    scene.ask("AuthEnable")
+    if not is_last_write:
+        scene.api.keys.write(PutRequest(key=b"later"), scene.solo.now)
+        scene.run()
+    assert scene.ask("Snapshot") == USER_EMPTY
+    call, _ = save_at_survivor(scene)
+    assert (call.status, call.messages) == (USER_EMPTY, [])
+
+
+def test_a_member_with_neither_quorum_nor_keys_gives_no_empty_file(scene):
+    assert save_at_survivor(scene)[0].status == NO_DATA

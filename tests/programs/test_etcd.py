@@ -12,8 +12,11 @@ import pytest
 from tests import debian
 from tests.bench.etcd import build, start_etcd, start_zkpy
 from tests.differential.etcd import compare, compare_users
+from tests.etcd import stores
+from tests.json_clients import Etcd
 from tests.pages import commands, example
 from tests.waiting import PATIENT_ETCDCTL, until
+from zkpy.state.keys.row import MODIFIED, key_of, number_of
 from zkpy.testing import Server
 from zkpy.testing.realserver import HOST, free_ports
 
@@ -141,6 +144,29 @@ def test_etcd_goes_on_from_a_snapshot(server, etcdctl, tmp_path):
             assert "granted with TTL(600s)" in etcdctl("lease", "timetolive", lease, at=theirs)
         finally:
             etcd.terminate()
+
+
+@pytest.mark.parametrize(
+    "shape",
+    [stores.Shape(stores.CHILDREN + 1, leases=9, name_sizes=(3000,) * 3), stores.THREE_LEVELS],
+)
+def test_etcd_writes_and_compacts_a_file_with_an_edge(tmp_path, shape):
+    """`snapshot status` runs bbolt's check.  etcd notices a wrong branch when it deletes there."""
+    if shutil.which("go") is None:
+        pytest.skip("Go is missing")
+    store, saved = stores.Store(shape), tmp_path / "saved"
+    saved.write_bytes(store.pack())
+    for words in ("status", saved), ("restore", saved, f"--data-dir={tmp_path}/m0"):
+        run("go", "tool", "etcdutl", "snapshot", *words, cwd=CLIENTS / "go")
+    with ExitStack() as stack:
+        theirs = start_etcd(stack, tmp_path, 1, build() / "server")
+        etcd = Etcd(int(theirs.endpoints.rpartition(":")[2]))
+        until(etcd.serves)
+        assert len(etcd.everything(keys_only=True)) == shape.keys
+        last = max(store.rows, key=lambda row: number_of(row, MODIFIED))
+        etcd("kv/compaction", revision=etcd.put(key_of(last)), physical=True)
+        etcd("maintenance/defragment")
+        assert etcd.put(b"after") == store.revision + 2
 
 
 def test_java(server, tmp_path):

@@ -15,7 +15,8 @@ locks.py        locks and elections that the server waits for
 cluster.py      members, status and hashes
 leadership.py   the handover of the lead to another member
 alarms.py       the alarm about space
-backup.py       all keys as a database file of etcd
+backup.py       the snapshot that etcdctl saves
+database_file.py writes keys as a database file of etcd
 bolt_format.py  the records in such a file
 auth.py         the methods that manage users and roles
 users.py        users and roles as they are stored

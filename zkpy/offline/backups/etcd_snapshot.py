@@ -113,7 +113,9 @@ def _without_lost_lease(keys: Keyspace, row: bytes) -> bytes:
 
 
 def _read_auth(database: Database) -> Iterator[tuple[bytes, bytes]]:
-    yield from database.entries(ZKPY_AUTH)
+    """An etcd that has started from a file of zkpy keeps `ZKPY_AUTH`.  Its own users replace it."""
+    if not any(True for _ in database.entries(b"authUsers")):
+        yield from database.entries(ZKPY_AUTH)
     if dict(database.entries(b"auth")).get(b"authEnabled") == b"\1":
         yield users.ENABLED, b"1"
     for name, stored in database.entries(b"authUsers"):
