@@ -148,6 +148,8 @@ class View:
 
     def _on_present(self, member: Member) -> list[Event]:
         before = self.members.get(member.name)
+        if before is not None and before.member is member and before.gone_at is None:
+            return []
         self.members[member.name] = Presence(member)
         if before is None:
             return [Event(Kind.JOINED, member)]
@@ -171,7 +173,7 @@ class View:
         return Event(Kind.LEFT, self.members.pop(name).member)
 
     def _suspects(self) -> list[str]:
-        return [name for name, its in self.members.items() if its.status is Status.SUSPECT]
+        return [name for name, its in self.members.items() if its.gone_at is not None]
 
     def _overdue(self, now: int) -> list[str]:
         members = self.members

@@ -17,7 +17,7 @@ from typing import Final
 
 import attrs
 
-from zkpy.recipes.membership.view import GRACE_MS, SHARE, Member, Status, View
+from zkpy.recipes.membership.view import GRACE_MS, SHARE, Member, View
 from zkpy.recipes.registry.instance import ServiceInstance
 
 
@@ -68,18 +68,25 @@ class Instances:
         """Take in all znodes, by id, with their czxids. None stands for a znode that cannot be
         read: the instance keeps its last form. `departed` has the czxids of deregistered
         instances."""
-        known = {name: instance_of(its.member) for name, its in self._view.members.items()}
-        shown = {name: found or known.get(name) for name, found in present.items()}
         czxids = born or {}
-        members = {
-            name: member_of(found, czxids.get(name, 0))
-            for name, found in shown.items()
-            if found is not None
+        shown = {
+            name: self._member(name, its, czxids.get(name, 0)) for name, its in present.items()
         }
+        members = {name: its for name, its in shown.items() if its is not None}
         # An instance that disappeared before the window does not count with those of now.
         self._view.pass_time(now)
         self._view.observe(now, members, departed | self._replaced(members))
         return self._show()
+
+    def _member(self, name: str, found: ServiceInstance | None, czxid: int) -> Member | None:
+        """The same object as before if nothing has changed, which the view then passes over."""
+        before = self._view.members.get(name)
+        if before is not None:
+            last = instance_of(before.member)
+            found = found or last
+            if found is last and before.member.joined == czxid:
+                return before.member
+        return found and member_of(found, czxid)
 
     def _replaced(self, members: Mapping[str, Member]) -> frozenset[str]:
         """Czxids of missing instances whose address and port are registered again.
@@ -87,8 +94,10 @@ class Instances:
         A Java service has a new random id after each start, and unregisters without a trace.
         Without this, two restarts would look like a loss of most instances, and bring back the dead
         ones."""
-        taken = {socket_of(instance_of(each)) for each in members.values()} - {None}
         gone = [each.member for name, each in self._view.members.items() if name not in members]
+        if not gone:
+            return frozenset()
+        taken = {socket_of(instance_of(each)) for each in members.values()} - {None}
         return frozenset(e.incarnation for e in gone if socket_of(instance_of(e)) in taken)
 
     def misses(self, present: Collection[str]) -> bool:
@@ -120,7 +129,7 @@ class Instances:
 
     def _usable(self) -> dict[str, ServiceInstance]:
         everyone, view = self._view.members.values(), self._view
-        shown = [e for e in everyone if view.is_protected or e.status is Status.ALIVE]
+        shown = [e for e in everyone if view.is_protected or e.gone_at is None]
         return {each.member.name: instance_of(each.member) for each in shown}
 
 
@@ -144,6 +153,6 @@ def differences(
 ) -> list[Event]:
     removed = [Event(Kind.REMOVED, before[name]) for name in before if name not in now]
     added = [Event(Kind.ADDED, now[name]) for name in now if name not in before]
-    both = [name for name in now if name in before]
+    both = [name for name in now if before.get(name, now[name]) is not now[name]]
     changed = [Event(Kind.CHANGED, now[name]) for name in both if now[name] != before[name]]
     return removed + added + changed

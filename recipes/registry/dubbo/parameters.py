@@ -56,7 +56,8 @@ class Parameters:
         """The instances with their parameters."""
         there = {id: each for id, each in instances.items() if each is not None}
         paths = {id: self._path(each) for id, each in there.items()}
-        self._known = {path: each for path, each in self._known.items() if path in paths.values()}
+        used = set(paths.values())
+        self._known = {path: each for path, each in self._known.items() if path in used}
         new = {path: there[id] for id, path in paths.items() if path and path not in self._known}
         asked = [(path, wait.client.get_async(path)) for path in new]
         for path, answer in asked:

@@ -1,0 +1,117 @@
+"""The recipes of the last release work beside the present ones, on the same paths."""
+
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from tests.faults.cluster import release_command
+from tests.recipes.faults import until
+from tests.recipes.last_release import Settings
+from zkpy.formats.instances import CLASS, DUBBO
+from zkpy.recipes import barriers, config, counter, kafka, membership, queue, registry, tasks
+from zkpy.recipes.registry.instance import encode
+from zkpy.recipes.registry.payload import form_of
+from zkpy.testing.proxy import LIMIT_S
+
+RELEASE = "c056f484"
+HERE = Path(__file__).parent
+
+
+@pytest.fixture(scope="module")
+def source(tmp_path_factory):
+    command = ["git", "archive", RELEASE, "zkpy", "wire", "recipes"]
+    archive = subprocess.run(command, cwd=HERE.parents[1], capture_output=True, check=False)
+    if archive.returncode:
+        pytest.skip(f"git's history has no {RELEASE}: {archive.stderr.decode().strip()}")
+    found = tmp_path_factory.mktemp("older")
+    subprocess.run(["tar", "x", "-C", found], input=archive.stdout, check=True)
+    return found
+
+
+@pytest.fixture
+def new(connect, server, root):
+    connect().create(root)
+    return connect(server.hosts + root)
+
+
+@pytest.fixture
+def old(source, server, root, new):
+    """`old(statement)` runs the statement in a program of the last release."""
+    command = [*release_command(source), HERE / "last_release.py", server.hosts + root]
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+    with subprocess.Popen(command, text=True, **pipes) as program:
+
+        def run(statement):
+            print(statement, file=program.stdin, flush=True)
+            assert program.stdout.readline() == "done\n", statement
+
+        run(f"assert queue.__file__.startswith({str(source)!r})")
+        yield run
+        program.kill()
+
+
+def test_configuration_and_its_copy_on_disk(old, new, tmp_path):
+    file = str(tmp_path / "copy.json")
+    old("config.ConfigPublisher(client, '/c', Settings).publish(Settings(1))")
+    old(f"with config.ConfigSubscriber(client, '/c', Settings, file={file!r}) as s: s.wait()")
+    with config.ConfigSubscriber(new, "/c", Settings, file=file) as subscriber:
+        assert subscriber.value == Settings(1)
+        config.ConfigPublisher(new, "/c", Settings).publish(Settings(2))
+        subscriber.wait(revision=2, timeout=LIMIT_S)
+    old(f"s = config.ConfigSubscriber(client, '/c', Settings, file={file!r}); s.start()")
+    old("assert s.value == Settings(2); s.wait(freshness=config.Freshness.CURRENT, timeout=30)")
+
+
+def test_counters_queues_tasks_and_barriers(old, new, spawn):
+    old("counter.Counter(client, '/n').add(1); q = queue.Queue(client, '/q'); q.put(b'old')")
+    assert counter.Counter(new, "/n").add(1) == 2
+    queue.Queue(new, "/q").put(b"new")
+    with queue.Queue(new, "/q").take(LIMIT_S) as item:
+        assert item.value == b"old"
+        old("with q.take(30) as item: assert item.value == b'new'")
+    old("tasks.TaskWorker(client, '/t', 'old', lambda job: job.payload + 1).start()")
+    board = tasks.TaskBoard(new, "/t")
+    assert board.take(board.submit(1), timeout=LIMIT_S).result == 2
+    entered = spawn(barriers.DoubleBarrier(new, "/b", 2).enter, LIMIT_S)
+    old("assert barriers.DoubleBarrier(client, '/b', 2).enter(30)")
+    assert entered.result(LIMIT_S)
+
+
+def test_members_that_leave_at_once(old, new, spawn):
+    old("o = membership.ClusterObserver(client, '/g', grace=600); o.start()")
+    old("m = membership.ClusterMember(client, '/g', 'old'); m.join(30)")
+    members = [membership.ClusterMember(new, "/g", f"m{number}") for number in range(20)]
+    for each in members:
+        each.join(LIMIT_S)
+    with membership.ClusterObserver(new, "/g", grace=600) as observer:
+        observer.wait(lambda found: len(found) == 21, LIMIT_S)
+        old("o.wait(lambda found: len(found) == 21, 30)")
+        for each in members:
+            spawn(each.leave, LIMIT_S)
+        old("m.leave(30); o.wait(lambda found: not found, 30)")
+        observer.wait(lambda found: not found, LIMIT_S)
+
+
+def test_instances_of_one_service_follow_dubbo(old, new):
+    old("i = registry.ServiceInstance('s', 'h', 1, 'old')")
+    old("registry.ServiceRegistration(client, '/services', i).register(30)")
+    with registry.ServiceRegistration(new, "/services", registry.ServiceInstance("s", "h", 2)):
+        old("assert len(registry.find(client, '/services', 's').instances) == 2")
+        dubbos = registry.ServiceInstance("s", "h", 3, "d", payload={CLASS: DUBBO})
+        new.create("/services/s/d", encode(dubbos))
+        with registry.ServiceView(new, "/services", "s") as view:
+            view.wait(lambda found: [form_of(e.payload) for e in found.values()] == [DUBBO] * 3, 30)
+
+
+def test_consumers_of_one_group(old, new):
+    old("kafka.BrokerRegistration(client, kafka.Broker.at(1, 'h', 9092)).start()")
+    kafka.create_topic(kafka.Znodes(new), "t", partitions=4)
+    old("c = kafka.Consumer(client, 'g', kafka.Subscription({'t': 1})); c.start()")
+    until(lambda: len(kafka.Znodes(new).children("/consumers/g/owners/t")) == 4)
+    consumer = kafka.Consumer(new, "g", kafka.Subscription({"t": 1}))
+    consumer.start()
+    until(lambda: len(consumer.owned) == 2)
+    old("assert len(c.owned) == 2; c.stop()")
+    until(lambda: len(consumer.owned) == 4)
+    consumer.stop()
