@@ -16,7 +16,7 @@ from zkpy.offline.bootstrap import (
     plant,
     unmark,
 )
-from zkpy.zab.bootstrap import Claim
+from zkpy.zab.bootstrap import Permit
 from zkpy.zab.quorum import VoterSet
 
 ALONE = VoterSet.of([1])
@@ -43,21 +43,21 @@ def test_empty_servers_wait_for_all_unless_the_file_says_otherwise(tmp_path, lin
     config = read(tmp_path, *LINES, line)
     assert find_claim(config, identity) == may
     assert "goes on without them" in let_go_on(config)
-    assert find_claim(config, identity) == Claim.TOLD
+    assert find_claim(config, identity) == Permit.TOLD
 
 
 def test_a_server_that_served_alone_asks_the_others_before_it_serves_as_a_seed(tmp_path):
     """Once it has served beside the new lines, it is an ensemble, and starts without them."""
     config = read(tmp_path, *LINES, "db.autocreate=true")
-    assert find_claim(config, held(ALONE)) == Claim.NONE
+    assert find_claim(config, held(ALONE)) == Permit.NONE
     mark_seed(config)
-    assert find_claim(config, held(ALONE)) == Claim.TOLD
+    assert find_claim(config, held(ALONE)) == Permit.TOLD
     note_serving(config, THREE)
-    assert find_claim(config, held(ALONE)) == Claim.TOLD
+    assert find_claim(config, held(ALONE)) == Permit.TOLD
     note_serving(config, ALONE)
-    assert find_claim(config, held(ALONE)) == Claim.HELD
+    assert find_claim(config, held(ALONE)) == Permit.HELD
     unmark(config, SEED)
-    assert find_claim(config, held(DECIDED)) == Claim.HELD, "a reconfig left one voter"
+    assert find_claim(config, held(DECIDED)) == Permit.HELD, "a reconfig left one voter"
 
 
 def test_marks_go_when_they_are_not_needed_any_more(tmp_path):

@@ -17,7 +17,7 @@ from zkpy.simulator.cluster import Member, Watcher
 from zkpy.simulator.script import Stage
 from zkpy.simulator.world import MS, SECOND, Violation
 from zkpy.wire.peer import Role
-from zkpy.zab.bootstrap import Claim
+from zkpy.zab.bootstrap import Permit
 
 CHANCE_S: Final = 40
 ORDER_S: Final = 60
@@ -134,10 +134,10 @@ class StartsRun:
             self.stage.play(f"kill {sid}")
 
     def _configure(self, sid: int, listed: tuple[int, ...]) -> None:
-        claim = Claim.TOLD if sid in self.plan.told else Claim.NONE
+        permit = Permit.TOLD if sid in self.plan.told else Permit.NONE
         if sid in self._held:
-            claim = Claim.HELD
-        self.members[sid].setup = attrs.evolve(self._base, voters=listed, claim=claim)
+            permit = Permit.HELD
+        self.members[sid].setup = attrs.evolve(self._base, voters=listed, permit=permit)
 
     # --- the two phases
 

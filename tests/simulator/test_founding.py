@@ -111,7 +111,7 @@ def test_a_server_with_data_grows_into_an_ensemble():
 
 def test_a_member_never_joins_an_ensemble_founded_in_its_absence():
     """The others cannot know of it. But they never take it for one of theirs, nor cut its log."""
-    stage = begin("client a leader", "ask a create /x one", "run 300ms", claim=1)
+    stage = begin("client a leader", "ask a create /x one", "run 300ms", permit=1)
     for member in stage.ensemble.members.values():
         member.watcher = Watcher()  # there are two histories from here on
     play(
@@ -179,7 +179,7 @@ def seed(**future):
     stage.ensemble.members[1].setup = alone
     play(stage, "boot 1", "until leader", "client a 1", "ask a create /x one", "kill 1")
     for member in stage.ensemble.members.values():
-        member.setup = attrs.evolve(alone, claim=int(member.sid == 1), **future)
+        member.setup = attrs.evolve(alone, permit=int(member.sid == 1), **future)
     play(stage, "boot 1", "until leader")
     return stage
 

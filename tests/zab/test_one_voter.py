@@ -9,7 +9,7 @@ from tests.zab.scripted import Driver, vote_from
 from zkpy.base import zxid as zxids
 from zkpy.base.effects import Append, EntryKind, WriteIdentity
 from zkpy.wire.peer import NO_CLUSTER, Notification, Role, Standing
-from zkpy.zab.bootstrap import Claim
+from zkpy.zab.bootstrap import Permit
 from zkpy.zab.member import ZabOptions
 from zkpy.zab.quorum import Members, Voter, VoterSet
 from zkpy.zab.window import Window
@@ -192,7 +192,7 @@ def test_a_member_announces_its_standing_once_it_is_on_disk():
     """Otherwise a founder that crashes before it has written its record vetoes, for good, the
     foundings that need its vote (see `Member.announced`)."""
     heavy = VoterSet(Members({1: Voter(3), 2: Voter()}))
-    driver = Driver(None, [], options=ZabOptions(heavy, claim=Claim.TOLD))
+    driver = Driver(None, [], options=ZabOptions(heavy, permit=Permit.TOLD))
     driver.pass_time(driver.zab.options.founding_wait_ms * 2)
     assert driver.zab.role is Role.LEADING and driver.zab.member.standing is Standing.MEMBER
 

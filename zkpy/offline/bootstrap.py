@@ -29,7 +29,7 @@ from zkpy.base.zxid import show
 from zkpy.config import Config
 from zkpy.storage import OsFileSystem, Storage
 from zkpy.storage.fs import join, write_new
-from zkpy.zab.bootstrap import Claim
+from zkpy.zab.bootstrap import Permit
 from zkpy.zab.quorum import VoterSet
 
 MARK: Final = "initialize"
@@ -53,27 +53,27 @@ def is_allowed(config: Config) -> bool:
     return config.ensemble_autocreate or has_mark(config, MARK)
 
 
-def find_claim(config: Config, identity: Identity | None) -> Claim:
+def find_claim(config: Config, identity: Identity | None) -> Permit:
     """What entitles this server to begin an ensemble."""
     if identity is None or identity.founding:
         explicit = config.ensemble_autocreate and "db.autocreate" in config.given.in_effect
-        return Claim.TOLD if explicit or has_mark(config, MARK) else Claim.NONE
+        return Permit.TOLD if explicit or has_mark(config, MARK) else Permit.NONE
     if VoterSet.decode(identity.proposed_voters).decided > 0:  # by a reconfig
-        return Claim.HELD
+        return Permit.HELD
     return _read_seed(config)
 
 
-def _read_seed(config: Config) -> Claim:
+def _read_seed(config: Config) -> Permit:
     try:
         with open(join(config.data_dir, SEED), encoding="utf-8") as file:
-            return Claim.TOLD if file.read() == FRESH else Claim.HELD
+            return Permit.TOLD if file.read() == FRESH else Permit.HELD
     except FileNotFoundError:
-        return Claim.NONE
+        return Permit.NONE
 
 
 def is_fresh_seed(config: Config) -> bool:
     """Whether the data was restored, imported or planted, and has not begun its ensemble yet."""
-    return _read_seed(config) is Claim.TOLD
+    return _read_seed(config) is Permit.TOLD
 
 
 def has_mark(config: Config, name: str) -> bool:
@@ -130,7 +130,7 @@ def mark_seed(config: Config) -> None:
 
 def mark_held(config: Config) -> None:
     """Mark this server as the ensemble that its files mean: it has served, or was recovered."""
-    if _read_seed(config) is not Claim.HELD:
+    if _read_seed(config) is not Permit.HELD:
         write_new(OsFileSystem(), join(config.data_dir, SEED), (b"",))
 
 

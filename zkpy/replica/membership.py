@@ -41,8 +41,8 @@ class MembershipRules:
     static: Configuration = field(default_factory=lambda: Configuration({}))
     """The configuration in the files.  Unless `enabled`, the members follow it (see `plan`);
     otherwise it has the addresses of servers whose addresses are not in the log."""
-    invites: bool = False
-    """`etcdManagesMembers`: a server that has been alone adds the other servers in its files."""
+    by_etcd: bool = False
+    """`etcdManagesMembers`: voters join with the weight 0 (`leader.own_changes`)."""
 
     @property
     def follows_files(self) -> bool:
@@ -55,6 +55,12 @@ def members_of(configuration: Configuration) -> Members:
         for sid in configuration.voters
     }
     return Members(voters, tuple(configuration.observers))
+
+
+def alone_in(configuration: Configuration, sid: int) -> Configuration:
+    """That server as the only voter; empty if it has no line."""
+    spec = configuration.servers.get(sid)
+    return Configuration.of([] if spec is None else [attrs.evolve(spec, observer=False)])
 
 
 def note_of(header: TxnHeader, text: str) -> bytes:

@@ -56,7 +56,7 @@ from zkpy.server.disk.space import Space
 from zkpy.server.driver import Core, Driver
 from zkpy.server.http.admin_ports import HttpServer, Port, find_etcd_urls, import_for_start
 from zkpy.server.members.connections import OtherMembers
-from zkpy.server.members.departure import depart
+from zkpy.server.members.departure import depart, stop_when_removed
 from zkpy.server.resources import acquire
 from zkpy.server.zookeeper import descriptors
 from zkpy.server.zookeeper.browsers import answer_browser
@@ -164,9 +164,7 @@ def run(
             server.open_http(own.http, tables, replica, web, for_metrics)
             tasks = [asyncio.create_task(remind_of_acls())] if config.access.skip_acl else []
             if config.etcd.manages_members:
-                from zkpy.server.members.own_seat import keep_seat
-
-                tasks.append(asyncio.create_task(keep_seat(server.driver, replica, server.leave)))
+                tasks.append(asyncio.create_task(stop_when_removed(replica, server.leave)))
             if companion is not None:
                 tasks.append(asyncio.create_task(companion(server)))
             code = await server.run()

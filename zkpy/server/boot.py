@@ -36,7 +36,7 @@ from zkpy.replica.zookeeper.identities import Authenticator
 from zkpy.replica.zookeeper.local import LocalSessionRules
 from zkpy.server.clock import monotonic_ms, monotonic_ns, wall_ms
 from zkpy.server.sockets import bind, refusal_of, wait_to_bind
-from zkpy.zab.bootstrap import Claim
+from zkpy.zab.bootstrap import Permit
 from zkpy.zab.member import ZabOptions
 
 if TYPE_CHECKING:
@@ -228,7 +228,7 @@ def local_session_rules(config: Config) -> LocalSessionRules | None:
     return LocalSessionRules(config.local_sessions_upgrading, config.access.zookeeper_passwords)
 
 
-def zab_options(config: Config, server_id: int, claim: Claim) -> ZabOptions:
+def zab_options(config: Config, server_id: int, permit: Permit) -> ZabOptions:
     """Elections have ZooKeeper's timeouts at the usual tick, and shorter ones at a shorter tick.
 
     A network slower than these timeouts costs election rounds, never safety."""
@@ -244,7 +244,7 @@ def zab_options(config: Config, server_id: int, claim: Claim) -> ZabOptions:
         resend_cap_ms=min(1000, max(100, 2 * tick_ms)),
         finalize_ms=min(200, max(20, tick_ms // 4)),
         autocreate=bootstrap.is_allowed(config),
-        claim=claim,
+        permit=permit,
         keeps_members=config.reconfig_enabled,
         window_bytes_max=limits.window_bytes_max,
         batch_ms=limits.batch_ms,

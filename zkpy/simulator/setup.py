@@ -9,7 +9,7 @@ from zkpy.base.membership import Configuration, ServerSpec, parse_server
 from zkpy.base.zxid import COUNTER_MAX
 from zkpy.replica.membership import founding_set
 from zkpy.simulator.world import MS
-from zkpy.zab.bootstrap import Claim
+from zkpy.zab.bootstrap import Permit
 from zkpy.zab.member import ZabOptions
 from zkpy.zab.quorum import Members, Voter, VoterSet
 
@@ -58,7 +58,7 @@ class Setup:
     founding_wait_ms: int = 600
     autocreate: bool = True
     """Servers without data may found the ensemble."""
-    claim: int = Claim.NONE
+    permit: int = Permit.NONE
     """What entitles a server to begin an ensemble."""
     finalize_ms: int = 0
     """How long to wait for a better vote; 0: a quarter of a tick."""
@@ -118,7 +118,7 @@ class Setup:
             self.founding_set(),
             failover_ms=0 if sid in self.opted_out else self.failover_ms,
             keeps_clients=self.keeps_clients and sid not in self.opted_out,
-            claim=self.claim,
+            permit=self.permit,
             keeps_members=self.changes,
             tick_ms=self.tick_ms,
             init_ticks=self.init_ticks,

@@ -1,22 +1,29 @@
 """Whether this member may begin an ensemble, or has to wait for other voters in its files.
 
-Every leader needs a quorum of the voters in its log, so one log cannot have two of them.  Two kinds
-of members could lead without such a quorum, and so begin a second ensemble beside another one:
+Every leader needs a quorum of the voters in its log, so one log cannot have two of them.  Three
+kinds of members have no such log yet, and could begin a second ensemble beside another one:
 
-    blank  founds an ensemble together with other blank members
-    seed   is the only voter by its log, while its files name more: it served alone before, or an
-           import, `zkpy init --seed` or `zkpy recover` made it
+    blank     founds an ensemble together with other blank members
+    restored  has a backup, and founds an ensemble with blank members and with those that have the
+              same backup (`origin`).  The leader's copy replaces the other ones
+    seed      is the only voter by its log, while its files name more: it served alone before, or an
+              import, `zkpy init --seed` or `zkpy recover` made it
 
-Both ask the other voters in their files first, by the datagrams of the election:
+The rule: an ensemble serves for the first time only when a majority of the voters in the files are
+its members for good (`Leading.maybe_serve`).  Only a seed with an operator's `Permit` is exempt.
+So that no data is hidden, all three ask the other voters first, by the votes of the election:
 
-    the other one        blank                            seed
-    is blank             founds with it                   begins, and it joins
-    has other data       waits, to join it                waits; if HELD, only for one that runs
-    does not answer      waits; if TOLD, a majority       begins after a while if a majority has
-                         founds after a while             answered; if TOLD, in any case
+    the other one     blank                   restored            seed
+    is blank          founds with it          founds with it      begins, and it joins
+    has a backup      founds with that data   founds with it, if  begins; that one never joins
+                                              it is the same
+    has other data    waits, to join it       waits; joins it if  waits; if HELD, only for one that
+                                              it has that origin  runs
+    does not answer   waits; if TOLD, a       a majority founds   begins after a while if a majority
+                      majority founds after   after a while       has answered; if TOLD, in any case
+                      a while
 
-So blank members never hide data, whichever server has it.  A seed goes on asking while it serves,
-and stops if it meets another ensemble that runs.
+A seed goes on asking while it serves, and stops if it meets another ensemble that runs.
 """
 
 from collections.abc import Mapping
@@ -24,12 +31,13 @@ from dataclasses import dataclass
 from enum import IntEnum
 
 from zkpy.wire.peer import NO_CLUSTER
+from zkpy.zab.origin import NO_ORIGIN, origin_of
 from zkpy.zab.quorum import VoterSet
 from zkpy.zab.standing import FOUNDERS, SETTLED
 from zkpy.zab.stuck_election import Word
 
 
-class Claim(IntEnum):
+class Permit(IntEnum):
     """What entitles a member to begin an ensemble."""
 
     NONE = 0
@@ -53,8 +61,10 @@ class Beginner:
     """The voters in its files."""
     others: list[int]
     """The voters that the member has to ask, because its log does not name them."""
-    claim: int
+    permit: int
     patience_ms: int
+    restores: bool = False
+    """Whether it takes part in a founding from a backup."""
 
     @property
     def is_seed(self) -> bool:
@@ -76,7 +86,7 @@ class Beginner:
             sid
             for sid in self._strangers(words)
             if words[sid].looks and words[sid].standing in SETTLED
-            if self.claim < Claim.HELD or self._comes_after(sid, words[sid], now)
+            if self.permit < Permit.HELD or self._comes_after(sid, words[sid], now)
         ]
 
     def _strangers(self, words: Mapping[int, Word]) -> list[int]:
@@ -107,12 +117,22 @@ class Beginner:
 
     def _has_enough(self, silent: list[int]) -> bool:
         there = [sid for sid in self.listed.voters() if sid not in silent]
-        return (self.is_seed and self.claim >= Claim.TOLD) or self.listed.won(there)
+        return (self.is_seed and self.permit >= Permit.TOLD) or self.listed.won(there)
 
     def explain(self, words: Mapping[int, Word], now: int) -> str:
         """Why it waits, for the operator."""
         silent = self.silent(words)
-        go_on = "`zkpy init ZOO.CFG` on this machine lets this server go on"
+        go_on = "`zkpy init` with this server's zoo.cfg or --data-dir lets it go on"
+        if self.restores:
+            return (
+                "no ensemble yet: restored data serves when a majority of the voters is there, "
+                f"empty or with the same backup, and one of them has it. {_unheard(silent)}"
+            )
+        if not self.is_seed and self.permit >= Permit.TOLD:
+            return (
+                "no ensemble yet: the servers have no data, and create one when a majority is "
+                f"there. {_unheard(silent)}"
+            )
         if not self.is_seed:
             may = f". {go_on} without" if self._has_enough(silent) else ""
             return (
@@ -138,8 +158,40 @@ class Beginner:
         )
 
 
+def find_restore(own: bytes, words: Mapping[int, Word]) -> bytes:
+    """The origin of the ensemble that a founder with the origin `own` can found with these servers.
+
+    There is none without a backup, with different ones, and beside a member of an ensemble."""
+    origins = {own, *(origin_of(word.cluster_id) for word in words.values())} - {NO_ORIGIN}
+    is_free = all(word.standing in FOUNDERS for word in words.values())
+    return origins.pop() if is_free and len(origins) == 1 else NO_ORIGIN
+
+
+def explain_restore(me: int, own: bytes, words: Mapping[int, Word]) -> str | None:
+    """Why a restore cannot go on without an operator; None if it can."""
+    origins = {me: own} | {sid: origin_of(word.cluster_id) for sid, word in words.items()}
+    groups: dict[bytes, list[int]] = {}
+    for sid in sorted(origins):
+        if origins[sid]:
+            groups.setdefault(origins[sid], []).append(sid)
+    if len(groups) > 1:
+        return (
+            "the servers were restored from different backups "
+            f"({'; '.join(map(_named, groups.values()))}). Restore the same backup on all of them, "
+            "or start those with the wrong one with empty data directories"
+        )
+    old = [sid for sid in sorted(words) if words[sid].standing in SETTLED and not origins[sid]]
+    if not own or not old:
+        return None
+    return (
+        f"this server has restored data, but {_named(old)} still ha{'ve' if old[1:] else 's'} the "
+        "data of another ensemble. Stop the servers whose data is not needed, and start them with "
+        "empty data directories"
+    )
+
+
 def _unheard(sids: list[int]) -> str:
-    return f"No answer from {_named(sids)} (down, or behind a firewall that blocks UDP?)"
+    return f"No answer from {_named(sids)} (down, or behind a firewall?)"
 
 
 def _them(sids: list[int]) -> str:

@@ -29,9 +29,10 @@ from typing import Any, Final, NamedTuple
 
 from zkpy.base import zxid as zxids
 from zkpy.wire.peer import NO_CLUSTER, NO_VOTE, Notification, Role, Standing
-from zkpy.zab.bootstrap import Beginner, Claim
+from zkpy.zab.bootstrap import Beginner, Permit, explain_restore, find_restore
 from zkpy.zab.doubts import Doubts
 from zkpy.zab.member import Member
+from zkpy.zab.origin import origin_of
 from zkpy.zab.standing import FOUNDERS, RECORDED, SETTLED
 from zkpy.zab.stuck_election import Word, why_stuck
 
@@ -141,6 +142,7 @@ class Election:
         self.doubts.forget()
         self.why_stuck = None
         self._began = now
+        self._find_restore()
         self._restart(now)
 
     def _restart(self, now: int) -> None:
@@ -169,13 +171,13 @@ class Election:
 
     def _vote_for(self, leader: int) -> Vote:
         member = self.member
-        return Vote(member.claim > Claim.NONE and member.may_found, member.window.last, leader)
+        return Vote(member.permit > Permit.NONE and member.may_found, member.window.last, leader)
 
     def go_on(self, now: int) -> None:
         """An operator lets this member begin an ensemble now.  The shell repeats it while the
         operator's mark is there: only the first time begins the search again."""
-        is_news = self.member.claim < Claim.HELD
-        self.member.claim = Claim.HELD
+        is_news = self.member.permit < Permit.HELD
+        self.member.permit = Permit.HELD
         if self.looking and is_news:
             self._restart(now)
 
@@ -232,14 +234,25 @@ class Election:
     def _meet(self, n: Notification, now: int) -> None:
         """The first member that is not blank voids all that blank members have agreed on."""
         member = self.member
-        could_found = member.may_found
-        member.meet(n.standing)
+        before = member.may_found, member.restores
+        member.meet(n.standing, n.cluster_id)
         word = self._word_of(n, now)
         self._words[n.sid] = word, now
         if self._is_stranger(word):
             self._tell_of_stranger(n)
-        if self.looking and could_found and not member.may_found:
+        self._find_restore()
+        if self.looking and before != (member.may_found, member.restores):
             self._restart(now)
+
+    def _find_restore(self) -> None:
+        member = self.member
+        if member.standing in FOUNDERS:
+            member.restores = find_restore(member.origin, self._heard_of_listed)
+
+    @property
+    def _heard_of_listed(self) -> dict[int, Word]:
+        listed = self.member.options.voters.everyone()
+        return {sid: word for sid, word in self._heard.items() if sid in listed}
 
     def _word_of(self, n: Notification, now: int) -> Word:
         looks = n.role == Role.LOOKING
@@ -312,12 +325,15 @@ class Election:
 
     def _may_join(self, n: Notification) -> bool:
         """Members stay with their ensemble. Blank ones join any, except a founding that is
-        vetoed."""
+        vetoed.  Restored ones join only an ensemble from their backup."""
         member = self.member
         if member.standing in SETTLED and any(member.cluster_id):
             return n.cluster_id == member.cluster_id
-        founded = n.standing == Standing.MEMBER or n.cluster_id == member.cluster_id
-        return founded or (member.may_found and (n.is_told or self._has_all()))
+        origin = origin_of(n.cluster_id)
+        if n.standing == Standing.MEMBER or n.cluster_id == member.cluster_id:
+            return not member.origin or origin == member.origin
+        agrees = member.may_found and origin == member.restores
+        return agrees and (n.is_told or self._has_all())
 
     # --- members of other ensembles
 
@@ -388,8 +404,13 @@ class Election:
         if self.looking and now >= self._resend_at:
             cap = self.member.options.resend_cap_ms
             self._interval = min(2 * self._interval, cap)
+            before = self.member.restores
             self._forget(now)
-            self._broadcast(now)
+            self._find_restore()
+            if self.member.restores == before:
+                self._broadcast(now)
+            else:
+                self._restart(now)
             self._judge(now)
 
     def _forget(self, now: int) -> None:
@@ -406,7 +427,9 @@ class Election:
         """
         member = self.member
         self.why_stuck = None
-        if member.standing is not Standing.BLANK:
+        if member.standing in FOUNDERS:
+            self.why_stuck = explain_restore(member.me, member.origin, self._heard_of_listed)
+        if member.standing is not Standing.BLANK and self.why_stuck is None:
             me = Word(member.standing, member.cluster_id, True)
             self.why_stuck = why_stuck(member.voters, {**self._heard, member.me: me})
         if self.why_stuck and (self.why_stuck != self._said or now >= self._say_again_at):
@@ -436,8 +459,9 @@ class Election:
             NO_CLUSTER if member.may_found else member.cluster_id,
             member.options.voters,
             member.others,
-            member.claim,
+            member.permit,
             member.options.founding_wait_ms,
+            bool(member.restores),
         )
 
     @property

@@ -51,9 +51,10 @@ from zkpy.wire.peer import (
     UpToDate,
 )
 from zkpy.zab.batches import Batches
-from zkpy.zab.bootstrap import Claim
+from zkpy.zab.bootstrap import Permit
 from zkpy.zab.counts import Counts, Stopwatch
 from zkpy.zab.member import CONFIG, Member
+from zkpy.zab.origin import id_with, origin_of
 from zkpy.zab.quorum import Members, VoterSet
 from zkpy.zab.role import ActiveRole
 from zkpy.zab.silence import Silence
@@ -99,6 +100,8 @@ class Leading(ActiveRole):
         self.phase = Phase.DISCOVERY
         self.cluster_id = member.cluster_id
         self.founding = False
+        self._restores = member.may_found and len(member.restores) > 0
+        """Whether this member was elected to found an ensemble from a backup."""
         self.progress: dict[int, Progress] = {}
         self.promises: dict[int, None] = {}
         """Members that promised this epoch to this leader; a promise outlives its link."""
@@ -327,7 +330,7 @@ class Leading(ActiveRole):
     def on_follower_info(self, sid: int, info: FollowerInfo, now: int) -> None:
         """LeaderProcessFOLLOWERINFO."""
         member = self.member
-        member.meet(info.standing)
+        member.meet(info.standing, info.cluster_id)
         member.highest_epoch = max(member.highest_epoch, info.accepted_epoch)
         progress = Progress(info.accepted_epoch, info.standing, info.cluster_id, now)
         progress.since = self.window.last
@@ -338,7 +341,7 @@ class Leading(ActiveRole):
         self.recount(progress)
         if not self._is_kin(progress):
             self.drop(sid)
-        elif info.accepted_epoch > self.epoch:
+        elif info.accepted_epoch > self.epoch and not self._is_late_copy(progress):
             self._meet_later_epoch(sid, progress, now)
         else:
             self.maybe_announce()
@@ -347,6 +350,12 @@ class Leading(ActiveRole):
         """Members of another ensemble are never taken in, since their data would be lost."""
         free = progress.standing in FOUNDERS
         return free or progress.cluster_id in (self.cluster_id, NO_CLUSTER)
+
+    def _is_late_copy(self, progress: Progress) -> bool:
+        """Whether the learner may be a restored one that has missed the founding.  Its epoch comes
+        from its clock, and is no promise."""
+        is_restored = len(origin_of(self.cluster_id)) > 0
+        return is_restored and progress.standing in FOUNDERS and not progress.counts
 
     def _meet_later_epoch(self, sid: int, progress: Progress, now: int) -> None:
         """A learner that has promised a later epoch can never join this one: lead a later epoch
@@ -365,12 +374,15 @@ class Leading(ActiveRole):
     def maybe_choose_epoch(self, now: int) -> None:
         """WaitForEpoch: choose an epoch once a quorum of learners that will count has called."""
         member = self.member
-        if member.voters.won(self._kin()):
+        if member.lacks_backup:
+            self.fail("another server has restored data, so no empty ensemble is founded")
+        elif member.voters.won(self._kin()):
             self._choose_epoch(self.cluster_id)
         elif self._may_found(now):
             self.founding = True
-            self._choose_epoch(member.rng.randbytes(len(NO_CLUSTER)))
-        elif member.standing is Standing.BLANK and not member.may_found:
+            unique = member.rng.randbytes(len(NO_CLUSTER))
+            self._choose_epoch(id_with(member.restores, unique) if member.restores else unique)
+        elif not member.may_found and (member.standing is Standing.BLANK or self._restores):
             self.fail("a member with data answered, so no new ensemble is founded")
 
     def _kin(self) -> dict[int, None]:
@@ -397,7 +409,7 @@ class Leading(ActiveRole):
         callers = [sid for sid, p in self.progress.items() if p.standing in FOUNDERS]
         present = dict.fromkeys([member.me, *callers])
         waited = member.voters.unanimous(present) or (
-            member.claim > Claim.NONE and now >= self._found_at
+            member.permit > Permit.NONE and now >= self._found_at
         )
         return member.voters.won(present) and waited
 
@@ -651,8 +663,22 @@ class Leading(ActiveRole):
             # The other disks were much quicker: the history is committed, but not applied here. A
             # request checked against less than the whole log could be let through wrongly.
             return
-        if 0 < voters.version <= member.window.committed and voters.won(self._full_members()):
+        full = self._full_members()
+        is_ready = 0 < voters.version <= member.window.committed and voters.won(full)
+        if is_ready and self._is_only_ensemble(full):
             self.serving = True
+
+    def _is_only_ensemble(self, full: dict[int, None]) -> bool:
+        """A seed that no operator has made serves once a majority of its files has joined it.
+
+        Losing schedule otherwise: 1 and 3 have each served alone, and cannot reach each other.
+        Both hear that 2 is blank, and serve."""
+        member = self.member
+        if member.permit == Permit.NONE and member.others:
+            if not member.options.voters.won(full):
+                return False
+            member.permit = Permit.HELD
+        return True
 
     def _full_members(self) -> dict[int, None]:
         member = self.member
@@ -729,6 +755,8 @@ class Leading(ActiveRole):
         self._check_at = now + self.member.options.beat_ms
         self._begin_round()
         self._agree_on_terms(now)
+        if not self.serving:  # an operator may have let it go on
+            self.maybe_serve()
 
     def _watch_quorum(self, silence: Silence, now: int) -> None:
         """Ping the learners, and answer no client while they may be electing another leader."""

@@ -47,6 +47,7 @@ from zkpy.wire.peer import (
 )
 from zkpy.zab.counts import Counts
 from zkpy.zab.member import Member, Staging
+from zkpy.zab.origin import origin_of
 from zkpy.zab.quorum import VoterSet
 from zkpy.zab.role import ActiveRole
 from zkpy.zab.silence import Silence
@@ -274,6 +275,9 @@ class Learning(ActiveRole):
         if self.standing is Standing.BLANK or (self.standing is Standing.FOUNDING and not same):
             if info.founding and not member.may_found:
                 return "the leader founds a new ensemble, but a member with data has answered"
+            wanted = member.restores if info.founding else member.origin
+            if (wanted or info.founding) and wanted != origin_of(info.cluster_id):
+                return "the leader's data is not that of the backup that was restored"
             return None
         if not same and member.cluster_id != NO_CLUSTER:
             return "the leader belongs to another ensemble"

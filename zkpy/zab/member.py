@@ -26,9 +26,10 @@ from zkpy.base.effects import (
 )
 from zkpy.wire.errors import RemoteProtocolError
 from zkpy.wire.peer import NO_CLUSTER, Ping, Standing
-from zkpy.zab.bootstrap import Claim
+from zkpy.zab.bootstrap import Permit
 from zkpy.zab.counts import Timings
 from zkpy.zab.disk_watch import DiskWatch
+from zkpy.zab.origin import NO_ORIGIN, origin_of
 from zkpy.zab.quorum import VoterHistory, VoterSet
 from zkpy.zab.standing import FOUNDERS, RECORDED, SETTLED
 from zkpy.zab.window import Window
@@ -68,7 +69,7 @@ class ZabOptions:
     time."""
     autocreate: bool = True
     """Whether blank members may found an ensemble (`db.autocreate`)."""
-    claim: int = Claim.NONE
+    permit: int = Permit.NONE
     """What entitles this member to begin an ensemble (see `bootstrap`)."""
     keeps_members: bool = False
     """Only a reconfig changes the members (`reconfigEnabled`): a decision for one voter stands,
@@ -242,12 +243,15 @@ class Member:
         self.wants_snapshot = suspect
         """The state here is wrong, or the log has nothing in common with the leader's: ask for a
         SNAP."""
-        self.claim = options.claim
+        self.permit = options.permit
         self.vetoed = identity is not None and identity.cluster_id == NO_CLUSTER
-        """A member that is not blank was met: never found an ensemble in this process.
+        """A member with data was met: never found an empty ensemble in this process.
 
         A record without an ensemble belongs to a member that was about to join one.
         """
+        self.restores = NO_ORIGIN
+        """The origin of the ensemble that this member can found from a backup, with the servers
+        that it hears at present.  The election sets it."""
         self.yield_at = 0
         self.links: dict[int, None] = {}
         self.out: list[tuple[int, object]] = []
@@ -302,6 +306,10 @@ class Member:
         return _cluster_id_in(self.identity)
 
     @property
+    def origin(self) -> bytes:
+        return origin_of(self.cluster_id)
+
+    @property
     def announced(self) -> tuple[Standing, bytes]:
         """Standing and cluster id for datagrams: those of the record on disk.
 
@@ -315,19 +323,32 @@ class Member:
 
     @property
     def may_found(self) -> bool:
-        """Whether this member may found an ensemble: it is blank, and has met only blank ones.
+        """Whether this member may found an ensemble: it is blank, and has met only blank ones, or
+        it takes part in a restore.
 
         A voter set in the log says that a founding got so far that its members may have served
         clients: such a founding can only be resumed.
         """
         blank = self.standing in FOUNDERS
         unset = self.voters.version == 0
-        return blank and unset and self.options.autocreate and not self.vetoed
+        may_be_empty = self.options.autocreate and not self.vetoed and not self.origin
+        return blank and unset and (may_be_empty or self.restores != NO_ORIGIN)
+
+    @property
+    def lacks_backup(self) -> bool:
+        """Whether this member takes part in a restore, and has no copy of the data yet.
+
+        Losing schedule if it could lead: A has the backup, and dies when B and C have only promised
+        its epoch.  B and C complete the founding without the data, and A takes their empty tree.
+        """
+        if self.standing not in FOUNDERS or not (self.restores or self.origin):
+            return False
+        return not self.origin or self.window.base == zxids.NONE
 
     @property
     def others(self) -> list[int]:
         """Voters in the files that this member has to ask before it begins an ensemble: see
-        `beginning`.  None if it cannot begin one."""
+        `bootstrap`.  None if it cannot begin one."""
         if self.may_found:
             known = [self.me]
         elif self.standing is Standing.MEMBER and self.voters.alone(self.me):
@@ -353,7 +374,7 @@ class Member:
     @property
     def may_lead(self) -> bool:
         """Whether this member is a useful candidate."""
-        return self.stands and self.is_able
+        return self.stands and self.is_able and not self.lacks_backup
 
     @property
     def is_able(self) -> bool:
@@ -365,9 +386,9 @@ class Member:
         """Whether the identity record on disk is up to date."""
         return self.identity is self.durable
 
-    def meet(self, standing: int) -> None:
-        """A member that is not blank vetoes foundings for as long as this process lives."""
-        if standing in SETTLED:
+    def meet(self, standing: int, cluster_id: bytes) -> None:
+        """A member with data vetoes empty ensembles for as long as this process lives."""
+        if standing in SETTLED or origin_of(cluster_id):
             self.vetoed = True
 
     # --- links
@@ -434,6 +455,9 @@ class Member:
         if self.cluster_id == cluster_id or self.suspect:
             return
         self.vetoed = True
+        if self.identity is not None and self.origin:
+            # The epoch of a restored copy comes from a clock.  No leader of this ensemble knows it.
+            self.identity, self.accepted_epoch = replace(self.identity, accepted_epoch=0), 0
         if self.identity is None or self.cluster_id != NO_CLUSTER:
             self.write_identity(cluster_id=NO_CLUSTER, founding=True)
 

@@ -8,5 +8,6 @@ quotas.py        writes that exceed a quota
 bound.py         writes that exceed the bound on stored data
 session_ends.py  the end of a session with many ephemerals, in steps
 moves.py         records in the log that a session has moved to another server
+own_changes.py   changes of members that no client asks for, such as the vote of a new member
 expiry.py        which sessions are due
 """

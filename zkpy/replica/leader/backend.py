@@ -23,14 +23,14 @@ from zkpy.replica.keys.roles import FIRST_KEYS_NUMBER
 from zkpy.replica.leader.bound import DataBound
 from zkpy.replica.leader.expiry import SessionExpiry
 from zkpy.replica.leader.moves import Moves
+from zkpy.replica.leader.own_changes import OwnChanges
 from zkpy.replica.leader.pending import Pending
 from zkpy.replica.leader.prepare import Preparer, Rules
 from zkpy.replica.leader.session_ends import LongEnds
-from zkpy.replica.members_in_files import MembersInFiles, describe_members
+from zkpy.replica.members_in_files import MembersInFiles
 from zkpy.replica.membership import (
     MembershipRules,
     configuration_of,
-    founding_set,
     members_of,
     note_of,
     version_of,
@@ -185,7 +185,8 @@ class LeaderBackend(Backend):
         patience_ms = limits.tick_ms * limits.sync_ticks
         files = membership.static if membership.follows_files else None
         self._plan = None if files is None else MembersInFiles(server_id, files, patience_ms, now)
-        self._plan_at = now
+        self._own_changes = OwnChanges(zab, membership, self._plan, wall_clock, notices)
+        self._look_at = now
         self._low_space = False
         self._without_room: dict[int, None] = {}
         """Learners whose disks are nearly full."""
@@ -199,10 +200,7 @@ class LeaderBackend(Backend):
         self.keys = self._leader_keys
         self._rights = RightsChanges(state.zxid)
         self._expiry.inherit(list(state.sessions), state.sessions.timeout_of, now)
-        if membership.invites:
-            self._maybe_invite(membership.static)
-        if membership.enabled:
-            self._maybe_add_addresses(membership.static)
+        self._own_changes.look(now)
 
     # --- writes ---
 
@@ -328,58 +326,10 @@ class LeaderBackend(Backend):
         self._zab.propose_voters(new, note_of(header, text))
         self._notices.append(f"reconfig: changing voters {self._voters} to {sorted(new.voters)}")
 
-    def _maybe_invite(self, static: Configuration) -> None:
-        """Make members of the other servers in the files, if this one has been alone so far, with
-        restored data or with data of its own.  They have the weight 0 until they have copied it."""
-        voters, me = self._zab.member.voters, self._server_id
-        if voters.decided or voters.everyone() != [me] or len(static.servers) < 2:
-            return
-        weights = {sid: 0 for sid in static.voters if sid != me}
-        invited = founding_set(Configuration(static.servers, {}, weights), self._wall_clock())
-        if self._zab.may_change_voters(invited.members):
-            self._zab.propose_voters(invited.members, invited.note)
-
-    def _maybe_add_addresses(self, static: Configuration) -> None:
-        """Add the addresses of zoo.cfg to a voter set without any, as a standalone server leaves.
-
-        Clients would see an empty configuration otherwise, and a reconfig would start from one.
-        This is a reconfig to the same members.
-        """
-        voters = self._zab.member.voters
-        configuration = configuration_of(voters, static)
-        new = members_of(configuration)
-        if voters.note or new != voters.members or not self._zab.may_change_voters(new):
-            return
-        self._zab.propose_voters(new, founding_set(configuration, self._wall_clock()).note)
-        self._notices.append("the stored configuration has no addresses: adding those of zoo.cfg")
-
-    def _follow_files(self, plan: MembersInFiles) -> None:
-        """Change the members to those that the files of all servers name."""
-        zab = self._zab
-        if zab.changing_voters:
-            return
-        if plan.is_due(zab.member.voters, zab.active.learners, zab.active.lags, self.now) and (
-            zab.may_change_voters(plan.wanted)
-        ):
-            same = plan.wanted == zab.member.voters.members
-            self._notices.append(
-                f"all files name {describe_members(plan.wanted)}: changing "
-                + ("their addresses" if same else f"voters {self._voters}")
-            )
-            zab.propose_voters(plan.wanted, founding_set(plan.files, self._wall_clock()).note)
-            return
-        news = plan.take_news(plan.explain(zab.member.voters, zab.active.learners), self.now)
-        if news:
-            self._notices.append(news)
-
     @property
     def plan_delay(self) -> str:
         """Why the members differ from those in the files of some servers; empty if they do not."""
-        return (
-            ""
-            if self._plan is None
-            else self._plan.explain(self._zab.member.voters, self._zab.active.learners)
-        )
+        return self._own_changes.explain()
 
     @property
     def _voters(self) -> list[int]:
@@ -633,9 +583,9 @@ class LeaderBackend(Backend):
     def handle_timer(self) -> None:
         self._close_due_sessions()
         self._leader_keys.handle_timer()
-        if self._plan is not None and self.now >= self._plan_at:
-            self._plan_at = self.now + self._limits.tick_ms // 2
-            self._follow_files(self._plan)
+        if self.now >= self._look_at:
+            self._look_at = self.now + self._limits.tick_ms // 8
+            self._own_changes.look(self.now)
         self._remove_due_znodes()
 
     def paused(self, pause_ms: int) -> None:
@@ -653,7 +603,7 @@ class LeaderBackend(Backend):
     def _on_listed(self, sid: int, message: forwarding.Listed) -> None:
         if self._plan is not None and self._zab.serving:
             self._plan.note(sid, message.text)
-            self._follow_files(self._plan)
+            self._own_changes.look(self.now)
 
     @property
     def bound_in_force(self) -> int:

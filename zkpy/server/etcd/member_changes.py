@@ -1,12 +1,13 @@
 """Carries out MemberAdd, MemberRemove, MemberUpdate and MemberPromote, with `etcdManagesMembers`.
 
 Each is one reconfig, which names all members and the version that it replaces.  etcd's learner is
-an observer.  A new voter begins with the weight 0 (`zkpy.server.members.own_seat`).
+an observer.  A new voter begins with the weight 0 (`zkpy.replica.leader.own_changes`).
 """
 
 import asyncio
 import random
 from collections.abc import Sequence
+from contextlib import closing
 from typing import Final
 
 import attrs
@@ -17,8 +18,7 @@ from zkpy.config.urls import parse_url, to_peer_addresses
 from zkpy.replica.keys.requests import member_id, server_id
 from zkpy.server.driver import Driver
 from zkpy.server.etcd.members import Members
-from zkpy.server.in_process_client import RequestError
-from zkpy.server.members.own_seat import drop_weight, reconfigure
+from zkpy.server.in_process_client import SUPER, InProcessClient, RequestError
 from zkpy.state.keys.refusals import (
     FAILED_PRECONDITION,
     INVALID_ARGUMENT,
@@ -27,7 +27,7 @@ from zkpy.state.keys.refusals import (
     UNAVAILABLE,
     Refusal,
 )
-from zkpy.wire.codes import ErrorCode
+from zkpy.wire.codes import ErrorCode, OpCode
 from zkpy.wire.etcd_admin import (
     MemberAddRequest,
     MemberAddResponse,
@@ -37,6 +37,7 @@ from zkpy.wire.etcd_admin import (
     MemberUpdateRequest,
 )
 from zkpy.wire.protobuf_message import Message
+from zkpy.wire.records import ReconfigRequest, SyncRequest
 
 UNKNOWN_MEMBER: Final = (NOT_FOUND, "etcdserver: member not found")
 BAD_URLS: Final = (INVALID_ARGUMENT, "etcdserver: given member URLs are invalid")
@@ -143,6 +144,17 @@ class MemberChanges:
         return addresses
 
 
+async def reconfigure(driver: Driver, new: Configuration, version: int) -> None:
+    """Replace the members, unless they have changed since that version.  Raises RequestError.
+
+    The answer to a reconfig comes while the old voters are still needed for its second entry.  The
+    sync waits for that entry, because kubeadm deletes the data of a removed member at once."""
+    request = ReconfigRequest("", "", ",".join(str(new).splitlines()), version)
+    with closing(InProcessClient(driver, "members", identities=SUPER)) as client:
+        await client.request(OpCode.RECONFIG, request)
+        await client.request(OpCode.SYNC, SyncRequest("/"))
+
+
 def _put(members: Configuration, spec: ServerSpec) -> Configuration:
     servers = {**members.servers, spec.server_id: spec}
     return Configuration.of(servers.values(), members.groups, members.weights)
@@ -150,7 +162,8 @@ def _put(members: Configuration, spec: ServerSpec) -> Configuration:
 
 def _remove(members: Configuration, leaving: int) -> Configuration:
     servers = {sid: spec for sid, spec in members.servers.items() if sid != leaving}
-    return attrs.evolve(drop_weight(members, leaving), servers=servers)
+    weights = {sid: weight for sid, weight in members.weights.items() if sid != leaving}
+    return attrs.evolve(members, servers=servers, weights=weights)
 
 
 def _explain(request: Message, error: RequestError) -> Refusal:

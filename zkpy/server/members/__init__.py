@@ -15,5 +15,4 @@ reconfig.py     carries out here what the membership in the log says
 dynamic.py      the committed membership as a file beside zoo.cfg
 inquiry.py      asks a running member who the members are
 joining.py      a server that `zkpy etcd` starts finds its id and the other members
-own_seat.py     such a server asks for its vote, and stops when it is removed
 """

@@ -1,7 +1,7 @@
-"""A leader that is told to stop hands over first.
+"""How a member leaves: a leader hands over first, and a member that was removed stops, as in etcd.
 
-It proposes nothing more, waits until another voter has all its entries, and gives up.  Then it
-stays for the election: with the votes of all members, the others need not wait for a better one.
+The leader proposes nothing more, waits until another voter has all its entries, and gives up.  Then
+it stays for the election: with the votes of all members, the others need not wait for a better one.
 """
 
 import asyncio
@@ -9,12 +9,14 @@ from collections.abc import Callable
 from typing import Final
 
 from zkpy.replica.core import Replica
+from zkpy.replica.membership import known_to
 from zkpy.server.clock import monotonic_ms
 from zkpy.server.driver import Driver
 from zkpy.wire.peer import Role
 
 ELECTION_S: Final = 0.3
 """How long the former leader stays at most.  The others may be stopping as well."""
+LOOK_S: Final = 0.5
 
 
 def depart(replica: Replica, driver: Driver, stop: Callable[[], None]) -> None:
@@ -38,3 +40,16 @@ def depart(replica: Replica, driver: Driver, stop: Callable[[], None]) -> None:
 
     driver.after_pass.append(look)
     driver.request_pass()
+
+
+async def stop_when_removed(replica: Replica, stop: Callable[[str], None]) -> None:
+    """Run until this server is no member any more, and then call `stop` with the reason."""
+    while True:
+        await asyncio.sleep(LOOK_S)
+        applied, newest = replica.voter_sets
+        is_settled = replica.serving and applied is newest and not applied.joint
+        servers = known_to(applied).servers if is_settled else {}
+        if servers and replica.options.server_id not in servers:
+            await asyncio.sleep(LOOK_S)  # the client that has removed it may wait here
+            stop("this server is no member of the cluster any more")
+            return

@@ -22,7 +22,7 @@ from zkpy.server.boot import read_certificates
 from zkpy.server.members.inquiry import Answer, ask_for_members
 from zkpy.storage import OsFileSystem
 from zkpy.storage.identity import read_identity
-from zkpy.zab.bootstrap import Claim
+from zkpy.zab.bootstrap import Permit
 from zkpy.zab.quorum import VoterSet
 
 
@@ -38,7 +38,7 @@ def find_seat(config: Config, *, may_ask: bool) -> Seat | None:
         _refuse_removed(config, identity)
         return Seat(identity.server_id, stored)
     # The server has run alone, or its data was restored or recovered.
-    invites = len(config.servers) > 1 and find_claim(config, identity) is not Claim.HELD
+    invites = len(config.servers) > 1 and find_claim(config, identity) is not Permit.HELD
     if invites and may_ask:
         _refuse_other_cluster(config)
     if invites or has_mark(config, UNNUMBERED):

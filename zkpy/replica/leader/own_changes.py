@@ -1,0 +1,99 @@
+"""The changes of members that a leader proposes by itself.
+
+    when                                               it proposes
+    the files of all servers name other members        those members (`members_in_files`)
+    it has been alone, and etcd's flags name others    the others as voters with the weight 0
+    a voter with the weight 0 has all data             that voter's weight 1
+    the log has no addresses                           the same members, with those of zoo.cfg
+
+A new member gets its vote here and nowhere else, unless an operator's reconfig gives it one: only
+once it has all data.  A voter without data could cost the ensemble its quorum.
+"""
+
+from collections.abc import Callable
+
+import attrs
+
+from zkpy.base.membership import Configuration
+from zkpy.replica.members_in_files import MembersInFiles, describe_members
+from zkpy.replica.membership import (
+    MembershipRules,
+    configuration_of,
+    founding_set,
+    members_of,
+)
+from zkpy.zab.zab import Zab
+
+
+@attrs.define
+class OwnChanges:
+    """It lives as long as one leadership."""
+
+    _zab: Zab
+    _rules: MembershipRules
+    files: MembersInFiles | None
+    """None unless the members follow the files."""
+    _wall_clock: Callable[[], int]
+    _notices: list[str]
+
+    def look(self, now: int) -> None:
+        """Propose the change that is due, if there is one."""
+        zab = self._zab
+        if zab.changing_voters or not zab.serving:
+            return
+        due = self._follow_files(now) or self._invite() or self._promote() or self._add_addresses()
+        if due is None:
+            return
+        wanted, why = due
+        new = founding_set(wanted, self._wall_clock())
+        if zab.may_change_voters(new.members):
+            self._notices.append(why)
+            zab.propose_voters(new.members, new.note)
+
+    def explain(self) -> str:
+        """Why the members differ from those in the files of some servers; empty if they do not."""
+        zab = self._zab
+        return self.files.explain(zab.member.voters, zab.active.learners) if self.files else ""
+
+    def _follow_files(self, now: int) -> tuple[Configuration, str] | None:
+        zab, files = self._zab, self.files
+        if files is None:
+            return None
+        voters = zab.member.voters
+        if files.is_due(voters, zab.active.learners, zab.active.lags, now):
+            same = files.wanted == voters.members
+            what = "their addresses" if same else f"voters {list(voters.members.voters)}"
+            return files.files, f"all files name {describe_members(files.wanted)}: changing {what}"
+        news = files.take_news(self.explain(), now)
+        if news:
+            self._notices.append(news)
+        return None
+
+    def _invite(self) -> tuple[Configuration, str] | None:
+        member, static = self._zab.member, self._rules.static
+        is_alone = not member.voters.decided and member.voters.everyone() == [member.me]
+        if not (self._rules.by_etcd and is_alone and len(static.servers) > 1):
+            return None
+        weights = {sid: 0 for sid in static.voters if sid != member.me}
+        return Configuration(static.servers, {}, weights), f"inviting servers {list(weights)}"
+
+    def _promote(self) -> tuple[Configuration, str] | None:
+        voters = self._zab.member.voters
+        able = [self._zab.member.me, *self._zab.active.successors]
+        ready = [sid for sid in able if voters.is_voter(sid) and sid not in voters.weighty()]
+        if not (self._rules.by_etcd and ready):
+            return None
+        members = configuration_of(voters, self._rules.static)
+        weights = {sid: weight for sid, weight in members.weights.items() if sid not in ready}
+        return attrs.evolve(members, weights=weights), f"servers {ready} have all data, and vote"
+
+    def _add_addresses(self) -> tuple[Configuration, str] | None:
+        """A standalone server leaves a voter set without addresses.  Clients would see an empty
+        configuration, and a reconfig would start from one."""
+        voters = self._zab.member.voters
+        if not self._rules.enabled or voters.note:
+            return None
+        members = configuration_of(voters, self._rules.static)
+        if members_of(members) != voters.members:
+            return None
+        return members, "the stored configuration has no addresses: adding those of zoo.cfg"
