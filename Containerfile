@@ -11,6 +11,7 @@ FROM debian:bookworm-slim AS base
 RUN apt-get update && apt-get install -y --no-install-recommends python3 && rm -rf /var/lib/apt/lists/*
 COPY --from=build /opt/zkpy /opt/zkpy
 ENV PATH=/opt/zkpy/bin:/usr/local/bin:/usr/bin:/bin
+ENV ZKPY_IN_CONTAINER=1
 
 # `--target etcd` replaces etcd's image.  Like that image it runs as root, who owns kubeadm's keys.
 FROM base AS etcd

@@ -183,11 +183,18 @@ def test_a_server_of_a_page_opens_its_ports(each, tmp_path):
 
 
 @pytest.mark.served
-def test_the_unit_for_systemd_serves_until_sigterm(tmp_path):
+def test_the_unit_for_systemd_serves_until_sigterm(tmp_path, monkeypatch):
     changes = {"/opt/zkpy/bin/zkpy": PROGRAM, " /etc/zkpy/zoo.cfg": ""}
     unit = systemd_unit("docs/guides/operations/service.md", "[Unit]", changes)
-    with RealServer(tmp_path, unit["ExecStart"].split()) as server:
-        process = server.process
+    assert unit["Type"] == "notify"
+    name = f"zkpy-test-{os.getpid()}"
+    monkeypatch.setenv("NOTIFY_SOCKET", f"@{name}")
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
+        systemd.bind(f"\0{name}")
+        systemd.settimeout(60)
+        with RealServer(tmp_path, unit["ExecStart"].split()) as server:
+            process = server.process
+            assert systemd.recv(100) == b"READY=1"
     assert process.returncode == 0
     refused = subprocess.run([*server.command, tmp_path / "missing.cfg"], capture_output=True)
     assert str(refused.returncode) in unit["RestartPreventExitStatus"].split()

@@ -1,16 +1,23 @@
 """`zkpy status`: which servers it asks, what it says of them, and its exit code."""
 
 import re
+import subprocess
+import sys
 import threading
 import time
 
 import pytest
 from click.testing import CliRunner
 
+from tests.server.authority import Authority
+from tests.server.etcd.members import issue
 from tests.server.processes import Members
 from zkpy.base.errors import ConfigError
+from zkpy.cli import status
 from zkpy.cli.main import zkpy
-from zkpy.cli.status import find_places, read
+from zkpy.cli.security import PLAIN, Tls
+from zkpy.cli.status import read
+from zkpy.embedded.process import end, spawn
 from zkpy.testing.realserver import free_ports
 
 THREE = "server.1=zk1:2888:3888\nserver.2=zk2:2888:3888\nserver.3=zk3:2888:3888;2183\n"
@@ -26,12 +33,42 @@ def zoo(tmp_path):
     return write
 
 
+def find_places(where, *, secure):
+    return status.find_places(where, Tls("authority.pem") if secure else PLAIN)[0]
+
+
 def test_a_zoo_cfg_names_all_members(zoo):
     """Also on a machine that is none of them, and so has no myid."""
     assert find_places(zoo(THREE), secure=False) == [("zk1", 2181), ("zk2", 2181), ("zk3", 2183)]
     tls = "secureClientPort=2281\nssl.keyStore.location=/k.pem\nssl.clientAuth=none\n"
     secure = find_places(zoo(tls + THREE), secure=True)
     assert secure == [("zk1", 2281), ("zk2", 2281), ("zk3", 2281)]
+
+
+def test_with_one_certificate_the_ports_in_the_lines_take_tls(zoo):
+    text = zoo(f"tls.certFile=/k.pem\ntls.caFile=/a.pem\n{THREE}")
+    assert find_places(text, secure=True) == [("zk1", 2181), ("zk2", 2181), ("zk3", 2183)]
+    with pytest.raises(ConfigError, match="only TLS.*name yours with --ca and --cert"):
+        find_places(text, secure=False)
+
+
+@pytest.mark.served
+def test_a_server_with_only_tls_is_asked_with_its_own_certificate(tmp_path):
+    authority = Authority(tmp_path)
+    certificate, key = issue(authority, "own", "zk1", hosts=("zk1.example.com", "127.0.0.1"))
+    more = f"tls.certFile={certificate}\ntls.keyFile={key}\ntls.caFile={authority.path}\n"
+    (port,) = free_ports(1)
+    path = tmp_path / "zoo.cfg"
+    path.write_text(
+        f"dataDir={tmp_path}/data\nclientPort={port}\nclientPortAddress=127.0.0.1\n"
+        f"admin.enableServer=false\n{more}"
+    )
+    server = spawn([sys.executable, "-m", "zkpy", "serve", path], subprocess.DEVNULL)
+    try:
+        code, said = ask("--wait", "60", str(path))
+    finally:
+        end(server)
+    assert code == 0 and "standalone" in said
 
 
 def test_a_server_alone_is_asked_on_its_own_address(zoo):

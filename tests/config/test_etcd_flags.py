@@ -3,10 +3,11 @@
 import re
 
 import pytest
+from click.testing import CliRunner
 
 from zkpy.base.config_keys import KEYS
 from zkpy.base.errors import ConfigError
-from zkpy.cli.etcd import refuse_second_cluster
+from zkpy.cli.etcd import etcd, refuse_second_cluster
 from zkpy.config import etcd_flags
 from zkpy.config.etcd_flags import read_flags
 from zkpy.config.etcd_members import number_members
@@ -222,3 +223,21 @@ def test_restored_data_does_not_begin_a_cluster_beside_the_one_that_it_is_to_joi
     refuse_second_cluster(load(THREE))
     bootstrap.mark_held(joining)
     refuse_second_cluster(joining)
+
+
+def test_a_variable_may_name_a_file_with_its_value(tmp_path):
+    (tmp_path / "on").write_text("true\n")
+    config = load(SECURE, ETCD_TRUSTED_CA_FILE="ca", ETCD_CLIENT_CERT_AUTH_FILE="on")
+    assert config.etcd.certificate_users and config.tls.trust_store.path == "ca"
+
+
+def test_limits_above_zkpys_own_are_lowered():
+    config = load("--max-request-bytes=52428800 --max-txn-ops=4294967296")
+    limits = config.limits
+    assert (limits.etcd_request_bytes_max, limits.etcd_operations_max) == (32 << 20, 100_000)
+    assert ["is lowered to" in each for each in config.warnings] == [True, True]
+
+
+@pytest.mark.parametrize(("flag", "said"), [("-version", "etcd Version: 3"), ("-h", "Usage: ")])
+def test_version_and_help_are_asked_for_as_in_go(flag, said):
+    assert CliRunner().invoke(etcd, [flag]).output.startswith(said)

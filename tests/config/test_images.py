@@ -1,5 +1,6 @@
 """The variables of ZooKeeper's container images, as `zkpy serve` reads them."""
 
+import logging
 import os
 
 import pytest
@@ -90,7 +91,8 @@ def test_a_volume_of_another_image_gets_the_data(load, monkeypatch):
 @pytest.mark.parametrize(
     ("variables", "said"),
     [
-        ({"ZOO_SERVERS": LINES}, "set the number of this one in ZOO_MY_ID"),
+        ({"ZOO_SERVERS": LINES.partition(" ")[2]}, "set the number of this one in ZOO_MY_ID"),
+        ({"ZOO_SERVERS_FILE": "gone"}, "ZOO_SERVERS_FILE: gone: cannot read the file"),
         ({"ZOO_SERVERS": LINES, "ZOO_MY_ID": "4"}, "ZOO_MY_ID says that this is server 4"),
         ({"ZOO_SERVERS": f'"{LINES}"', "ZOO_MY_ID": "1"}, "ZOO_SERVERS: .* must look like"),
         ({"ZOO_MY_ID": "${ID}"}, "ZOO_MY_ID: serverId must be a whole number"),
@@ -157,3 +159,41 @@ def test_a_variable_does_not_widen_an_address_on_the_command_line(load, listed):
     )
     assert (str(config.client), config.quorum_on_all_addresses) == ("127.0.0.1:2182", False)
     assert "quorumListenOnAllIPs has no effect: -D sets quorumListenAddress" in config.warnings[0]
+
+
+def test_a_member_without_an_id_is_the_first(load):
+    config = load(ZOO_SERVERS=",".join(HOSTS))
+    assert config.server_id == 1 and "so this is server 1" in config.warnings[0]
+
+
+def test_bitnami_sets_any_key_after_all_others(load):
+    config = load(ZOO_CFG_tickTime="500", ZOO_TICK_TIME="7", ZOO_CFG_admin_serverPort="9090")
+    assert (config.limits.tick_ms, config.admin.address.port, config.warnings) == (500, 9090, ())
+    assert load(ZOO_CFG_SNAP_COUNT="77").limits.snap_entries == 77
+    assert "ZOO_CFG_my_key: my.key" in load(ZOO_CFG_my_key="1").warnings[0]
+
+
+def test_bitnami_takes_values_from_files(load, tmp_path):
+    (tmp_path / "secret").write_text("hush\n")
+    config = load(
+        ZOO_TLS_CLIENT_ENABLE="true",
+        ZOO_TLS_CLIENT_AUTH="none",
+        ZOO_TLS_CLIENT_KEYSTORE_FILE="keys",
+        ZOO_TLS_CLIENT_KEYSTORE_TYPE="JKS",
+        ZOO_TLS_CLIENT_KEYSTORE_PASSWORD_FILE="secret",
+    )
+    store = config.tls.key_store
+    assert (store.path, store.kind, store.password, config.warnings) == ("keys", "JKS", "hush", ())
+
+
+@pytest.mark.parametrize("switch", [{}, {"ZOO_TLS_CLIENT_ENABLE": "false"}])
+def test_the_port_for_tls_stays_closed_while_tls_is_off(load, switch):
+    config = load(ZOO_TLS_PORT_NUMBER="3181", **switch)
+    assert config.secure is None and "ZOO_TLS_PORT_NUMBER" in config.warnings[0]
+
+
+@pytest.mark.parametrize("variables", [{"ZOO_LOG_LEVEL": "WARN"}, {"ZOO_LOG4J_PROP": "WARN,FILE"}])
+def test_the_level_of_the_log_holds_beside_a_file_too(load, tmp_path, variables):
+    (tmp_path / "zoo.cfg").write_text(f"dataDir={tmp_path}\nclientPort=2181\n")
+    for config in (load(**variables), load(file="zoo.cfg", **variables)):
+        assert (config.log.level, config.warnings) == (logging.WARNING, ())

@@ -1,6 +1,7 @@
 """zkpy/etcd/tokens.py: how long a token lasts, and where."""
 
 import random
+import re
 
 import pytest
 
@@ -9,6 +10,7 @@ from tests.etcd.test_auth import INVALID, anna, cheap_passwords, login  # noqa: 
 from zkpy.etcd.api import EtcdService
 from zkpy.state.keys.refusals import Refusal
 from zkpy.wire.etcd import RangeRequest
+from zkpy.wire.etcd_admin import Member
 
 LIFETIME_MS = 10_000
 SLACK_MS = 3000
@@ -71,3 +73,11 @@ def test_a_login_works_while_the_disk_is_full(scene, token):
 @pytest.mark.parametrize("damage", ["{}0", "ä{}", ".{}", "{:.20}"])
 def test_a_damaged_token_is_invalid(scene, token, damage):
     assert not is_valid(scene, damage.format(token))
+
+
+def test_a_token_fits_into_the_subprotocol_of_a_websocket(scene, token):
+    assert re.fullmatch(r"[\w.-]+", token) and is_valid(scene, token)
+    scene.api.members = lambda: [Member(), Member()]  # the other one may run the last release
+    padded = login(scene, "anna")
+    assert padded.startswith("YW5uYQ==.")
+    assert is_valid(scene, padded) and is_valid(scene, padded.replace("=", ""))

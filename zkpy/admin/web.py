@@ -39,7 +39,7 @@ from zkpy.admin.documents import (
 from zkpy.admin.fourletter import is_allowed
 from zkpy.admin.tables import is_public
 from zkpy.admin.view import ServerView, tables_of
-from zkpy.base.web import HTML, JSON, Request, Response, say
+from zkpy.base.web import HTML, JSON, UNREAD, Request, Response, say
 from zkpy.base.web_pages import FOREIGN_HOST, is_from_browser, names_foreign_host
 from zkpy.config.reach import ZOOKEEPER, why_out_of_reach
 
@@ -92,6 +92,8 @@ class AdminSite:
 
     def body_bytes_max(self, request: Request) -> int:
         """The console's page sends data as base64."""
+        if request.path.rpartition("/")[2] in _UNBUILT:
+            return UNREAD
         if self._ask_console is None or not request.path.startswith(API):
             return 0
         return self._data_bytes_max * 4 // 3 + OVERHEAD_BYTES

@@ -63,13 +63,15 @@ def raised(low: int, unit: str = "", scale: int = 1) -> Callable[[str], int | Co
     return parse
 
 
-def lowered(low: int, high: int, why: str) -> Callable[[str], int | Corrected]:
-    """A number of bytes.  Above `high`, it is lowered to `high` with a warning."""
+def lowered(
+    low: int, high: int, unit: str, why: str = "the most that zkpy allows"
+) -> Callable[[str], int | Corrected]:
+    """A limit.  Above `high`, it is lowered to `high` with a warning."""
 
     def parse(text: str) -> int | Corrected:
-        number = whole(low, unit="bytes")(text)
+        number = whole(low, 2**63, unit)(text)
         if number > high:
-            return Corrected(high, f"is lowered to {high} bytes, {why}", str(high))
+            return Corrected(high, f"is lowered to {high} {unit}, {why}", str(high))
         return number
 
     return parse

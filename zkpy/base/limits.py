@@ -22,7 +22,9 @@ ENTRY_BYTES_LEAST: Final = 2048
 
 def buffer(low: int) -> Callable[[str], int | Corrected]:
     """The size of a request.  ZooKeeper takes any; one that does not fit is lowered."""
-    return config_values.lowered(low, ENTRY_BYTES_CEILING, "the most that a write may have")
+    return config_values.lowered(
+        low, ENTRY_BYTES_CEILING, "bytes", "the most that a write may have"
+    )
 
 
 @section()
@@ -55,15 +57,19 @@ class Limits:
     znode. A larger request closes the connection, but not the session. The maximum is 48 MiB."""
     entry_bytes_max: int = 0xFFFFF + 0xFFFFF
     """A transaction above this is refused (`jute.maxbuffer` plus `jute.maxbuffer.extrasize`)."""
-    etcd_operations_max: int = key("etcdMaxTxnOps", config_values.whole(1, 100_000), "128")
+    etcd_operations_max: int = key(
+        "etcdMaxTxnOps", config_values.lowered(1, 100_000, "operations"), "128"
+    )
     """The most operations, or compares, in a transaction of etcd's API, as etcd's `--max-txn-ops`.
-    A member serves no other client while it applies a transaction."""
+    A member serves no other client while it applies a transaction.  A value above 100,000 is
+    lowered."""
     etcd_request_bytes_max: int = key(
-        "etcdMaxRequestBytes", config_values.whole(1024, 32 * 1024 * 1024, "bytes"), "1572864"
+        "etcdMaxRequestBytes", config_values.lowered(1024, 32 * 1024 * 1024, "bytes"), "1572864"
     )
     """The size of the largest write through etcd's API, as etcd's `--max-request-bytes`.  Give
-    all members the same value, since the leader checks it, too."""
-    etcd_token_s: int = key("etcdTokenTtl", config_values.whole(1, 86400 * 365, "seconds"), "300")
+    all members the same value, since the leader checks it, too.  A value above 32 MiB is
+    lowered."""
+    etcd_token_s: int = key("etcdTokenTtl", config_values.lowered(1, 86400 * 365, "seconds"), "300")
     """The number of seconds after its last use at which the token of an etcd client ends, as
     etcd's `--auth-token-ttl`."""
     connections_per_address_max: int = key("maxClientCnxns", config_values.bound, "60")

@@ -15,6 +15,9 @@ if TYPE_CHECKING:
 JSON: Final = "application/json"
 HTML: Final = "text/html; charset=utf-8"
 TEXT: Final = "text/plain; charset=utf-8"
+UNREAD: Final = -1
+"""In place of the length of a body: the request is refused whatever its body has, so the site
+answers without it."""
 
 
 @attrs.define(frozen=True)
@@ -62,7 +65,7 @@ class Site(Protocol):
         """Open connections.  A new one beyond that closes the one that has been idle longest."""
 
     def body_bytes_max(self, request: Request) -> int:
-        """The length of the body that this request may have, whose head is here."""
+        """The length of the body that this request may have, whose head is here; or `UNREAD`."""
 
     def answer(self, request: Request) -> Response | Awaitable[Response]:
         """The answer, or a coroutine that returns it later.  The coroutine is cancelled if the

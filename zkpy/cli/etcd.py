@@ -36,7 +36,9 @@ def etcd(print_config: bool, version: bool, flags: tuple[str, ...]) -> None:
     \b
     zkpy etcd --data-dir /var/lib/etcd --listen-client-urls http://127.0.0.1:2379
     """
-    if version:
+    if {"-h", "-help"} & set(flags):  # Go's spellings, which click would find within other flags
+        click.echo(click.get_current_context().get_help())
+    elif version or "-version" in flags:
         from zkpy.etcd.cluster import VERSION
 
         click.echo(f"etcd Version: {VERSION}\nzkpy Version: {__version__}")

@@ -111,7 +111,8 @@ def _http_rows(config: Config) -> Iterator[Row]:
             for protocol in _POWERS
             if not reach.why_out_of_reach(config, protocol, on_loopback=entrance.is_local)
         ]
-        can = "read settings and metrics" + "; back up unprotected data" * admin.backups
+        backs_up = admin.backups and ZOOKEEPER in shown and not config.access.required_schemes
+        can = "read settings and metrics" + "; back up unprotected data" * backs_up
         if admin.console and shown:
             can += f"; use the console for {', '.join(shown)}"
         remedies = "set admin.needClientAuth=true", "set admin.forceHttps=true"

@@ -22,6 +22,9 @@ class Tls:
     authority: str | None = None
     certificate: str | None = None
     """The client's own, with its key."""
+    key: str | None = None
+    """The key, if it has a file of its own."""
+    checks_name: bool = True
 
     @property
     def is_on(self) -> bool:
@@ -51,7 +54,8 @@ class Tls:
         if self.authority is not None:
             context.load_verify_locations(self.authority)
         if self.certificate is not None:
-            context.load_cert_chain(self.certificate)
+            context.load_cert_chain(self.certificate, self.key)
+        context.check_hostname = self.checks_name
         return context
 
 

@@ -13,7 +13,7 @@ import click
 from zkpy import config as configs
 from zkpy.base.errors import ConfigError, Obstacle, StorageError
 from zkpy.cli.formatting import append_to_files
-from zkpy.config import Config, Setting, images
+from zkpy.config import Config, Setting, images, volumes
 from zkpy.config.log import read_log_variables
 from zkpy.embedded.process import end_with_parent
 from zkpy.server import log_format
@@ -131,9 +131,11 @@ def start_logging() -> None:
 def run_server(config: Config, companion: "Companion | None" = None) -> int:
     """Imported here, so that `--help` and mistakes are answered at once."""
     from zkpy.server.app import run
+    from zkpy.server.systemd import tell_ready
 
     log_format.configure_log(config.log)
-    return run(config, companion=companion)
+    config = volumes.warn_of_place(config, os.environ)
+    return run(config, companion=companion or tell_ready)
 
 
 def build_config(
@@ -170,7 +172,7 @@ def load_config(
     flags = [] if port is None else [Setting("clientPort", str(port), "--port")]
     flags += [] if data_dir is None else [Setting("dataDir", data_dir, "--data-dir")]
     if zoo_cfg is None:
-        usual = images.find_data_dir(os.environ) or DATA_DIR
+        usual = volumes.find_data_dir(os.environ) or DATA_DIR
         config = configs.standalone(usual, options=[*variables.settings, *flags, *options])
     else:
         config = configs.load(zoo_cfg, [*variables.settings, *options, *flags])

@@ -4,6 +4,7 @@ It asks each server by the four-letter word `srvr`, which every server answers, 
 included.  Exit code 0 if all of them serve clients, 1 if one does not, 2 if the call was wrong.
 """
 
+import contextlib
 import os
 import re
 import ssl
@@ -74,15 +75,16 @@ def status(where: str, patience_s: float, ca: str | None, cert: str | None) -> N
     """Tell whether one server, several servers, or all servers in a zoo.cfg serve clients.
 
     The exit code is 0 if all of them do, and 1 if one does not. Without an argument, it asks
-    127.0.0.1:2181.
+    127.0.0.1:2181. If the zoo.cfg has only a port with TLS, the command uses the server's own
+    certificates, unless you name others.
     """
     try:
-        places = find_places(where, secure=bool(ca or cert))
+        places, tls = find_places(where, Tls(ca, cert))
     except (ConfigError, ValueError) as why:
         raise click.UsageError(str(why)) from None
     ends = time.monotonic() + patience_s
     while True:
-        found = ask_all(places, Tls(ca, cert))
+        found = ask_all(places, tls)
         if all(each.serves for each in found) or time.monotonic() >= ends:
             break
         time.sleep(RETRY_S)
@@ -99,22 +101,49 @@ def show(found: Sequence[Found]) -> None:
 # --- which servers ----------------------------------------------------------------------
 
 
-def find_places(where: str, *, secure: bool) -> list[Place]:
-    """Host and client port of each server.  ConfigError or ValueError if they are not told."""
-    if where.endswith(".cfg") or os.path.isfile(where):
-        return places_in(configs.load(where, elsewhere=True), secure=secure)
-    check_server(where)
-    return [(host, port) for host, port in collect_hosts(where)[0]]
+def find_places(where: str, tls: Tls) -> tuple[list[Place], Tls]:
+    """Host and client port of each server, and how to connect.  ConfigError or ValueError if they
+    are not told."""
+    if not where.endswith(".cfg") and not os.path.isfile(where):
+        check_server(where)
+        return [(host, port) for host, port in collect_hosts(where)[0]], tls
+    config = configs.load(where, elsewhere=True)
+    if config.client is None and config.secure is not None and not tls.is_on:
+        tls = borrow_certificates(config)
+    if not config.servers and config.secure is not None and is_wildcard(config.secure.host):
+        tls = attrs.evolve(tls, checks_name=False)  # its certificate need not name 127.0.0.1
+    return places_in(config, secure=tls.is_on), tls
+
+
+def borrow_certificates(config: Config) -> Tls:
+    """The server's certificate, which also serves as that of a client, and its authority."""
+    assert config.tls is not None
+    own, trusted = config.tls.key_store, config.tls.trust_store
+    if trusted is not None and own.kind == trusted.kind == "PEM":
+        tls = Tls(
+            trusted.path, own.path if config.tls.client_auth == "need" else None, own.key_path
+        )
+        with contextlib.suppress(OSError):  # the key is encrypted, or only the server may read it
+            if not (own.password or own.password_path) and tls.context():
+                return tls
+    raise ConfigError(
+        f"{config.source}: the servers take only TLS, and this command cannot use their own "
+        "certificates: name yours with --ca and --cert"
+    )
 
 
 def places_in(config: Config, *, secure: bool) -> list[Place]:
     """The members of a zoo.cfg.  One whose line names no client port has that of `clientPort`."""
-    common = config.secure if secure else config.client
+    has_own_port = secure and "secureClientPort" in config.given.lines
+    takes_tls = config.port_unification or config.client is None
+    common = config.secure if has_own_port else config.client or config.secure
+    if secure and not has_own_port and not takes_tls:
+        raise ConfigError(f"{config.source}: there is no secureClientPort")
     found = []
     for spec in config.servers:
-        client = common if secure else spec.client or common
+        client = common if has_own_port else spec.client or common
         if client is not None:
-            own = spec.client is None or is_wildcard(client.host)
+            own = spec.client is None or has_own_port or is_wildcard(client.host)
             found.append((spec.addresses[0].host if own else client.host, client.port))
     if config.servers and len(set(found)) == len(config.servers):
         return found
@@ -124,8 +153,7 @@ def places_in(config: Config, *, secure: bool) -> list[Place]:
             "it to their ends (;2181), or name the servers: zkpy status HOST:PORT,HOST:PORT"
         )
     if common is None:
-        key = "secureClientPort" if secure else "clientPort"
-        raise ConfigError(f"{config.source}: there is no {key}{'' if secure else ': use --ca'}")
+        raise ConfigError(f"{config.source}: there is no clientPort: use `etcdctl endpoint health`")
     return [(configs.LOOPBACK if is_wildcard(common.host) else common.host, common.port)]
 
 

@@ -31,6 +31,7 @@ Warnings contain no values, and errors none of secrets.
     build.py           settings -> Config
     files.py           the files of a server, and options -> Config
     images.py          the variables of ZooKeeper's container images -> settings
+    volumes.py         the data directory in a container
     etcd_flags.py      etcd's flags and variables
     etcd_file.py       etcd's YAML file
     etcd_settings.py   those flags -> Config

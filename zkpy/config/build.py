@@ -89,7 +89,15 @@ def _find_id(given: Given, in_file: int | None) -> int | None:
     named: int | None = given.value("serverId")
     if in_file is not None and named not in (None, in_file):
         raise given.error("serverId", f"the file myid in the data directory says {in_file}")
-    return named if in_file is None else in_file
+    if in_file is not None or named is not None:
+        return named if in_file is None else in_file
+    first, second = given.lines.get("server.1"), given.lines.get("server.2")
+    if first is None or second is None or not first.where.startswith("ZOO_SERVERS"):
+        return None
+    given.warnings.append(
+        "neither ZOO_MY_ID nor ZOO_SERVER_ID is set, so this is server 1, as in ZooKeeper's images"
+    )
+    return 1
 
 
 def _find_dirs(config: Config) -> tuple[str, str]:

@@ -14,6 +14,7 @@ import attrs
 from zkpy.base.errors import ConfigError
 from zkpy.config.ignored import meant_by
 from zkpy.config.properties import Setting, option_setting
+from zkpy.config.text import read_variable_file
 
 KEYS_OF_FLAGS: Final = {
     "name": "etcdName",
@@ -173,6 +174,9 @@ def read_flags(arguments: Sequence[str], variables: Mapping[str, str]) -> Flags:
     """Raises ConfigError."""
     flags = Flags()
     for name, flag in find_variables(variables):
+        if name not in KNOWN and name.removesuffix("-file") in KNOWN:
+            name = name.removesuffix("-file")
+            flag = Flag(read_variable_file(flag.where, flag.value), flag.where)
         flags.take(name, flag)
     _read_arguments(flags, iter(arguments))
     file = flags.known.pop("config-file", None)

@@ -12,6 +12,7 @@ import attrs
 
 from zkpy.base.errors import ConfigError
 from zkpy.base.hosts import ANY_IPV4
+from zkpy.config import volumes
 from zkpy.config.config import Config
 from zkpy.config.etcd_flags import KEYS_OF_FLAGS, REFUSED, SWITCHES, Flag, Flags
 from zkpy.config.etcd_members import (
@@ -83,7 +84,7 @@ class _Translation:
             if flag is not None and (name not in SWITCHES or flag.is_on):
                 raise flag.error(f"this cannot be honoured: {why}")
         member = self._left.setdefault("name", NAME)
-        self._left.setdefault("data-dir", Flag(f"{member.value}.etcd", "--data-dir"))
+        self._left.setdefault("data-dir", _choose_data_dir(member.value))
         yield from self._serve_clients()
         yield from self._join_members(member)
         for name, key in KEYS_OF_FLAGS.items():
@@ -176,6 +177,12 @@ class _Translation:
             first, last = _find_version(low, 0), _find_version(high, len(PROTOCOLS) - 1)
             versions = ",".join(PROTOCOLS[first : last + 1])
             yield bound.to_setting(f"{keys}.enabledProtocols", versions)
+
+
+def _choose_data_dir(name: str) -> Flag:
+    usual = f"{name}.etcd"
+    chosen = volumes.prefer_volume(volumes.FOR_ETCD, usual)
+    return Flag(chosen, volumes.BY_DEFAULT if chosen == usual else "the volume")
 
 
 def _list_ports(urls: Iterable[Url]) -> set[tuple[bool, int]]:

@@ -2,7 +2,8 @@
 
 The official image and Bitnami's begin their variables with `ZOO_`, Confluent's with `ZOOKEEPER_`.
 Most of them are a key of zoo.cfg in capitals, and every key can be written that way here:
-`ZOO_TICK_TIME`, `ZOO_ETCD_PORT`.  `ALIASES` has the others.
+`ZOO_TICK_TIME`, `ZOO_ETCD_PORT`.  `ALIASES` has the others.  As in Bitnami's image, `ZOO_CFG_KEY`
+sets any key, and `NAME_FILE` names a file with the value of `NAME`.
 """
 
 import os
@@ -18,7 +19,9 @@ from zkpy.config import etcd_flags
 from zkpy.config.http import PROMETHEUS
 from zkpy.config.ignored import IGNORED
 from zkpy.config.properties import PREFIX, Setting, option_setting
+from zkpy.config.text import read_variable_file
 
+LEVELS: Final = ("LOG_LEVEL", "LOG4J_PROP", "LOG4J_ROOT_LOGLEVEL")
 ALIASES: Final = {
     "MY_ID": "serverId",
     "PORT": "clientPort",
@@ -30,7 +33,7 @@ ALIASES: Final = {
     "AUTOPURGE_RETAIN_COUNT": "autopurge.snapRetainCount",
     "LISTEN_ALLIPS_ENABLED": "quorumListenOnAllIPs",
     "PROMETHEUS_METRICS_PORT_NUMBER": "metricsProvider.httpPort",
-    "LOG4J_ROOT_LOGLEVEL": "log.level",
+    **dict.fromkeys(LEVELS, "log.level"),
     "AUTH_PROVIDER_SASL": "authProvider.sasl",
     "AUTH_PROVIDER_X509": "authProvider.x509",
     "TLS_PORT_NUMBER": "secureClientPort",
@@ -41,7 +44,7 @@ ALIASES: Final = {
         f"TLS_{use}_{store.upper()}_{part}": f"{prefix}.{store}.{key}"
         for use, prefix in (("CLIENT", "ssl"), ("QUORUM", "ssl.quorum"))
         for store in ("keyStore", "trustStore")
-        for part, key in (("FILE", "location"), ("PASSWORD", "password"))
+        for part, key in (("FILE", "location"), ("PASSWORD", "password"), ("TYPE", "type"))
     },
 }
 """The name of a variable without its prefix -> its key."""
@@ -63,12 +66,7 @@ CONFLUENT_NEEDS: Final = (
     "ZOOKEEPER_SERVER_ID",
 )
 JVM_OPTIONS: Final = ("JVMFLAGS", "SERVER_JVMFLAGS", "KAFKA_OPTS")
-VOLUMES: Final = {
-    "/bitnami/zookeeper": "/bitnami/zookeeper/data",
-    "/var/lib/zookeeper": "/var/lib/zookeeper/data",
-    "/var/lib/zookeeper/data": "/var/lib/zookeeper/data",
-}
-"""Where people mount the volume of Bitnami's or Confluent's image -> its data directory."""
+_ON: Final = ("yes", "true", "1")
 _VARIABLE: Final = re.compile("(?:ZOO|ZOOKEEPER)_(.+)")
 
 
@@ -82,7 +80,7 @@ class Variables:
 
 
 def read_variables(environment: Mapping[str, str], *, has_file: bool = False) -> Variables:
-    """As in the official image, a zoo.cfg replaces all variables but the server's id.
+    """As in the official image, a zoo.cfg replaces all variables but the id and the log's level.
 
     Raises ConfigError, which names the variable."""
     found = Variables()
@@ -99,10 +97,15 @@ def read_variables(environment: Mapping[str, str], *, has_file: bool = False) ->
             continue
         if name.startswith("ZOOKEEPER_") and not is_confluents:
             continue
-        is_replaced = has_file and match[1] not in IDS
-        settings = None if is_replaced else _translate(match[1], Setting(name, value, name), keys)
+        short = _find_meant(match[1], keys)
+        if (has_file and short not in IDS + LEVELS) or _is_switched_off(short, given):
+            found.unused.append(name)
+            continue
+        value = value if short == match[1] else read_variable_file(name, value)
+        settings = _translate(short, Setting(name, value, name), keys) if value else []
         found.settings += settings or []
         found.unused += [name] if settings is None else []
+    found.settings.sort(key=lambda each: "_CFG_" in each.where)  # the images add those lines last
     if found.settings or "ZKPY_DATA_DIR" in given:  # elsewhere, the options may be a client's
         for name in JVM_OPTIONS if is_confluents else JVM_OPTIONS[:2]:
             words = _find_properties(given.get(name, ""))
@@ -122,15 +125,6 @@ def find_file(environment: Mapping[str, str]) -> str | None:
     return path if environment.get("ZOO_CONF_DIR") and os.path.isfile(path) else None
 
 
-def find_data_dir(environment: Mapping[str, str]) -> str | None:
-    """zkpy's image names its data directory in `ZKPY_DATA_DIR`.  A volume at the place of another
-    image wins, or else the data would be lost with the container."""
-    if not environment.get("ZKPY_DATA_DIR"):
-        return None
-    mounted = (directory for point, directory in VOLUMES.items() if os.path.ismount(point))
-    return next(mounted, environment["ZKPY_DATA_DIR"])
-
-
 def _is_confluents(given: Mapping[str, str]) -> bool:
     """Clients have many variables that begin with `ZOOKEEPER_`, too.  Those variables describe a
     server only beside one that Confluent's image requires."""
@@ -147,6 +141,23 @@ def _is_for_clients(name: str, given: Mapping[str, str]) -> bool:
     )
 
 
+def _find_meant(name: str, keys: Mapping[str, str]) -> str:
+    """The name without `_FILE`, if only the shorter one is a setting."""
+    for each in (name, name.removesuffix("_FILE")):
+        if _translate(each, Setting(each, "", each), keys) is not None:
+            return each
+    return name
+
+
+def _is_switched_off(name: str, given: Mapping[str, str]) -> bool:
+    """Bitnami's manifests name the port for TLS even if TLS is off."""
+    if name != "TLS_PORT_NUMBER":
+        return False
+    if "ZOO_TLS_CLIENT_ENABLE" in given:
+        return given["ZOO_TLS_CLIENT_ENABLE"].lower() not in _ON
+    return not any(re.search("(CLIENT|SSL)_KEY_?STORE|TLS_CERT|CFG_", each) for each in given)
+
+
 def _squeeze(name: str) -> str:
     return re.sub("[._]", "", name).lower()
 
@@ -154,7 +165,7 @@ def _squeeze(name: str) -> str:
 def _translate(name: str, given: Setting, keys: Mapping[str, str]) -> list[Setting] | None:
     """The settings of one variable; None if it is unknown."""
     value, where = given.value, given.where
-    is_on = value.lower() in ("yes", "true", "1")
+    is_on = value.lower() in _ON
     if name in REFUSED and is_on:
         raise ConfigError(f"{where}: this cannot be honoured: {REFUSED[name]}")
     if name in REFUSED or name in SWITCHES:
@@ -163,13 +174,18 @@ def _translate(name: str, given: Setting, keys: Mapping[str, str]) -> list[Setti
         return list(_read_servers(value, where))
     if name == "CFG_EXTRA":
         return [attrs.evolve(option_setting(each), where=where) for each in value.split()]
+    if written := re.fullmatch("CFG_(.+)", name):
+        key = keys.get(_squeeze(written[1])) or written[1].replace("_", ".")
+        return [attrs.evolve(option_setting(key), value=value, where=where)]
+    if name == "LOG4J_PROP":  # INFO,CONSOLE
+        value = value.partition(",")[0].strip()
     if name in ("GROUPS", "WEIGHTS"):
         parts = enumerate(value.split(";"), 1)
         return [Setting(f"{name[:-1].lower()}.{n}", part.strip(), where) for n, part in parts]
     if member := re.fullmatch("SERVER_([0-9]+)", name):
         return [Setting(f"server.{member[1]}", value, where)]
-    key = ALIASES.get(name) or keys.get(_squeeze(name))
-    return None if key is None else [Setting(key, value, where)]
+    known = ALIASES.get(name) or keys.get(_squeeze(name))
+    return None if known is None else [Setting(known, value, where)]
 
 
 def _read_servers(text: str, where: str) -> Iterator[Setting]:

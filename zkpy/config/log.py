@@ -15,10 +15,12 @@ LEVELS: Final = {
     "warning": logging.WARNING,
     "error": logging.ERROR,
     # The other names that etcd and ZooKeeper's images use.
+    "all": logging.DEBUG,
     "trace": logging.DEBUG,
     "warn": logging.WARNING,
     "panic": logging.CRITICAL,
     "fatal": logging.CRITICAL,
+    "off": logging.CRITICAL,
 }
 FORMATS: Final = {"text": "text", "json": "json", "console": "text"}
 """etcd calls the form for people `console`."""

@@ -40,7 +40,7 @@ class Setting:
     @property
     def is_variable(self) -> bool:
         """Whether this comes from a variable of the environment."""
-        return re.fullmatch("[A-Z][A-Za-z0-9_]+", self.where) is not None
+        return re.fullmatch("[A-Z][A-Za-z0-9_.]+", self.where) is not None
 
     @property
     def shown(self) -> str:

@@ -61,10 +61,13 @@ def admin_entrance(config: Config) -> Entrance | None:
     return Entrance(admin.address, config.web_tls if admin.only_https else None)
 
 
-def why_out_of_reach(config: Config, protocol: str, *, on_loopback: bool) -> str:
+def why_out_of_reach(
+    config: Config, protocol: str, *, on_loopback: bool, via: Entrance | None = None
+) -> str:
     """Why a client of the admin server could not connect to any port of the protocol; "" if it
-    could.  `on_loopback` says whether the client came over the loopback interface."""
-    admin = admin_entrance(config)
+    could.  `on_loopback` says whether the client came over the loopback interface, and `via`
+    names its port if that is not the admin server."""
+    admin = via or admin_entrance(config)
     reasons = [
         _find_obstacle(entrance, admin, protocol, on_loopback)
         for entrance in entrances_of(config, protocol)

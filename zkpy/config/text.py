@@ -20,6 +20,14 @@ def read_text(path: str) -> str:
     return decode_text(read_bytes(path), path)
 
 
+def read_variable_file(name: str, path: str) -> str:
+    """The value of a variable NAME for which NAME_FILE names a file, as in Bitnami's images."""
+    try:
+        return read_text(path).strip()
+    except ConfigError as why:
+        raise ConfigError(f"{name}: {why}") from None
+
+
 def read_bytes(path: str) -> bytes:
     try:
         with open(path, "rb") as file:

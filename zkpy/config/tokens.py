@@ -4,6 +4,8 @@
 7f3a1c52-9d4e-4b8a-a6f0-2c5e8d1b9a37  shop:a long password
 """
 
+import re
+
 import attrs
 
 from zkpy.base.errors import ConfigError
@@ -28,8 +30,8 @@ def parse_tokens(text: str, name: str) -> dict[str, str]:
     """Token -> `user:password`.  An error names the line, and never shows it."""
     tokens: dict[str, str] = {}
     for number, line in enumerate(text.splitlines(), 1):
-        words = line.strip().split(maxsplit=1)
-        if not words or words[0].startswith("#"):
+        words = re.split(r"(?:^|\s)#", line)[0].strip().split(maxsplit=1)
+        if not words:
             continue
         if len(words) < 2 or words[1].find(":") < 1:
             raise ConfigError(f"{name}:{number}: write a token, a space, and user:password")

@@ -191,12 +191,13 @@ def authenticate(api: EtcdService, call: Call, request: AuthenticateRequest) -> 
     user = StoredUser.decode(found or b"")
     if not (yield Job(partial(is_password_of, user, request.password))):
         raise Refusal(*FAILED)
-    token = api.tokens.issue(request.name, user.born, has_lease=True)
+    issue = partial(api.tokens.issue, request.name, user.born, is_alone=len(api.members()) <= 1)
+    token = issue(has_lease=True)
     try:
         yield api.write(call, api.tokens.lease_for(token), ETCD_AUTH)
     except Refusal as refusal:
         if refusal.args == NO_SPACE:  # reading must remain possible
-            token = api.tokens.issue(request.name, user.born, has_lease=False)
+            token = issue(has_lease=False)
         elif refusal.args != LEASE_EXISTS:  # two logins in one millisecond share their token
             raise
     return AuthenticateResponse(token=token)

@@ -3,6 +3,10 @@
 A token is `name.born.expiry.signature`, signed with the secret among the users' rows, so every
 member can verify it.  `born` changes with the user's password, which ends all earlier tokens.
 
+The name is in base64, whose `=` may not stand in the subprotocol of a WebSocket.  So a token is
+valid without it, too.  The last release does not know that, so only a server without other members
+issues tokens in that form.
+
 A token lives as long as its lease in the users' keyspace.  Each process renews the leases of the
 tokens that it has seen in use, and the leader ends them by its monotonic clock.  The id of the
 lease is the beginning of the signature, and a leading zero of `expiry` says that there is one.
@@ -32,13 +36,18 @@ RENEWAL_S: Final = 2
 _LEASE_DIGITS: Final = 15
 
 
+def _pad(token: str) -> str:
+    name, dot, rest = token.partition(".")
+    return name + "=" * (-len(name) % 4) + dot + rest
+
+
 class _Token:
     """What a token with a good signature says."""
 
     __slots__ = ("born", "expiry", "lease", "name", "used_until")
 
     def __init__(self, token: str) -> None:
-        name, born, expiry, signature = token.split(".")
+        name, born, expiry, signature = _pad(token).split(".")
         self.name = base64.urlsafe_b64decode(name).decode()
         self.born = int(born)
         self.expiry = int(expiry)
@@ -61,11 +70,11 @@ class Tokens:
         self._used: dict[int, None] = {}
         """The leases of the tokens that were used since the last renewal."""
 
-    def issue(self, name: str, born: int, *, has_lease: bool) -> str:
+    def issue(self, name: str, born: int, *, has_lease: bool, is_alone: bool) -> str:
         expiry = self._wall_clock() + self.lifetime_ms
         coded = base64.urlsafe_b64encode(name.encode()).decode()
         text = f"{coded}.{born}.{'0' * has_lease}{expiry}"
-        return f"{text}.{self._sign(text)}"
+        return f"{text.replace('=', '') if is_alone else text}.{self._sign(text)}"
 
     def lease_for(self, token: str) -> LeaseGrantRequest:
         """The write that makes a new token valid."""
@@ -94,7 +103,7 @@ class Tokens:
             self._secret, self._verified = self._users.secret, {}
         known = self._verified.get(token)
         if known is None:
-            text, _, signature = token.rpartition(".")
+            text, _, signature = _pad(token).rpartition(".")
             is_signed = token.isascii() and hmac.compare_digest(signature, self._sign(text))
             if not self._secret or not is_signed:
                 raise Refusal(*INVALID_TOKEN)

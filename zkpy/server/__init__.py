@@ -10,6 +10,7 @@ in_process_link.py    their connections
 kerberos.py           clients that authenticate by Kerberos
 sockets.py            binds this server's ports, and makes addresses for sockets
 signals.py            signals that do not end it
+systemd.py            tells systemd that it is ready
 clock.py              time
 blocking_calls.py     work that may hang, in a thread
 lazy_imports.py       imports modules while it runs, in a thread

@@ -53,6 +53,11 @@ async def test_a_token_of_consuls_is_anonymous_unless_it_is_tied_to_a_user(tmp_p
         assert (await port.put("kv/a", 2, **tied))[0] == 200
 
 
+def test_a_comment_in_the_token_file_is_no_part_of_a_password():
+    text = " # all\none shop:secret  # second machine\ntwo shop:a b#c\t#\n"
+    assert parse_tokens(text, "tokens") == {"one": "shop:secret", "two": "shop:a b#c"}
+
+
 @pytest.mark.parametrize("line", ["lonely", "token secret", "token :secret", "a b:c\na d:e"])
 def test_a_wrong_line_of_the_token_file_is_named_and_not_shown(line):
     with pytest.raises(ConfigError, match=r"^tokens:[23]: ") as error:

@@ -2,6 +2,8 @@
 
 import asyncio
 
+import pytest
+
 from tests.server.consul.test_catalog import serving
 from tests.server.consul.test_catalog_keys import create, get, put
 from tests.server.fakes import until
@@ -31,6 +33,8 @@ async def test_a_unique_id_is_known_from_every_address(tmp_path):
         await port.put(REGISTER, {"Name": "db"}, **FAR)
         assert (await port.put("agent/check/fail/service:a", **OTHER))[0] == 200
         assert await port.ids("?passing") == []
+        assert (await port.get("agent/health/service/id/a", **OTHER))[0] == 503
+        assert (await port.get("agent/service/a", **OTHER))[0] == 200
         assert (await port.put("agent/service/deregister/a"))[0] == 200
         assert (await port.put("agent/service/deregister/db"))[0] == 404, (
             "all machines have this id"
@@ -148,3 +152,12 @@ async def test_a_service_from_the_go_client_leaves_the_node_of_an_agent_as_it_is
         for each in found:
             assert each["Checks"][0]["CheckID"] == "serfHealth"
             assert each["Service"]["Weights"] == {"Passing": 1, "Warning": 1}
+
+
+@pytest.mark.parametrize("script", [{"Args": ["true"]}, {}])
+async def test_a_script_check_is_refused_as_such(tmp_path, script):
+    """`consul services register` sends such a check without its arguments."""
+    async with serving(tmp_path) as port:
+        checks = [{"HTTP": "http://127.0.0.1:1", "Interval": "2s"}, {"Interval": "2s", **script}]
+        status, text = await port.put(REGISTER, {"Name": "db", "Checks": checks})
+        assert status == 400 and "scripts are not supported" in text.lower()

@@ -157,7 +157,7 @@ async def test_head_answers_as_get_without_a_body():
             b"POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 99999\r\n\r\n" + b"x" * 70_000,
             b"413",
         ),
-        (head("/commands/srst", "POST", "Transfer-Encoding: chunked\r\n"), b"413"),
+        (head("/commands/srst", "POST", "Transfer-Encoding: chunked\r\n") + b"1\r\nx", b"413"),
         (head("/", "POST", "Content-Length: 1\r\nTransfer-Encoding: chunked\r\n"), b"400"),
         (head("/", "POST", "Expect: 100-continue\r\nContent-Length: 1\r\n"), b"413"),
         (head("/", more="X: y\r\n" * 100), b"431"),
@@ -721,7 +721,7 @@ def test_a_body_in_chunks_is_not_read():
     one = Alone()
     one.feed(head("/commands/srst", "POST", "Transfer-Encoding: chunked\r\n"))
     one.feed(b"1\r\nx\r\n" * 20_000)
-    one.run(1)
+    one.run(2)  # the head, and the first chunk
     assert one.transport.sent.startswith(b"HTTP/1.1 413")
     assert not one.connection._received and one.connection._reading is None
 

@@ -12,6 +12,7 @@ from tests.offline.backups.states import NOW_MS, create, write
 from tests.server.all_ports import serving
 from zkpy.base.web import Request
 from zkpy.config import option_setting, standalone
+from zkpy.config.reach import CONSUL, entrances_of
 from zkpy.consul.catalog.check_signatures import find_key
 from zkpy.offline.backups import archive
 from zkpy.server.http.admin_ports import ADMIN, CATALOG
@@ -113,12 +114,31 @@ async def test_backups_can_be_switched_off(tmp_path):
         assert status == 403 and b"admin.snapshot.enabled" in text
 
 
+@pytest.mark.parametrize("size", [10, 20_000_000])
+async def test_a_restore_is_refused_with_its_cause_at_any_size(tmp_path, size):
+    async with serving(tmp_path) as clients:
+        for port, *request in (
+            (CATALOG, "PUT", "/v1/snapshot"),
+            (ADMIN, "POST", "/commands/restore"),
+        ):
+            status, text = await asyncio.to_thread(ask, clients.ports[port], *request, bytes(size))
+            assert status == 501 and b"`zkpy restore`" in text
+
+
+def test_a_certificate_at_the_admin_server_opens_no_backup_at_consuls_plain_port():
+    config = config_with(*ALL_PORTS, "catalogPort=8500", "catalogHttps=false")
+    (plain,), state = entrances_of(config, CONSUL), ReplicatedState.founded()
+    assert not find_protection(config, state, on_loopback=True)
+    assert "certificate" in find_protection(config, state, on_loopback=True, via=plain)
+
+
 def config_with(*lines):
     return standalone("data", 2181, [*map(option_setting, lines)])
 
 
 EVERYWHERE = ["clientPortAddress=0.0.0.0", "etcdPort=2379", "etcdAddress=0.0.0.0"]
 CERTIFICATES = ["etcdTls=true", "ssl.keyStore.location=a.pem", "ssl.trustStore.location=b.pem"]
+ALL_PORTS = ["tls.certFile=a.pem", "tls.caFile=b.pem"]
 
 
 @pytest.mark.parametrize(
@@ -129,7 +149,9 @@ CERTIFICATES = ["etcdTls=true", "ssl.keyStore.location=a.pem", "ssl.trustStore.l
         (EVERYWHERE, False, ""),
         (EVERYWHERE[:2], False, "etcd client"),
         ([], True, "etcd client"),
-        (EVERYWHERE + CERTIFICATES, True, "etcd client"),
+        (EVERYWHERE + CERTIFICATES, True, "etcd's port demands a certificate"),
+        ([*EVERYWHERE, *ALL_PORTS], False, ""),
+        ([*EVERYWHERE, *ALL_PORTS, "admin.needClientAuth=false"], False, "demands a certificate"),
         (["enforce.auth.enabled=true", "enforce.auth.schemes=digest"], True, "authenticate"),
     ],
 )

@@ -395,3 +395,22 @@ async def test_an_ambiguous_or_overlong_header_is_refused(more):
     async with serving(Site(repeat)) as port:
         reader, _ = await port.ask(head("/", "PUT", more) + b"0\r\n\r\n")
         assert (await read_answer(reader))[0] == 400
+
+
+@pytest.mark.parametrize(
+    ("target", "seen"),
+    [("http://a:1/b?c", "a:1 /b?c"), ("HTTPS://[::1]", "[::1] /"), ("http://a?b=/c", "a /?b=/c")],
+)
+async def test_a_target_may_be_a_whole_url_whose_host_counts(target, seen):
+    site = Site(lambda request: say(200, f"{request.headers['host']} {request.target}"))
+    async with serving(site) as port:
+        reader, _ = await port.ask(head(target))
+        assert await read_answer(reader) == (200, f"{seen}\n")
+
+
+@pytest.mark.parametrize(("chunks", "status"), [(b"", 200), (b"1\r\nx\r\n", 413)])
+async def test_a_request_without_a_body_may_come_in_chunks(chunks, status):
+    async with serving(Site(repeat)) as port:
+        sent = head("/", "GET", "Transfer-Encoding: chunked\r\n") + chunks + b"0\r\n\r\n"
+        reader, _ = await port.ask(sent)
+        assert (await read_answer(reader))[0] == status

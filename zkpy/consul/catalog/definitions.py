@@ -343,6 +343,11 @@ def parse_check(plain: object, id: str = "", name: str = "") -> Check:
     kinds = [kind for kind in CALLED if kind in fields] + ([TTL] if ttl_ms else [])
     if len(kinds) > 1:
         raise bad_request("a check must have one of TTL, HTTP, TCP and GRPC")
+    if not kinds and interval_ms:  # `consul services register` drops the arguments of a script
+        raise bad_request(
+            "TTL must be > 0 for TTL checks, and this check has only an Interval, as a script has. "
+            "Scripts are not supported: use a check with TTL, HTTP, TCP or GRPC"
+        )
     if not kinds:
         raise bad_request("TTL must be > 0 for TTL checks; others have HTTP, TCP or GRPC")
     kind = kinds[0]

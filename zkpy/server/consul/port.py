@@ -13,9 +13,9 @@ import zkpy
 from zkpy.base.membership import ServerSpec
 from zkpy.base.steps import finish
 from zkpy.base.traffic import NOT_TIMED, MethodCounts
-from zkpy.base.web import Request, Response, say
+from zkpy.base.web import UNREAD, Request, Response, say
 from zkpy.base.web_pages import FOREIGN_HOST, is_from_browser, names_foreign_host
-from zkpy.config import LOOPBACK, Config
+from zkpy.config import LOOPBACK, Config, reach
 from zkpy.config.member_lines import is_wildcard
 from zkpy.consul import answers, ensemble
 from zkpy.consul.catalog import queries
@@ -56,7 +56,10 @@ if TYPE_CHECKING:
 BODY_BYTES_MAX: Final = 512 * 1024
 """The longest body of a request, as in Consul."""
 FOR_PROGRAMS: Final = "requests that change something are refused to browsers"
-NO_RESTORE: Final = "stop the servers, and run `zkpy restore`: see docs/guides/operations/backup.md"
+NO_RESTORE: Final = (
+    "zkpy does not restore into a running server: stop the servers, and run `zkpy restore`, see "
+    "docs/guides/operations/backup.md"
+)
 HOME: Final = "Consul's clients find services here: /v1/catalog/services; Prometheus: /targets"
 NO_ROUTE: Final = "unknown"
 """In metrics, the route of a request that has none."""
@@ -131,6 +134,8 @@ class CatalogSite:
     # --- requests
 
     def body_bytes_max(self, request: Request) -> int:
+        if (request.method, request.path) == ("PUT", "/v1/snapshot"):
+            return UNREAD
         return BODY_BYTES_MAX if request.method in ("PUT", "POST", "DELETE") else 0
 
     def answer(self, request: Request) -> Response | Awaitable[Response]:
@@ -174,7 +179,8 @@ class CatalogSite:
     def _backups(self) -> "Backups":
         from zkpy.server.http.backups import Backups
 
-        return Backups(self._config, self._driver, self._replica)
+        (port,) = reach.entrances_of(self._config, reach.CONSUL)
+        return Backups(self._config, self._driver, self._replica, port)
 
     async def send_backup(self, call: Call) -> Response:
         await load("zkpy.server.http.backups")

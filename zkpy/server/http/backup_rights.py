@@ -9,7 +9,7 @@ import secrets
 from typing import Final
 
 from zkpy.config import Config
-from zkpy.config.reach import CONSUL, ETCD, ZOOKEEPER, entrances_of
+from zkpy.config.reach import CONSUL, ETCD, ZOOKEEPER, Entrance, entrances_of, why_out_of_reach
 from zkpy.consul.catalog import check_signatures
 from zkpy.etcd.users import lasting_entries
 from zkpy.state import acl as acls
@@ -24,14 +24,18 @@ _SIGNED: Final = re.compile(rb'"seal":"[^"]')
 """Matches the record of a service with a signed check."""
 
 
-def find_protection(config: Config, state: ReplicatedState, *, on_loopback: bool) -> str:
-    """Say what keeps an anonymous caller from some of the data; "" if nothing does."""
+def find_protection(
+    config: Config, state: ReplicatedState, *, on_loopback: bool, via: Entrance | None = None
+) -> str:
+    """Say what keeps an anonymous caller from some of the data; "" if nothing does.  `via` is the
+    caller's port, if that is not the admin server."""
     if config.access.required_schemes:
         return "clients have to authenticate"
     for protocol in _protocols_with_data(state):
         # A member without the port cannot know what the other members demand at theirs.
-        ports = entrances_of(config, protocol)
-        if all(port.needs_certificate or (port.is_local and not on_loopback) for port in ports):
+        if why_out_of_reach(config, protocol, on_loopback=on_loopback, via=via):
+            if any(port.needs_certificate for port in entrances_of(config, protocol)):
+                return f"{protocol}'s port demands a certificate that this port does not demand"
             return f"this server has no port where any {protocol} client could connect from there"
     if lasting_entries(state.keys.get(keyspaces.ETCD_AUTH).table):
         return "etcd's clients have users or roles"

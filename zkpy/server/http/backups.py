@@ -18,6 +18,7 @@ from weakref import WeakSet
 from zkpy.base.web import Request, Response, say
 from zkpy.base.zxid import show
 from zkpy.config import Config
+from zkpy.config.reach import Entrance
 from zkpy.consul.errors import Refusal
 from zkpy.consul.tokens import Tokens
 from zkpy.offline.backups import archive
@@ -45,7 +46,11 @@ NO_QUORUM: Final = (
 class Backups:
     """Answers the requests for a backup at one port."""
 
-    def __init__(self, config: Config, driver: Driver, replica: Replica) -> None:
+    def __init__(
+        self, config: Config, driver: Driver, replica: Replica, port: Entrance | None = None
+    ) -> None:
+        """Without a `port`, it is that of the admin server."""
+        self._port = port
         self._config = config
         self._driver = driver
         self._replica = replica
@@ -109,7 +114,9 @@ class Backups:
 
     def _check(self, request: Request, is_superuser: bool) -> None:
         state, config = self._replica.state, self._config
-        why = not is_superuser and find_protection(config, state, on_loopback=request.on_loopback)
+        why = not is_superuser and find_protection(
+            config, state, on_loopback=request.on_loopback, via=self._port
+        )
         if why:
             advice = "Log in as the user in" if config.access.super_digest else "Define one with"
             raise Refusal(

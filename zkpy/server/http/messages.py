@@ -17,6 +17,8 @@ from zkpy.base.web import Response
 HEAD_END: Final = re.compile(rb"\n\r?\n")
 _MAY_END_CHUNKS: Final = re.compile(rb"^\r?\n|(?<=\n)\r\n|\Z")
 """A body in chunks ends with an empty line, which may have begun in the bytes before."""
+_ABSOLUTE: Final = re.compile(r"https?://([^/?@]+)((?:[/?].*)?)", re.IGNORECASE)
+"""The target of a client that is set up for a proxy.  Its host replaces the header `Host`."""
 _BEFORE_CHUNKS: Final = b"PUT / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n"
 _DIGITS_MAX: Final = 20
 _BODILESS: Final = (HTTPStatus.SWITCHING_PROTOCOLS, HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED)
@@ -63,7 +65,10 @@ def parse_head(data: bytes) -> Head | None:
     if len(headers.get("content-length", "")) > _DIGITS_MAX:  # the parser takes any leading zeros
         return None
     closes = not is_current or "close" in headers.get("connection", "").lower()
-    return Head(method, target.decode(), headers, is_current, closes)
+    path = target.decode()
+    if absolute := _ABSOLUTE.fullmatch(path):
+        headers["host"], path = absolute[1], "/" + absolute[2].removeprefix("/")
+    return Head(method, path, headers, is_current, closes)
 
 
 def _repeats_a_single_header(data: bytes) -> bool:
