@@ -9,7 +9,7 @@ import pytest
 
 from tests.etcd import stores
 from tests.etcd.scene import Scene
-from zkpy.etcd.backup import NO_DATA
+from zkpy.etcd.backup import NO_DATA, TOO_MANY
 from zkpy.etcd.bolt_format import StoredLease
 from zkpy.etcd.users import USER_EMPTY
 from zkpy.state.keys.row import key_of
@@ -133,6 +133,13 @@ def test_a_client_that_does_not_read_gets_no_more(scene):
     scene.api.resume(call)
     scene.run()
     assert len(call.messages) > 10 and call.status == (0, "")
+
+
+def test_only_two_files_are_under_way_at_a_time(scene):
+    first, _, third = (scene.start("Snapshot", reads=False) for _ in range(3))
+    assert third.status == TOO_MANY
+    first.leave()
+    assert b"key" in save(scene)
 
 
 def test_users_are_there_for_zkpy_to_restore(scene):

@@ -15,7 +15,6 @@ from zkpy.base.errors import ConfigError, Obstacle, StorageError
 from zkpy.cli.formatting import append_to_files
 from zkpy.config import Config, Setting, images, volumes
 from zkpy.config.log import read_log_variables
-from zkpy.embedded.process import end_with_parent
 from zkpy.server import log_format
 from zkpy.server.startup_retry import retry_start
 
@@ -91,6 +90,8 @@ def serve(
 
 def run_and_leave(run: Callable[[], int]) -> NoReturn:
     """Run a server that returns its exit code.  If it does not start, the last line says why."""
+    from zkpy.embedded.process import end_with_parent  # here: its package imports asyncio
+
     try:
         start_logging()
         end_with_parent()

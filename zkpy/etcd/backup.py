@@ -18,10 +18,16 @@ from zkpy.etcd.database_file import DatabaseFile
 from zkpy.etcd.users import Users, lasting_entries
 from zkpy.state.keys.keyspace import Keyspace
 from zkpy.state.keys.keyspaces import ETCD, ETCD_AUTH, Keyspaces
-from zkpy.state.keys.refusals import FAILED_PRECONDITION, UNAVAILABLE, Refusal
+from zkpy.state.keys.refusals import FAILED_PRECONDITION, RESOURCE_EXHAUSTED, UNAVAILABLE, Refusal
 from zkpy.wire import txn
 from zkpy.wire.etcd_admin import SnapshotRequest, SnapshotResponse
 
+AT_ONCE_MAX: Final = 2
+"""The files that a process sends at a time.  Each keeps what is deleted meanwhile in memory."""
+TOO_MANY: Final = (
+    RESOURCE_EXHAUSTED,
+    f"zkpy: {AT_ONCE_MAX} snapshots are being sent already: try again later",
+)
 NO_DATA: Final = (
     FAILED_PRECONDITION,
     "zkpy: this member has neither a leader nor any keys: ask another member",
@@ -34,12 +40,22 @@ NO_LOG: Final = (
 
 
 def save(api: EtcdService, call: Call, request: SnapshotRequest) -> Procedure:
-    """Send the file, then its SHA-256, which `etcdctl` writes behind it."""
     if (yield from _catch_up(api, call, request)):
         keys, auth = api.keys.keyspace(ETCD), api.keys.keyspace(ETCD_AUTH)
     else:
         keys, auth = _read_whole_log(api, call, request)
-    users = lasting_entries(auth.table)
+    if api.snapshots >= AT_ONCE_MAX:
+        raise Refusal(*TOO_MANY)
+    api.snapshots += 1
+    try:
+        yield from _send(call, keys, lasting_entries(auth.table))
+    finally:
+        api.snapshots -= 1
+    return None
+
+
+def _send(call: Call, keys: Keyspace, users: dict[bytes, bytes]) -> Part:
+    """Send the file, then its SHA-256, which `etcdctl` writes behind it."""
     make = partial(DatabaseFile, keys.revision, keys.table.copy(), keys.leases.copy(), users)
     file: DatabaseFile = yield Job(make)
     remaining, checksum = file.size, hashlib.sha256()
@@ -51,7 +67,6 @@ def save(api: EtcdService, call: Call, request: SnapshotRequest) -> Procedure:
         while not call.has_room:
             yield None
     call.send(SnapshotResponse(blob=checksum.digest()))
-    return None
 
 
 def _catch_up(api: EtcdService, call: Call, request: SnapshotRequest) -> Part:

@@ -720,8 +720,9 @@ def test_a_refused_body_is_not_parsed_as_requests():
 def test_a_body_in_chunks_is_not_read():
     one = Alone()
     one.feed(head("/commands/srst", "POST", "Transfer-Encoding: chunked\r\n"))
+    one.run(1)
     one.feed(b"1\r\nx\r\n" * 20_000)
-    one.run(2)  # the head, and the first chunk
+    one.run(1)
     assert one.transport.sent.startswith(b"HTTP/1.1 413")
     assert not one.connection._received and one.connection._reading is None
 
