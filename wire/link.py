@@ -22,6 +22,8 @@ from zkpy.wire.peer import (
     Hello,
     Login,
     Propose,
+    Vote,
+    VotesHello,
     check_version,
     decode_propose,
     encode_pieces,
@@ -29,6 +31,8 @@ from zkpy.wire.peer import (
 
 
 class Side(Enum):
+    """On a link for votes, the learner is the side that has connected."""
+
     LEARNER = "learner"
     LEADER = "leader"
 
@@ -42,14 +46,16 @@ class Phase(Enum):
 _HEARS: Final = {Side.LEARNER: LEADER_SAYS, Side.LEADER: LEARNER_SAYS}
 _SAYS: Final = {Side.LEARNER: LEARNER_SAYS, Side.LEADER: LEADER_SAYS}
 LEGAL: Final[dict[tuple[Side, Phase], frozenset[type]]] = {
-    **{(side, Phase.HELLO): frozenset({Hello}) for side in Side},
+    (Side.LEARNER, Phase.HELLO): frozenset({Hello}),
+    (Side.LEADER, Phase.HELLO): frozenset({Hello, VotesHello}),
     **{(side, Phase.OPEN): _HEARS[side] for side in Side},
     **{(side, Phase.ERROR): frozenset() for side in Side},
 }
 """(our side, phase) -> messages that may arrive."""
 
 
-_HELLO_FIRST: Final[frozenset[type]] = frozenset({Hello})
+_HELLO_FIRST: Final[frozenset[type]] = frozenset({Hello, VotesHello})
+_VOTES: Final[frozenset[type]] = frozenset({Vote})
 FRAME_BYTES_MAX: Final = 64 * 1024 * 1024
 
 
@@ -77,7 +83,7 @@ class PeerConnection:
         if self.phase is Phase.ERROR or type(message) not in self._says:
             raise LocalProtocolError(f"the {self.side.value} may not send {type(message).__name__}")
         if self._says is _HELLO_FIRST:
-            self._says = _SAYS[self.side]
+            self._says = _VOTES if isinstance(message, VotesHello) else _SAYS[self.side]
         return encode_pieces(message) if self._old is None else self._old.encode(message)
 
     def receive_data(self, data: bytes) -> list[object]:
@@ -148,6 +154,8 @@ class PeerConnection:
         if self.version == version_3.VERSION:
             self._old = version_3.OldLink(self.side is Side.LEADER)
         self._enter(Phase.OPEN)
+        if isinstance(hello, VotesHello) or self._says is _VOTES:
+            self._hears = self._says = _VOTES
 
     def _enter(self, phase: Phase) -> None:
         self.phase = phase

@@ -8,14 +8,15 @@ A learner opens a link to its leader.
                per entry >qBI zxid, kind, length; data
       Commit   >qqQ committed, digest zxid, digest
       Ack      >q zxid
-      SnapChunk, ReplicaMessage: the bytes themselves
+      SnapChunk, ReplicaMessage, Vote: the bytes themselves
 
 Both sides begin with Hello.  Then the learner may send the messages in `LEARNER_SAYS`, and the
 leader those in `LEADER_SAYS`.  Any other message is a RemoteProtocolError and ends the link; see
 `wire.link`, which cuts the frames.  Where members authenticate by SASL, Login comes before all that
 (`server.members.links_sasl`).
 
-`wire.votes` has the bytes of a vote.
+On a link for votes, the side that connects begins with VotesHello instead.  Then both sides send
+only Vote.  `wire.votes` has its bytes, which are also those of a datagram.
 
 Versions.  Members of two neighbouring releases work together, so that an ensemble can be updated,
 or taken back to the release before, one member at a time.
@@ -54,6 +55,8 @@ from zkpy.wire.errors import RemoteProtocolError
 
 PROTOCOL_VERSION: Final = 4
 OLDEST_VERSION: Final = 3
+VOTES_VERSION: Final = 4
+"""The first version that has links for votes."""
 NO_CLUSTER: Final = bytes(16)
 NO_VOTE: Final = -1
 LONG_BYTES: Final = 256 * 1024
@@ -90,6 +93,18 @@ class Hello:
     """NO_CLUSTER for a blank member."""
     sid: int
     incarnation: int
+
+
+@attrs.define
+class VotesHello(Hello):
+    """Begins a link for votes."""
+
+
+@attrs.define
+class Vote:
+    """An encoded `Notification`."""
+
+    data: bytes
 
 
 class Step(IntEnum):
@@ -285,6 +300,7 @@ class ReplicaMessage:
 Message = (
     Hello
     | Login
+    | Vote
     | FollowerInfo
     | LeaderInfo
     | AckEpoch
@@ -326,6 +342,8 @@ TYPES: Final[dict[int, type]] = {
     18: Login,
     19: Terms,
     20: Successor,
+    21: VotesHello,
+    22: Vote,
 }
 LEARNER_SAYS: Final = frozenset(
     {FollowerInfo, AckEpoch, SnapAck, Joined, Ack, Ping, Terms, ReplicaMessage}
@@ -425,6 +443,7 @@ ENCODERS: Final[dict[type, Callable[[Any], list[bytes]]]] = {
     Propose: _encode_propose,
     Commit: lambda m: [_COMMIT.pack(m.committed, m.digest_zxid, m.digest)],
     Ack: lambda m: [_ZXID.pack(m.zxid)],
+    Vote: lambda m: [m.data],
     SnapChunk: lambda m: [m.data],
     ReplicaMessage: lambda m: [m.data],
 }
@@ -433,6 +452,7 @@ _BY_HAND: Final[dict[type, Callable[[bytes], object]]] = {
     AckEpoch: _decode_ack_epoch,
     Commit: _fixed_decoder(Commit, _COMMIT),
     Ack: _fixed_decoder(Ack, _ZXID),
+    Vote: Vote,
     SnapChunk: SnapChunk,
     ReplicaMessage: ReplicaMessage,
 }

@@ -6,6 +6,7 @@ updated while the ensemble runs: see "Versions" in `wire.peer` for how to add to
 
 from pathlib import Path
 
+import attrs
 import pytest
 
 from tests.wire import test_forwarding, test_peer
@@ -15,6 +16,8 @@ from zkpy.wire.peer import (
     Hello,
     Successor,
     Terms,
+    Vote,
+    VotesHello,
     encode_message,
 )
 from zkpy.wire.votes import decode_notification, encode_notification
@@ -51,6 +54,8 @@ def written():
         **{f"replica {key}": forwarding.encode(message) for key, message in REPLICA.items()},
         **{f"voter set {key}": voters.encode() for key, voters in VOTER_SETS.items()},
         "login": encode_message(test_peer.LOGIN),
+        "votes hello": encode_message(VotesHello(*attrs.astuple(test_peer.HELLO))),
+        "vote on a link": encode_message(Vote(b"vote")),
         "vote": encode_notification(test_peer.NOTE),
         "signed vote": encode_notification(test_peer.NOTE, KEY),
     }

@@ -42,6 +42,8 @@ from zkpy.wire.peer import (
     Terms,
     Trunc,
     UpToDate,
+    Vote,
+    VotesHello,
     encode_message,
     encode_pieces,
 )
@@ -90,7 +92,26 @@ def opened(side):
 
 def test_every_message_type_is_tested():
     covered = {type(message) for _, message in CASES} | {Hello}
-    assert covered == set(TYPES.values()) - {Login} == LEADER_SAYS | LEARNER_SAYS | {Hello}
+    assert (
+        covered
+        == set(TYPES.values()) - {Login, VotesHello, Vote}
+        == LEADER_SAYS | LEARNER_SAYS | {Hello}
+    )
+
+
+def test_a_link_for_votes_carries_nothing_else():
+    dialling, accepting = PeerConnection(Side.LEARNER), PeerConnection(Side.LEADER)
+    greeting = VotesHello(*attrs.astuple(HELLO))
+    first, answer = dialling.send(greeting), accepting.send(HELLO)
+    assert accepting.receive_data(first) == [greeting]
+    assert dialling.receive_data(answer) == [HELLO]
+    for sender, receiver in ((dialling, accepting), (accepting, dialling)):
+        assert receiver.receive_data(sender.send(Vote(b"vote"))) == [Vote(b"vote")]
+    for each in (dialling, accepting):
+        with pytest.raises(RemoteProtocolError, match="received Ping"):
+            each.receive_data(encode_message(Ping(1)))
+    with pytest.raises(RemoteProtocolError, match="received Vote"):
+        opened(Side.LEADER).receive_data(encode_message(Vote(b"vote")))
 
 
 def test_a_login_comes_before_the_link_alone():

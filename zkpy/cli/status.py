@@ -185,7 +185,9 @@ def read(place: str, lines: Sequence[str]) -> Found:
     if "Mode" in fields:
         mode = fields["Mode"]
         clients = int(fields.get("Connections", "1")) - 1  # without this question's
-        why = "" if mode in SERVING else "there is no quorum, so nothing can be written"
-        return Found(place, mode, fields.get("Zxid", "?"), clients, why)
+        reasons = [] if mode in SERVING else ["there is no quorum, so nothing can be written"]
+        if "Cannot reach" in fields:
+            reasons.append(f"it cannot reach {fields['Cannot reach']}")
+        return Found(place, mode, fields.get("Zxid", "?"), clients, "; ".join(reasons))
     said = " ".join(filter(None, lines))
     return Found(place, why=said or "it closes new connections; does the port expect TLS (--ca)?")

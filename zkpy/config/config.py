@@ -145,7 +145,7 @@ class Config:
     protection. Set it only while you switch a running ensemble to TLS."""
     election_key_file: str | None = key("electionKeyFile", config_values.string)
     """A file with a secret of at least 16 bytes, the same on all members. Members sign their votes
-    with it and ignore unsigned votes. Votes travel over UDP, which TLS does not cover. See
+    with it and ignore unsigned votes. Members that use TLS or log in do not need it. See
     docs/guides/operations/tls.md."""
     election_algorithm: int = key("electionAlg", config_values.election, "3")
     """The election algorithm. The server accepts only 3, as ZooKeeper does."""
@@ -222,6 +222,12 @@ class Config:
     def members_authenticate(self) -> bool:
         """Whether this server takes links from members alone."""
         return self.members_access.requires or (self.ssl_quorum and not self.members_unified)
+
+    @property
+    def trusts_datagrams(self) -> bool:
+        """False if members must authenticate, and have no key with which to sign datagrams."""
+        has_keys = self.election_key_file is not None or self.members_access.requires
+        return has_keys or not self.members_authenticate
 
     @property
     def takes_unsigned_votes(self) -> bool:

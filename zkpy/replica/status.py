@@ -136,6 +136,8 @@ class Status:
     """The size of the data, as `zkpy.state.size` estimates it."""
     stored_bytes_max: int = 0
     """This member's bound on that size, or on a leader the lowest of all members; 0: none."""
+    unreachable: str = ""
+    """The members that this server cannot connect to, with address and reason."""
     plan_delay: str = ""
     """On a leader: why the members differ from those in the files of some servers."""
 

@@ -227,15 +227,8 @@ def why_waiting(status: Status) -> str:
     if status.why_idle:
         return status.why_idle
     if not status.silent:
-        return (
-            "no quorum. Does a firewall block TCP between the servers (the first port in their "
-            "`server.N` lines), or do the others' files lack this server?"
-        )
-    servers = " and ".join(f"server {sid}" for sid in status.silent)
-    return (
-        f"no datagram has come from {servers}: down, or behind a firewall that blocks UDP? zkpy "
-        "elects leaders by it, unlike ZooKeeper"
-    )
+        return "no quorum. Do the files of the other servers lack this one? Their logs may say why"
+    return "no vote has come from " + " and ".join(f"server {sid}" for sid in status.silent)
 
 
 class Disk(LogFiles, OtherFiles, Protocol):
@@ -278,7 +271,7 @@ class Server:
         self._acceptors: Sequence[asyncio.Server | Acceptor] = ()
         """Where plain connections are accepted."""
         self._moving: asyncio.Task[None] | None = None
-        self._look = look
+        self._look = look if ensemble is None else lambda: ensemble.complete(look())
         self._space = space
         self._ensemble = ensemble
         self._readers = readers

@@ -11,6 +11,7 @@ import pytest
 from tests.server.authority import Authority, lines_of, read_tls
 from tests.server.fakes import LIMIT_S, until
 from tests.server.members.test_peers import Recorder
+from tests.server.members.test_votes import no_links
 from zkpy.base.limits import Limits
 from zkpy.config import parse_server
 from zkpy.config.members_access import MemberLogins, MembersAccess
@@ -18,11 +19,12 @@ from zkpy.config.tls import MEMBERS
 from zkpy.replica.zookeeper.digest_md5 import SaslError
 from zkpy.server.certificates.contexts import Certificates
 from zkpy.server.members.addresses import Directory
-from zkpy.server.members.keyring import ASK_MS, PATIENCE_MS, STRANGE_MAX, Keyring
+from zkpy.server.members.keyring import Keyring
 from zkpy.server.members.links import Peers
 from zkpy.server.members.links_sasl import PeerLogins
 from zkpy.server.members.links_tls import PeerSecurity
 from zkpy.server.members.logins import Passwords
+from zkpy.server.members.vote_links import VoteLinks
 from zkpy.server.members.votes import Votes
 from zkpy.server.sockets import bind_everywhere
 from zkpy.wire.peer import (
@@ -56,11 +58,7 @@ class Member:
         directory = Directory(specs, number)
         enter = prepare = self.keyring = None
         if access is not None:
-            self.keyring = Keyring(
-                (lambda sid: self.peers.authenticate(sid)) if access.authenticates else None,
-                directory,
-                requires=access.requires,
-            )
+            self.keyring = Keyring(requires=access.requires)
             entrance = PeerLogins(
                 access, Passwords(access, logins, number), directory, self.keyring
             )
@@ -184,7 +182,8 @@ async def test_a_refused_login_has_one_line_that_names_the_cause(caplog, one, tw
 async def test_a_member_that_refuses_the_login_is_no_leader_to_follow():
     """Otherwise, it could be elected again and again."""
     async with scene(AUTHENTICATES, AUTHENTICATES, WRONG) as (one, two):
-        assert one.keyring.can_follow(2) and one.keyring.find(2) is None
+        assert one.keyring.can_follow(2)
+        one.dial(2)
         await until(lambda: not one.keyring.can_follow(2))
         assert two.keyring.can_follow(1), "anyone can fail to log in as server 1"
         one.keyring.note_login(2, refused=False)
@@ -219,28 +218,26 @@ def vote(sid, key):
     return encode_notification(Notification(0, 0, NO_CLUSTER, sid, 7, 1, 0, 1, sid, 0, 0), key)
 
 
-async def test_members_without_a_link_get_a_key_for_their_votes():
+async def test_a_link_for_votes_brings_a_new_key_for_datagrams():
     async with scene(REQUIRES, REQUIRES) as (one, two):
-        assert one.keyring.find(2) is None
-        await until(lambda: one.keyring.find(2) and two.keyring.find(1))
+        links = [VoteLinks(each.peers, lambda sid: True) for each in (one, two)]
+        heard = []
+        links[1].receive = lambda link, data: heard.append((link.is_authenticated, data))
+        one.keyring.share(2, b"k" * 32)
+        links[0].send(2, b"vote")
+        await until(lambda: heard)
+        assert heard == [(True, b"vote")]
         assert two.keyring.admits(1, vote(1, one.keyring.find(2)))
         assert one.keyring.admits(2, vote(2, two.keyring.find(1)))
-        assert one.inputs.calls == two.inputs.calls == [], "no link came up for that"
-
-
-async def test_a_member_that_was_started_again_gets_a_new_key():
-    """The others notice by its datagrams, even if it cannot connect to them."""
-    async with scene(REQUIRES, REQUIRES) as (one, two):
-        one.keyring.share(2, b"k" * 32)
         assert not one.keyring.admits(2, vote(2, None))
-        ones, twos = one.keyring._keys, two.keyring._keys
-        await until(lambda: ones[2][0] == twos.get(1, b" ")[0])  # two has it a moment earlier
-        assert one.keyring.admits(2, vote(2, two.keyring.find(1)))
+        assert one.inputs.calls == two.inputs.calls == [], "the core hears of no link"
+        for each in links:
+            each.stop()
 
 
 async def test_the_key_before_the_newest_counts_too():
     """Both members may connect at one time, and end in another order."""
-    keyring = Keyring(None, (2,), requires=True)
+    keyring = Keyring(requires=True)
     for key in (b"a" * 32, b"b" * 32, b"c" * 32):
         keyring.share(2, key)
     assert [keyring.admits(2, vote(2, bytes([each]) * 32)) for each in b"abc"] == [
@@ -250,46 +247,21 @@ async def test_the_key_before_the_newest_counts_too():
     ]
 
 
-async def test_members_are_asked_for_keys_at_most_so_often():
-    now, asked = [0], []
-
-    async def connect(sid):
-        asked.append(sid)
-
-    keyring = Keyring(connect, (2,), requires=True, clock=lambda: now[0])
-    for _ in range(5):
-        keyring.admits(2, vote(2, None))
-        await asyncio.sleep(0)
-    assert asked == [2] and not keyring.is_worth_a_line(2)
-    now[0] = max(ASK_MS, PATIENCE_MS)
-    keyring.admits(2, vote(2, None))
-    await asyncio.sleep(0)
-    assert asked == [2, 2] and keyring.is_worth_a_line(2)
-
-
-async def test_strangers_that_claim_to_join_take_no_memory():
-    asked = []
-    keyring = Keyring(asked.append, (2,), requires=True)
-    for sid in range(3, 3000):
-        assert not keyring.admits(sid, vote(sid, None))
-    held = [len(each) for each in attrs.astuple(keyring, recurse=False) if isinstance(each, dict)]
-    assert asked == [] and max(held) <= STRANGE_MAX
-
-
 async def test_unsigned_datagrams_count_until_logins_are_required():
-    assert Keyring(None, (2,), requires=False).admits(2, vote(2, None))
-    assert Keyring(None, (2,), requires=False).admits(2, vote(2, b"x" * 32))
+    assert Keyring(requires=False).admits(2, vote(2, None))
+    assert Keyring(requires=False).admits(2, vote(2, b"x" * 32))
 
 
 async def test_a_vote_for_a_member_that_cannot_be_followed_counts_as_none():
     """But its sender is answered, and may follow another leader."""
-    keyring = Keyring(None, (2,), requires=False)
+    keyring = Keyring(requires=False)
     keyring.note_login(2, refused=True)
     heard = []
     own, other = (bind_everywhere("127.0.0.1", 0, socket.SOCK_DGRAM)[0] for _ in range(2))
     specs = [parse_server(n, "127.0.0.1:1:2") for n in (1, 2, 3)]
     votes = Votes(
         Directory(specs, 1),
+        no_links(),
         lambda sid, said: heard.append((sid, said.role, said.leader)),
         keyring=keyring,
     )

@@ -102,14 +102,8 @@ def test_tls_is_enabled_without_an_outage(tmp_path, authority):
         members.end()
 
 
-@pytest.mark.parametrize(
-    ("more", "said"),
-    [
-        ("sslQuorum=true", "ELECTION DATAGRAMS ARE NOT AUTHENTICATED (sslQuorum does not cover"),
-        ("sslQuorum=true\nportUnification=true", "PEERS ARE NOT AUTHENTICATED (portUnification"),
-    ],
-)
-def test_partly_protected_ports_are_warned_of(tmp_path, authority, more, said):
+def test_partly_protected_ports_are_warned_of(tmp_path, authority):
+    more, said = "sslQuorum=true\nportUnification=true", "PEERS ARE NOT AUTHENTICATED (portUnif"
     text = "\n".join(lines_of(authority, authority.issue(hosts=("localhost",)), MEMBERS))
     members = Members(tmp_path, 3, more=f"{text}\n{more}\nquorumListenOnAllIPs=true")
     member = members.all[0]

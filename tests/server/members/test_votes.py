@@ -5,6 +5,7 @@ import errno
 import logging
 import socket
 from itertools import pairwise
+from unittest.mock import Mock
 
 import attrs
 import pytest
@@ -14,6 +15,7 @@ from zkpy.server import sockets
 from zkpy.server.members import addresses
 from zkpy.server.members.addresses import JOINERS_MAX, Directory, places_of
 from zkpy.server.members.ports import Ports, warn_of_loopback
+from zkpy.server.members.vote_links import VoteLinks
 from zkpy.server.members.votes import SILENCE_MS, WAITING_MAX, Votes
 from zkpy.server.sockets import bind_everywhere, close_all
 from zkpy.wire.peer import (
@@ -31,6 +33,12 @@ def vote(sid, sequence=1, role=LOOKING):
     return Notification(role, 0, NO_CLUSTER, sid, 7, sequence, 0, 1, sid, 0, 0)
 
 
+def no_links():
+    """Links of members that connect and stay silent."""
+    answers = ("send", "is_old", "is_one_way", "has_failed")
+    return Mock(VoteLinks, **{f"{each}.return_value": False for each in answers})
+
+
 @attrs.define(eq=False)
 class Booth:
     """Server 1 with its socket; `other` is server 2's, also at 127.0.0.1."""
@@ -44,7 +52,9 @@ class Booth:
 
     def votes(self, *keys, takes_unsigned=False):
         now = lambda: self.now  # noqa: E731
-        return Votes(self.directory, self.hear, now, keys=keys, takes_unsigned=takes_unsigned)
+        return Votes(
+            self.directory, no_links(), self.hear, now, keys=keys, takes_unsigned=takes_unsigned
+        )
 
     def hear(self, sid, notification):
         self.heard.append((sid, notification))
@@ -226,8 +236,7 @@ async def test_a_silent_member_is_logged_once(booth, caplog):
         booth.now += 1000
     votes.stop()
     silent_3, silent_2 = caplog.messages
-    assert silent_3.startswith("no answer from server 3 (127.0.0.3:2) for 10 s: ")
-    assert "lets UDP through" in silent_3
+    assert silent_3.startswith("no answer from server 3 at 127.0.0.3:1 for 10 s: ")
     assert silent_2.startswith("no answer from server 2 ")
 
 
@@ -239,16 +248,6 @@ def test_a_silent_joiner_is_not_logged(booth):
         booth.directory.meet(sid, socket.AF_INET, booth.other.getsockname())
         votes.send(sid, vote(1))
     assert list(votes._searches) == [2]
-
-
-def test_an_unknown_address_is_not_reported_as_silence(booth, caplog):
-    """Its name cannot be looked up, so no datagram was sent, and UDP is not the reason."""
-    booth.directory = Directory([parse_server(2, "zk2.invalid:1:2")], 1)
-    votes = booth.votes()
-    for _ in range(12):
-        votes.send(2, vote(1))
-        booth.now += 1000
-    assert caplog.messages == ["cannot look up the address of server 2 (zk2.invalid)"]
 
 
 def test_answers_of_a_settled_member_start_no_search(booth, caplog):

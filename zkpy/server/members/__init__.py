@@ -2,7 +2,8 @@
 
 connections.py  all connections with them
 ports.py        the ports for them
-votes.py        election datagrams, over UDP
+votes.py        votes, and which of them count; datagrams over UDP
+vote_links.py   votes over TCP
 links.py        links between learners and leader, over TCP
 links_tls.py    these links over TLS
 links_sasl.py   members log in on these links

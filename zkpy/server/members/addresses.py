@@ -21,7 +21,7 @@ from typing import Any, Final
 
 import attrs
 
-from zkpy.base.hosts import is_address, is_loopback
+from zkpy.base.hosts import is_address, is_loopback, join_address
 from zkpy.config import ServerSpec
 from zkpy.server.sockets import Place, look_up, place, plain_host
 
@@ -102,6 +102,11 @@ class Directory:
     def election(self, sid: int) -> tuple[Place, ...]:
         joiner = self._joiners.get(sid)
         return self._places.get(sid, NOWHERE).election if joiner is None else (joiner,)
+
+    def show(self, sid: int) -> str:
+        """The quorum ports of that member, as its line names them."""
+        addresses = self.specs[sid].addresses if sid in self.specs else ()
+        return " or ".join(join_address(each.host, each.quorum_port) for each in addresses)
 
     def is_at(self, sid: int, host: str) -> bool:
         """Whether `host` is a configured address of that member."""

@@ -1,7 +1,7 @@
 """Connects a server with the other members of its ensemble.
 
-In: the bound ports of this server (`member_ports`).  Out: the core's messages, over learner links
-(`peers`) and as election datagrams (`votes`), to the addresses of the members (`addresses`).
+In: the bound ports of this server (`ports`).  Out: the core's messages, over learner links
+(`links`) and as votes (`votes`), to the addresses of the members (`addresses`).
 
 Addresses come from the configuration files.  With `reconfigEnabled`, the newest address in the
 log, committed or proposed, comes first (`reconfig`).
@@ -14,11 +14,14 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Final, Protocol
 
+import attrs
+
 from zkpy.base.effects import Ready
 from zkpy.base.errors import ConfigError
 from zkpy.base.membership import show
 from zkpy.config import Config, ServerSpec
 from zkpy.replica.membership import text_of, version_of
+from zkpy.replica.status import Status
 from zkpy.server.blocking_calls import aside
 from zkpy.server.driver import Driver
 from zkpy.server.members.addresses import Directory
@@ -35,6 +38,7 @@ from zkpy.server.members.ports import (
     warn_of_strangers,
 )
 from zkpy.server.members.reconfig import MembershipWatch
+from zkpy.server.members.vote_links import VoteLinks
 from zkpy.server.members.votes import Votes
 from zkpy.wire.peer import NO_CLUSTER, Hello, Notification, Role
 from zkpy.zab.quorum import VoterSet
@@ -99,6 +103,7 @@ class OtherMembers:
         """Binds the ports, if that was not possible at once, or other ones."""
         self._inquiry: asyncio.Task[None] | None = None
         self._peers: Peers | None = None
+        self._vote_links: VoteLinks | None = None
         self._votes: Votes | None = None
 
     async def start(self, driver: Driver) -> None:
@@ -118,17 +123,28 @@ class OtherMembers:
             prepare=None if logins is None else logins.prepare,
             list_members=self._list_members if self._config.reconfig_enabled else None,
         )
+        self._vote_links = VoteLinks(self._peers, lambda sid: sid in self.voters.everyone())
         self._votes = Votes(
             self._directory,
+            self._vote_links,
             partial(self._receive_vote, driver),
             keys=self._election_keys,
             takes_unsigned=self._config.takes_unsigned_votes,
             keyring=self._keyring,
+            trusts_datagrams=self._config.trusts_datagrams,
         )
         await self._listen(self._peers, self._votes, self._ports)
         driver.ensemble = self
         if not self._ports.quorum:
             self._opening = asyncio.create_task(self._wait_for_ports())
+
+    def complete(self, status: Status) -> Status:
+        """Add the members that this server cannot reach."""
+        failures = "" if self._vote_links is None else self._vote_links.describe_failures()
+        if not failures or status.mode:
+            return attrs.evolve(status, unreachable=failures) if failures else status
+        reasons = [status.why_idle, f"this server cannot reach {failures}"]
+        return attrs.evolve(status, unreachable=failures, why_idle="; ".join(filter(None, reasons)))
 
     def _receive_vote(self, driver: Driver, sid: int, vote: Notification) -> None:
         driver.receive_vote(sid, vote)
@@ -218,16 +234,8 @@ class OtherMembers:
         from zkpy.server.members.links_sasl import PeerLogins
 
         access = self._config.members_access
-        self._keyring = Keyring(
-            self._authenticate if access.authenticates else None,
-            self._directory,
-            requires=access.requires and not self._election_keys,
-        )
+        self._keyring = Keyring(requires=access.requires and not self._election_keys)
         return PeerLogins(access, self._mechanism, self._directory, self._keyring)
-
-    async def _authenticate(self, sid: int) -> None:
-        assert self._peers is not None
-        await self._peers.authenticate(sid)
 
     def _secure(self, enter: Enter | None) -> Enter | None:
         """`enter` returns what follows the handshake of TLS."""
@@ -256,8 +264,6 @@ class OtherMembers:
         self.membership.stop()
         if self._votes is not None:
             self._votes.stop()
-        if self._keyring is not None:
-            self._keyring.stop()
         if self._peers is not None:
             self._peers.stop()
 
@@ -269,7 +275,8 @@ class OtherMembers:
             self._peers.send(ready.peers)
         for sid in ready.peer_closes:
             self._peers.close(sid)
-        for sid, notification in ready.votes:
+        # A server that does not listen yet must not be elected.
+        for sid, notification in ready.votes if self._ports.quorum else ():
             assert isinstance(notification, Notification)
             self._votes.send(sid, notification)
         self._peers.keep()

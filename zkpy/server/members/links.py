@@ -13,6 +13,8 @@ The core decides which links there are.  These rules hold in the simulator, too:
   link replaces an older one with the same server.
 - Exactly one `link_down` follows each `link_up`, whichever side ends the link.
 
+Links for votes arrive at the same port, and are greeted here.  `vote_links` keeps them.
+
 The core watches for silence on a link (pings, syncLimit).  This module drops a member that does not
 read: too much waits for it, or nothing of that moves.
 """
@@ -20,10 +22,13 @@ read: too much waits for it, or nothing of that moves.
 import asyncio
 import contextlib
 import logging
+import os
 import socket
-from collections.abc import Awaitable, Callable, Container, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Container, Coroutine, Iterable, Sequence
 from functools import partial
 from typing import Any, Final, Protocol, cast
+
+import attrs
 
 from zkpy.admin.metrics import Metrics
 from zkpy.base.limits import Limits
@@ -34,7 +39,7 @@ from zkpy.server.sockets import Place, keep_alive, plain_host
 from zkpy.wire.errors import RemoteProtocolError
 from zkpy.wire.link import PeerConnection, Phase, Side
 from zkpy.wire.other_protocols import recognize
-from zkpy.wire.peer import LONG_BYTES, Hello
+from zkpy.wire.peer import FRAME, LONG_BYTES, VOTES_VERSION, Hello, VotesHello
 
 log = logging.getLogger("zkpy.server")
 
@@ -64,6 +69,14 @@ class Inputs(Protocol):
     def halt(self, why: str) -> None: ...
 
 
+class VoteKeeper(Protocol):
+    """The part of `VoteLinks` that takes links for votes."""
+
+    def add(self, sid: int, link: "PeerLink") -> None: ...
+    def take(self, link: "PeerLink", messages: Iterable[object]) -> None: ...
+    def forget(self, sid: int, link: "PeerLink") -> None: ...
+
+
 class Peers:
     """All learner links of one server."""
 
@@ -89,6 +102,7 @@ class Peers:
         self.list_members = list_members
         self.up: dict[int, PeerLink] = {}
         """Links that the core knows of, by server id."""
+        self.votes: VoteKeeper | None = None
         self.strangers: dict[PeerLink, None] = {}
         """Accepted links without a Hello so far."""
         self.entering: set[asyncio.Transport] = set()
@@ -181,54 +195,59 @@ class Peers:
             self._dialling.cancel()
             self._dialling = None
         if target is not None:
-            self._dialling = asyncio.get_running_loop().create_task(self._keep_link(target))
-            self._dialling.add_done_callback(self._dialling_ended)
+            self._dialling = self.begin(self._keep_link(target))
+
+    def begin(self, dialling: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        task = asyncio.get_running_loop().create_task(dialling)
+        task.add_done_callback(self._dialling_ended)
+        return task
 
     def _dialling_ended(self, task: asyncio.Task[None]) -> None:
         failure = None if task.cancelled() else task.exception()
         if failure is not None:
-            log.critical("internal error while connecting to the leader", exc_info=failure)
+            log.critical("internal error while connecting to a member", exc_info=failure)
             self.driver.halt("an internal error")
 
     async def _keep_link(self, sid: int) -> None:
         """Connect, wait while the link is up, and try again, until this task is cancelled."""
         delay = REDIAL_MIN_S
         while True:
-            link = await self._connect(sid)
-            if link is not None and await link.settle():
+            link = PeerLink(self, Side.LEARNER, sid)
+            if await self.connect(link):
                 delay = REDIAL_MIN_S
                 await link.gone.wait()
             await asyncio.sleep(delay)
             delay = min(2 * delay, REDIAL_MAX_S)
 
-    async def authenticate(self, sid: int) -> None:
-        """Connect to that member for a login alone."""
-        link = await self._connect(sid, is_brief=True)
-        if link is not None:
-            await link.gone.wait()
-
-    async def _connect(self, sid: int, *, is_brief: bool = False) -> "PeerLink | None":
-        loop = asyncio.get_running_loop()
-        link = PeerLink(self, Side.LEARNER, sid)
-        link.is_brief = is_brief
-        places = self.directory.quorum(sid)
-        if places and self._prepare is not None and not await self._prepare(self, link):
-            return None
+    async def connect(self, link: "PeerLink") -> bool:
+        """Returns whether the link has come up.  If not, its `failure` may say why."""
+        assert link.sid is not None
+        places = self.directory.quorum(link.sid)
+        if not places:
+            link.failure = "its name does not resolve"
+        elif self._prepare is not None and not await self._prepare(self, link):
+            return False
         for place in places:
-            opened = await self._open(place)
+            opened = await self._open(place, link)
             if opened is not None:
-                await loop.create_connection(partial(self._enter, self, link), sock=opened)
-                return link
+                link.failure = ""
+                loop = asyncio.get_running_loop()
+                try:
+                    await loop.create_connection(partial(self._enter, self, link), sock=opened)
+                except OSError:  # the other end has reset it already
+                    opened.close()
+                    return False
+                return await link.settle()
         self.directory.look_again()
-        return None
+        return False
 
-    async def _open(self, place: Place) -> socket.socket | None:
+    async def _open(self, place: Place, link: "PeerLink") -> socket.socket | None:
         """Return a connected socket; None if that address does not answer."""
         family, address = place
         try:
             opened = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
         except OSError as why:  # no descriptor is left, or the kernel has no such address family
-            self.complain(f"cannot connect to {address[0]}: {why}")
+            link.fail(f"cannot connect to {address[0]}", str(why))
             return None
         done = False
         try:
@@ -236,7 +255,9 @@ class Peers:
             async with asyncio.timeout(CONNECT_S):
                 await asyncio.get_running_loop().sock_connect(opened, address)
             done = True
-        except OSError:  # TimeoutError included
+        except OSError as why:  # TimeoutError included
+            silence = f"no answer in {CONNECT_S:g} s: it is down, or a firewall blocks TCP"
+            link.failure = os.strerror(why.errno).lower() if why.errno else silence
             return None
         finally:
             if not done:
@@ -250,10 +271,13 @@ class Peers:
         self.strangers.pop(link, None)
         why = self._refusal(link, hello)
         if why is not None:
-            self.complain(f"closing a link with {link.host}: {why}")
+            link.fail(f"closing a link with {link.host}", why)
             link.abort()
             return
-        link.sid = hello.sid
+        link.sid, link.incarnation = hello.sid, hello.incarnation
+        if link.carries_votes or isinstance(hello, VotesHello):
+            self._greeted_for_votes(link, hello)
+            return
         if (link.wire.side is Side.LEARNER) != (self._dial() == link.sid):
             link.abort()
             return
@@ -263,6 +287,14 @@ class Peers:
         self.up[link.sid] = link
         link.come_up()
         self.driver.link_up(link.sid)
+
+    def _greeted_for_votes(self, link: "PeerLink", hello: Hello) -> None:
+        link.carries_votes = True
+        if self.votes is None or hello.version < VOTES_VERSION:
+            link.abort()
+        else:
+            link.come_up()
+            self.votes.add(hello.sid, link)
 
     def _refusal(self, link: "PeerLink", hello: Hello) -> str | None:
         if link.sid not in (None, hello.sid):
@@ -278,7 +310,10 @@ class Peers:
     def drop(self, link: "PeerLink") -> None:
         """End a link.  The core is told once, if it knew of the link."""
         link.abort()
+        link.is_up = False
         self.strangers.pop(link, None)
+        if link.sid is not None and self.votes is not None:
+            self.votes.forget(link.sid, link)
         if link.sid is not None and self.up.get(link.sid) is link:
             del self.up[link.sid]
             if not self.stopped:
@@ -293,20 +328,27 @@ class PeerLink(asyncio.Protocol):
         "_held",
         "_moved_ms",
         "_peers",
+        "_rest",
         "_settled",
         "_transport",
         "_waited",
+        "carries_votes",
+        "failure",
         "gone",
         "host",
-        "is_brief",
+        "incarnation",
+        "is_up",
         "logged_in_as",
         "login",
+        "on_unheard",
         "proves",
         "sid",
         "wire",
     )
 
-    def __init__(self, peers: Peers, side: Side, sid: int | None = None) -> None:
+    def __init__(
+        self, peers: Peers, side: Side, sid: int | None = None, *, carries_votes: bool = False
+    ) -> None:
         self._peers = peers
         self._transport: asyncio.Transport | None = None
         self._deadline: asyncio.TimerHandle | None = None
@@ -324,8 +366,28 @@ class PeerLink(asyncio.Protocol):
         """Whether its certificate proves that server id; None without a certificate."""
         self.login: Any = None
         """How this server logs in on it, if it does so (see `links_sasl`)."""
-        self.is_brief = False
-        """The connection ends after the login."""
+        self.carries_votes = carries_votes
+        self.is_up = False
+        self.incarnation = 0
+        """As in the other side's Hello."""
+        self.failure = ""
+        """Why the link has not come up."""
+        self.on_unheard: Callable[[], None] | None = None
+        """Called if the connection ends before the other side's Hello."""
+        self._rest = b""
+        """The part of the greeting that waits for the other side's Hello."""
+
+    @property
+    def is_authenticated(self) -> bool:
+        return any(each is not None for each in (self.proves, self.logged_in_as, self.login))
+
+    @property
+    def socket(self) -> Any:
+        return None if self._transport is None else self._transport.get_extra_info("socket")
+
+    def fail(self, what: str, why: str) -> None:
+        self.failure = why
+        self._peers.complain(f"{what}: {why}")
 
     def await_transport(self, transport: asyncio.Transport) -> None:
         """The TLS handshake has begun.  The attempt can be given up before it ends."""
@@ -336,21 +398,17 @@ class PeerLink(asyncio.Protocol):
         try:
             await self._settled.wait()
         except asyncio.CancelledError:
-            if not self._is_up:
+            if not self.is_up:
                 self.abort()
             raise
-        return self._is_up
-
-    @property
-    def _is_up(self) -> bool:
-        return self.sid is not None and self._peers.up.get(self.sid) is self
+        return self.is_up
 
     # --- from the event loop ----------------------------------------------------
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
         peers, peer = self._peers, transport.get_extra_info("peername")
-        full = len(peers.strangers) >= STRANGERS_MAX
+        full = self.sid is None and len(peers.strangers) >= STRANGERS_MAX
         if peers.stopped or not peer or full:
             self._transport.abort()
             return
@@ -361,7 +419,17 @@ class PeerLink(asyncio.Protocol):
             peers.strangers[self] = None
         loop = asyncio.get_running_loop()
         self._deadline = loop.call_later(GREETING_S, self._give_up)
-        self._transport.write(self.wire.send(peers.greeting()))
+        self._greet(self._transport, peers.greeting())
+
+    def _greet(self, transport: asyncio.Transport, hello: Hello) -> None:
+        """A member of version 3 would close a link for votes before it has told its version.  So it
+        gets only the head of that greeting, which shows that neither TLS nor a login follows."""
+        if self.carries_votes:
+            frame = self.wire.send(VotesHello(*attrs.astuple(hello)))
+            transport.write(frame[: FRAME.size])
+            self._rest = frame[FRAME.size :]
+        else:
+            transport.write(self.wire.send(hello))
 
     def data_received(self, data: bytes) -> None:
         self._peers.driver.metrics.members.bytes_received += len(data)
@@ -372,12 +440,14 @@ class PeerLink(asyncio.Protocol):
         try:
             messages = self._receive(data)
         except RemoteProtocolError as why:
-            kind = "" if self._is_up else recognize(data)
-            what = "" if self._is_up else "not the greeting of a zkpy server: "
-            self._peers.complain(f"closing the link with {self.name}: {what}{kind or why}")
+            kind = "" if self.is_up else recognize(data)
+            what = "" if self.is_up else "not the greeting of a zkpy server: "
+            self.fail(f"closing the link with {self.name}", f"{what}{kind or why}")
             self._peers.drop(self)
             return
-        if messages and self._is_up:
+        if self.carries_votes and self._peers.votes is not None:
+            self._peers.votes.take(self, messages)
+        elif messages and self.is_up:
             assert self.sid is not None
             self._peers.driver.receive_peer(self.sid, messages)
             if len(data) >= LARGE_READ_BYTES and monotonic_ns() - begun_ns >= SLOW_READ_NS:
@@ -398,17 +468,19 @@ class PeerLink(asyncio.Protocol):
         hello = self.wire.receive_hello(data)
         if hello is not None:
             self._peers.greeted(self, hello)
-        return self.wire.receive_data(b"") if hello is not None and self._is_up else []
+        return self.wire.receive_data(b"") if hello is not None and self.is_up else []
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._transport = None
         self._end_deadline()
         self._peers.drop(self)
+        if self.on_unheard is not None and self.wire.phase is not Phase.OPEN:
+            self.on_unheard()
         self._settled.set()
         self.gone.set()
 
     def _give_up(self) -> None:
-        self._peers.complain(f"closing the link with {self.name}: no greeting in {GREETING_S:g} s")
+        self.fail(f"closing the link with {self.name}", f"no greeting in {GREETING_S:g} s")
         self._peers.drop(self)
 
     def _end_deadline(self) -> None:
@@ -423,6 +495,9 @@ class PeerLink(asyncio.Protocol):
     # --- from the peers ---------------------------------------------------------
 
     def come_up(self) -> None:
+        self.is_up = True
+        if self._rest:
+            self.write(self._rest)
         self._end_deadline()
         self._settled.set()
 

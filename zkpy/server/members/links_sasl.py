@@ -47,7 +47,7 @@ class PeerLogins:
                 host = self.directory.specs[link.sid].addresses[0].host
                 link.login = await self.mechanism.begin(link.sid, host)
             except SaslError as why:
-                peers.complain(f"cannot log in at server {link.sid}: {why}")
+                link.fail(f"cannot log in at server {link.sid}", str(why))
                 return False
         return True
 
@@ -103,7 +103,7 @@ class Threshold(asyncio.Protocol):
         self.leave()
 
     def _give_up(self) -> None:
-        self._peers.complain(f"closing a link with {self._host}: no login in {GREETING_S:g} s")
+        self.fail(f"closing a link with {self._host}", f"no login in {GREETING_S:g} s")
         self._transport.close()
 
     # --- for both ends ----------------------------------------------------------------------
@@ -124,6 +124,10 @@ class Threshold(asyncio.Protocol):
 
     def refuse(self, why: str) -> None:
         raise NotImplementedError
+
+    def fail(self, what: str, why: str) -> None:
+        if self._link is not None:
+            self._link.fail(what, why)
 
     def say(self, step: Step, token: bytes = b"") -> None:
         logins = self._logins
@@ -229,17 +233,14 @@ class Connecting(Threshold):
         keyring = self._logins.keyring
         keyring.share(self._sid, self._attempt.finish(said.token))
         keyring.note_login(self._sid, refused=False)
-        if self._link is not None and self._link.is_brief:
-            self._transport.close()
-        else:
-            self.go_on()
+        self.go_on()
 
     def meet_other(self) -> None:
         self.refuse(f"it does not take part: set {ENABLED}=true there first")
 
     def refuse(self, why: str) -> None:
         self._logins.keyring.note_login(self._sid, refused=True)
-        self._peers.complain(f"cannot log in at server {self._sid} ({self._host}): {why}")
+        self.fail(f"cannot log in at server {self._sid} ({self._host})", why)
         self._transport.close()
 
     def connection_lost(self, exc: Exception | None) -> None:

@@ -74,12 +74,13 @@ class PeerSecurity:
 class PeerEntrance(Sealed):
     """One connection during its handshake; afterwards it is the transport of its link."""
 
-    __slots__ = ("_dialled", "_host", "_link", "_peers", "_security", "_timer")
+    __slots__ = ("_dialled", "_host", "_link", "_own", "_peers", "_security", "_timer")
 
     def __init__(self, security: PeerSecurity, peers: Peers, link: PeerLink) -> None:
         super().__init__()
         self._security = security
         self._peers = peers
+        self._own = link
         self._link: PeerLink | None = link
         """None once the link has its connection, or was refused."""
         self._dialled = link.wire.side is Side.LEARNER
@@ -167,7 +168,9 @@ class PeerEntrance(Sealed):
         return link
 
     def tell(self, text: str) -> None:
+        """With TLS 1.3, the other end's refusal of the certificate comes after the handshake."""
         self._peers.complain(text)
+        self._own.failure = text.partition(": ")[2]
 
     def refused(self, why: str) -> None:
         link = self._leave()
@@ -176,7 +179,8 @@ class PeerEntrance(Sealed):
         if self._dialled:  # `connection_lost` tells the link
             self._link = link
         whom = f"server {link.sid} ({self._host})" if link.sid is not None else self._host
-        self._peers.complain(f"cannot link with {whom} over TLS: {why}")
+        link.fail(f"cannot link with {whom} over TLS", why)
+        link.failure = f"TLS: {why}"
         self._tls = None
         if self._socket is not None:
             self._socket.close()

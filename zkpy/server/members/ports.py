@@ -165,13 +165,6 @@ def warn_of_strangers(config: Config, own: ServerSpec, ports: Ports) -> None:
             "servers only, or set sslQuorum.",
             *(how, where),
         )
-    elif not config.members_access.requires and config.election_key_file is None:
-        log.warning(
-            "ELECTION DATAGRAMS ARE NOT AUTHENTICATED (sslQuorum does not cover them): any host "
-            "that can reach the election ports (%s) can keep this ensemble from electing a leader. "
-            "Open them to its own servers only, or set electionKeyFile.",
-            where,
-        )
 
 
 def warn_of_loopback(own: ServerSpec, ports: Ports, directory: Directory) -> None:

@@ -1,7 +1,8 @@
-"""Election datagrams: the votes of all members over UDP, on the election port.
+"""The votes of all members, as datagrams on the election port and over links (`vote_links`).
 
-In: datagrams, passed to the core as `Notification`s with the sender's server id.  Out: the core's
-notifications, one datagram to each address of the member.
+In: votes, passed to the core as `Notification`s with the sender's server id.  Out: the core's
+notifications, each as a datagram to every address of the member, and on the link with it.  The core
+drops the copy that comes second, so neither side has to find out whether UDP passes.
 
 `asyncio_dgram` reads the sockets.  Of a flood, uvloop takes 32 datagrams from each socket in a turn
 (asyncio's own loop takes one).  They are handled before it takes many more, so none pile up here.
@@ -10,7 +11,9 @@ Each datagram must echo this process's incarnation (see `wire.peer`), which only
 addresses of the members are told.  So the sender receives what is sent there, and its own address
 does not matter: balancers and address translation change it.  This is no authentication, since a
 stranger may see the traffic.  With keys a datagram must be signed as well: with those in
-`electionKeyFile`, or those that follow from logins (`keyring`).
+`electionKeyFile`, or those that follow from logins (`keyring`).  Members that authenticate by TLS
+alone have no keys, and count only the votes on their links.  The exception is a member that has
+shown over TLS that it is of version 3, and so has no such link.
 
 A member that does not know the incarnation yet has it sent to its configured address.  Servers that
 are not members (joiners, see `addresses`) are told another number, so that they cannot speak for a
@@ -32,6 +35,8 @@ from asyncio_dgram.aio import DatagramServer
 from zkpy.server.clock import monotonic_ms
 from zkpy.server.log_limits import Complaints
 from zkpy.server.members.addresses import Directory
+from zkpy.server.members.links import PeerLink
+from zkpy.server.members.vote_links import ASKING_MS, SILENCE_MS, VoteLinks
 from zkpy.server.sockets import Place, plain_host
 from zkpy.wire.errors import RemoteProtocolError
 from zkpy.wire.peer import NO_VOTE, Notification, Role
@@ -42,13 +47,9 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("zkpy.server")
 
-SILENCE_MS: Final = 10_000
-"""A member that does not answer for so long is worth a line in the log."""
 WAITING_MAX: Final = 1000
 """Datagrams that may wait at a socket until the kernel can send.  Later ones are dropped: votes are
 repeated."""
-QUESTION_GAP_MS: Final = 3_000
-"""Votes to a member that are further apart than this belong to different searches."""
 INTRODUCTION_MS: Final = 250
 """Datagrams without the right echo that claim to be from a member, and come from another address
 than configured, have an answer at most so often: strangers could send any number."""
@@ -64,21 +65,26 @@ class _Search:
 
 
 class Votes:
-    """The election sockets of one server."""
+    """The election sockets of one server, and which votes count."""
 
     def __init__(
         self,
         directory: Directory,
+        links: VoteLinks,
         receive: Callable[[int, Notification], object],
         clock: Callable[[], int] = monotonic_ms,
         keys: Sequence[bytes] = (),
         takes_unsigned: bool = False,
         keyring: "Keyring | None" = None,
+        trusts_datagrams: bool = True,
     ) -> None:
         """With `keys`, datagrams are signed with the first one, and received ones must be signed
         with any of them, unless `takes_unsigned`.  Without them, `keyring` has keys for each
-        member."""
+        member.  Unless it `trusts_datagrams`, only the links count."""
         self._directory = directory
+        self._links = links
+        links.receive = self._take_from
+        self._trusts_datagrams = trusts_datagrams
         self._receive = receive
         self._clock = clock
         self._streams: list[tuple[int, DatagramServer]] = []
@@ -112,6 +118,7 @@ class Votes:
             each[1].close()
 
     def stop(self) -> None:
+        self._links.stop()
         for _, stream in self._streams:
             stream.close()
         self._streams.clear()
@@ -143,30 +150,56 @@ class Votes:
         sid = notification.sid
         if not self._directory.admits(sid):
             self._complain(f"ignoring datagrams from {host}: {self._directory.why_not(sid)}")
-        elif self._keyring is not None and not self._keyring.admits(sid, data):
-            if self._keyring.is_worth_a_line(sid):
-                self._complain(
-                    f"ignoring datagrams from {host}: server {sid} has not logged in "
-                    "(quorum.auth.serverRequireSasl=true)"
-                )
+        elif not self._is_trusted(sid, data):
+            return  # a member sends such datagrams until its link is up
         elif sid not in self._directory:
             self._directory.meet(sid, family, sender)
-            echo = notification.echo and notification.echo ^ self._mask
-            self._hear(sid, attrs.evolve(notification, echo=echo))
+            self._hear_sure(notification)
         elif notification.echo == self._incarnation != 0 or self._directory.is_at(sid, host):
-            self._searches.pop(sid, None)
-            self._odd.pop(sid, None)
-            self._hear(sid, notification)
+            self._hear_sure(notification)
         elif self._may_introduce(sid, host):
             self._hear(sid, notification)  # the core answers, and ignores it otherwise
 
+    def _is_trusted(self, sid: int, data: bytes) -> bool:
+        if self._trusts_datagrams:
+            return self._keyring is None or self._keyring.admits(sid, data)
+        if self._links.is_old(sid):
+            self._complain(
+                f"votes in the name of server {sid} are not protected until it is updated"
+            )
+        return self._links.is_old(sid)
+
+    def _take_from(self, link: PeerLink, data: bytes) -> None:
+        try:
+            notification = decode_notification(data, () if link.is_authenticated else self._keys)
+        except RemoteProtocolError as why:
+            self._complain(f"ignoring votes of {link.name}: {why}")
+            return
+        if notification.sid == link.sid:
+            self._hear_sure(notification)
+        else:
+            self._complain(f"ignoring votes of {link.name} in the name of another server")
+
+    def _hear_sure(self, notification: Notification) -> None:
+        """Hear a vote whose sender is taken for the server that it names."""
+        sid = notification.sid
+        if sid not in self._directory:
+            notification.echo = notification.echo and notification.echo ^ self._mask
+        self._searches.pop(sid, None)
+        self._odd.pop(sid, None)
+        self._hear(sid, notification)
+
     def _hear(self, sid: int, notification: Notification) -> None:
-        """A vote for a member that this server could not follow counts as none, and its sender may
-        be told of another leader."""
-        if self._keyring is None or self._keyring.can_follow(notification.leader):
-            self._receive(sid, notification)
-        elif notification.role == Role.LOOKING:
+        """A vote for a member that this server could not follow counts as none: that member could
+        be elected again and again.  The sender may still be told of another leader."""
+        leader = notification.leader
+        takes_login = self._keyring is None or self._keyring.can_follow(leader)
+        if notification.role == Role.LOOKING and (
+            not takes_login or self._links.is_one_way(leader)
+        ):
             self._receive(sid, attrs.evolve(notification, leader=NO_VOTE, zxid=-1, is_told=False))
+        elif takes_login:
+            self._receive(sid, notification)
 
     def _may_introduce(self, sid: int, host: str) -> bool:
         """Whether a datagram from an unexpected address, without the right echo, has an answer."""
@@ -196,8 +229,10 @@ class Votes:
         if key is None and self._keyring is not None:
             key = self._keyring.find(sid)
         data = encode_notification(notification, key)
-        for index, place in enumerate(self._directory.election(sid)):
-            self._send_to(index, place, data)
+        is_linked = self._links.send(sid, data)
+        if self._trusts_datagrams or not is_linked:
+            for index, place in enumerate(self._directory.election(sid)):
+                self._send_to(index, place, data)
 
     def _send_to(self, index: int, place: Place, data: bytes) -> None:
         """Use the server's own address with the same index: the networks may be parallel ones."""
@@ -217,28 +252,19 @@ class Votes:
     def _search(self, sid: int) -> None:
         now = self._clock()
         search = self._searches.get(sid)
-        if search is None or now - search.last > QUESTION_GAP_MS:
+        if search is None or now - search.last > ASKING_MS:
             self._searches[sid] = _Search(now, now)
             return
         search.last = now
-        if now - search.since >= SILENCE_MS and not search.told:
+        if now - search.since >= SILENCE_MS and not search.told and not self._links.has_failed(sid):
             search.told = True
-            self._tell_silence(sid)
-
-    def _tell_silence(self, sid: int) -> None:
-        spec = self._directory.specs.get(sid)
-        if spec is None:
-            return
-        if not self._directory.election(sid):
-            names = ", ".join(each.host for each in spec.addresses)
-            log.warning("cannot look up the address of server %d (%s)", sid, names)
-            return
-        where = ", ".join(f"{each.host}:{each.election_port}" for each in spec.addresses)
-        log.warning(
-            "no answer from server %d (%s) for %d s: check that it runs, and that the firewall "
-            "lets UDP through",
-            *(sid, where, SILENCE_MS // 1000),
-        )
+            why = "it is frozen or cut off, or its log says why it ignores this server"
+            if self._links.is_old(sid):
+                why = "it runs the release before, which needs UDP on the election port"
+            log.warning(
+                "no answer from server %d at %s for %d s: %s",
+                *(sid, self._directory.show(sid), SILENCE_MS // 1000, why),
+            )
 
 
 def _forget_errors(stream: DatagramServer) -> None:
