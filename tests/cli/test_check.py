@@ -143,14 +143,12 @@ def test_the_table_says_who_can_use_each_port_and_its_remedies_close_them(zoo, t
         "admin": "this machine",
     }
     assert remedies == [
-        "To keep strangers from ZooKeeper, etcd, members: "
+        "To keep strangers from ZooKeeper, etcd, members, elections: "
         "set tls.certFile, tls.keyFile and tls.caFile.",
-        "To keep strangers from elections: set electionKeyFile.",
     ]
     authority = Authority(tmp_path)
-    (tmp_path / "key").write_text("k" * 64 + "\n")
     files = f"tls.certFile={authority.issue().save('server')}\ntls.caFile={authority.path}\n"
-    who, remedies = table_of(zoo, f"{files}electionKeyFile={tmp_path / 'key'}\n")
+    who, remedies = table_of(zoo, files)
     assert who["etcd"] == who["members"] == "anyone with a certificate" and remedies == []
     assert table_of(zoo, "tls.clientAuth=none\n")[1] == [
         "To keep strangers from ZooKeeper, etcd: set tls.clientAuth=need."

@@ -746,7 +746,7 @@ def test_keys_of_the_administrators_guide_are_known():
     quorum.cnxn.threads.size
     request_throttler.shutdownTimeout requestThrottleStallTime ssl.clientHostnameVerification
     serializeLastProcessedZxid.enabled
-    snapshot.compression.method snapshot.trust.empty ssl.quorum.clientHostnameVerification
+    snapshot.compression.method snapshot.trust.empty
     syncEnabled tcpKeepAlive throttledOpWaitTime txnLogSizeLimitInKb watchManagerName
     """.split()
     found = read("".join(f"{key}=other\n" for key in keys))

@@ -35,7 +35,7 @@ class Authority:
         self.path = directory / f"{name}.pem"
         self.path.write_bytes(self.certificate.public_bytes(Encoding.PEM))
 
-    def _sign(self, subject, key, begins, ends, *, is_authority=False, hosts=()):
+    def _sign(self, subject, key, begins, ends, *, is_authority=False, hosts=(), purpose=None):
         now = datetime.now(UTC)
         builder = (
             x509.CertificateBuilder()
@@ -49,13 +49,15 @@ class Authority:
         )
         if hosts:
             builder = builder.add_extension(other_names(hosts), critical=False)
+        if purpose is not None:
+            builder = builder.add_extension(x509.ExtendedKeyUsage([purpose]), critical=False)
         return builder.sign(self.key, hashes.SHA256())
 
-    def issue(self, subject="CN=localhost", begins=-1, ends=30, hosts=()):
+    def issue(self, subject="CN=localhost", begins=-1, ends=30, hosts=(), purpose=None):
         """`begins` and `ends` are days from now; `hosts` may be the bytes of the extension."""
         name = x509.Name.from_rfc4514_string(subject) if isinstance(subject, str) else subject
         key = ec.generate_private_key(ec.SECP256R1())
-        return Issued(self, key, self._sign(name, key, begins, ends, hosts=hosts))
+        return Issued(self, key, self._sign(name, key, begins, ends, hosts=hosts, purpose=purpose))
 
     def revoke(self, *revoked):
         """A list of revoked certificates, in PEM."""

@@ -135,12 +135,12 @@ def _member_rows(config: Config) -> Iterator[Row]:
     has_stores = config.members_tls is not None
     remedy = "set sslQuorum=true without portUnification" if has_stores else CERTIFICATES
     is_signed = config.election_key_file is not None and not config.takes_unsigned_votes
-    for own in config.own.addresses:
-        host = "" if config.quorum_on_all_addresses else own.host
+    for own in config.find_listening(config.own):
+        host = own.host
         links = Entrance(
             ClientAddress(host, own.quorum_port), config.members_tls if has_tls else None
         )
         yield _row("members", links, "join as a member, and get all data", remedy, login)
         votes = Entrance(ClientAddress(host, own.election_port))
-        key = "the election key" * is_signed
-        yield _row("elections", votes, "vote, and so delay elections", "set electionKeyFile", key)
+        key = "the election key" * is_signed or login or "a certificate" * has_tls
+        yield _row("elections", votes, "vote, and so delay elections", remedy, key)

@@ -23,7 +23,7 @@ from zkpy.config.member_lines import MemberLines, is_wildcard
 from zkpy.config.members_access import read_members_access
 from zkpy.config.ports import check_ports
 from zkpy.config.properties import Setting
-from zkpy.config.tls import CLIENTS, MEMBERS, Tls, read_metrics_tls, read_tls, read_web_tls
+from zkpy.config.tls import CLIENTS, MEMBERS, STORES, Tls, read_metrics_tls, read_tls, read_web_tls
 
 
 def parse(settings: Iterable[Setting], source: str, server_id: int | None = None) -> Config:
@@ -68,7 +68,7 @@ def parse(settings: Iterable[Setting], source: str, server_id: int | None = None
         config,
         limits=_read_limits(config),
         tls=tls,
-        members_tls=_read_members_tls(config, web_tls),
+        members_tls=_read_members_tls(config, etcd, web_tls),
         members_access=read_members_access(given, is_alone=not config.is_ensemble),
         web_tls=web_tls,
         metrics_tls=_read_metrics_tls(given, admin, etcd, tls),
@@ -252,10 +252,14 @@ def _read_metrics_tls(given: Given, admin: Admin, etcd: Etcd, clients: Tls | Non
     return own
 
 
-def _read_members_tls(config: Config, web_tls: Tls | None) -> Tls | None:
-    """None for a server alone, and where no setting switches TLS on."""
+def _read_members_tls(config: Config, etcd: Etcd, web_tls: Tls | None) -> Tls | None:
+    """None for a server alone, and where no setting switches TLS on.  As in etcd, a member with an
+    http URL uses its certificate for the members that have https."""
     switches = {"sslQuorum": config.ssl_quorum, "portUnification": config.members_unified}
     asked = [key for key, is_on in switches.items() if is_on]
+    stores = [f"{MEMBERS}.{store}.location" for store in STORES]
+    if etcd.manages_members and all(store in config.given.lines for store in stores):
+        asked.append(stores[0])
     if not config.is_ensemble:
         config.given.set_idle([*asked, "electionKeyFile"], ": this server is alone")
         asked = []

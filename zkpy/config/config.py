@@ -10,13 +10,22 @@ import attrs
 
 from zkpy.base import config_values
 from zkpy.base.config_keys import key, listen, section
+from zkpy.base.hosts import ANY_ADDRESS
 from zkpy.base.limits import Limits
-from zkpy.base.membership import SERVER_ID_MAX, ClientAddress, Configuration, ServerSpec, parse_role
+from zkpy.base.membership import (
+    SERVER_ID_MAX,
+    ClientAddress,
+    Configuration,
+    PeerAddress,
+    ServerSpec,
+    parse_role,
+)
 from zkpy.config.access import Access
 from zkpy.config.etcd import Etcd
 from zkpy.config.given import Given
 from zkpy.config.http import Admin, Catalog
 from zkpy.config.log import Log
+from zkpy.config.member_lines import parse_ports
 from zkpy.config.members_access import MembersAccess
 from zkpy.config.tls import Tls
 
@@ -155,6 +164,9 @@ class Config:
     quorum_host: str | None = key("quorumListenAddress", config_values.listen_host)
     """The address on which this server listens for the other members, if it is not the host in its
     line `server.N`, as behind NAT."""
+    quorum_ports: tuple[int, int] | None = key("quorumListenPorts", parse_ports)
+    """The ports on which this server listens for the other members, as `PORT:ELECTION_PORT`, if
+    they are published under other numbers in its line `server.N`."""
     ensemble_autocreate: bool = key("db.autocreate", config_values.system_property, "true")
     """Decides when servers without data create a new ensemble. If the key is not set, they wait
     until all voters are present, so an absent server's data cannot be overlooked. With `true`, a
@@ -208,6 +220,18 @@ class Config:
     def own(self) -> ServerSpec | None:
         """The line of this server; None for a server alone."""
         return None if self.server_id is None else self.membership.servers.get(self.server_id)
+
+    def find_listening(self, own: ServerSpec) -> tuple[PeerAddress, ...]:
+        """Where this server listens for the members that connect to the addresses of that line."""
+        host = ANY_ADDRESS if self.quorum_on_all_addresses else self.quorum_host
+        places = [
+            PeerAddress(
+                each.host if host is None else host,
+                *(self.quorum_ports or (each.quorum_port, each.election_port)),
+            )
+            for each in own.addresses
+        ]
+        return tuple(dict.fromkeys(places))
 
     @property
     def own_names(self) -> tuple[str, ...]:

@@ -28,9 +28,6 @@ _REASONS: Final = {
     "a client's certificate is not compared with its host name": """
         ssl.clientHostnameVerification=false
     """,
-    "ssl.quorum.hostnameVerification covers both ends of a link": """
-        ssl.quorum.clientHostnameVerification=true
-    """,
     "a handshake between members may take 2 s": "ssl.quorum.handshakeDetectionTimeoutMillis",
     "only clients compare a certificate with a host name": """
         ssl.hostnameVerification=true ssl.hostnameVerification=false

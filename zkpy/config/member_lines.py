@@ -24,6 +24,15 @@ def parse_members(setting: Setting) -> list[int]:
         raise setting.error("must be server ids like 1:2:3") from None
 
 
+def parse_ports(text: str) -> tuple[int, int]:
+    """`2888:3888`, as in a server's line."""
+    parts = [part.strip() for part in text.split(":")]
+    ports = [int(part) for part in parts if part.isascii() and part.isdigit() and len(part) <= 5]
+    if len(parts) != 2 or len(ports) != 2 or not all(1 <= port <= 65535 for port in ports):
+        raise ValueError("must be two ports, such as 2888:3888")
+    return ports[0], ports[1]
+
+
 def is_wildcard(host: str) -> bool:
     """Whether a host stands for all addresses of a machine."""
     return not host or parse_host(host) in WILDCARDS

@@ -51,8 +51,8 @@ def check_ports(config: Config, own: ServerSpec | None) -> Config:
 def _check_clients(config: Config, own: ServerSpec) -> None:
     """Clients need a port of their own.  ZooKeeper, whose election port is TCP, needs that, too."""
     for taken in filter(None, (config.client, config.secure)):
-        for address in own.addresses:
-            if not config.quorum_on_all_addresses and not _overlap(taken.host, address.host):
+        for address in config.find_listening(own):
+            if not _overlap(taken.host, address.host):
                 continue
             for use, port in (("quorum", address.quorum_port), ("election", address.election_port)):
                 if taken.port == port:
@@ -65,9 +65,14 @@ def _check_clients(config: Config, own: ServerSpec) -> None:
 def _peer_ports(config: Config, own: ServerSpec) -> Iterator[tuple[ClientAddress, str]]:
     """The TCP ports of members on this machine, as far as their lines tell."""
     here = {each.host.lower() for each in own.addresses}
+    for each in config.find_listening(own):
+        yield ClientAddress(each.host, each.quorum_port), f"server.{own.server_id}'s"
     for spec in config.servers:
+        # The addresses in the own line may be published ones, which this server does not bind.
+        links = {(each.host.lower(), each.quorum_port) for each in spec.addresses if spec is own}
         for protocol, host, port in sockets_of(spec):
-            if protocol == "TCP" and (host in here or is_loopback(host)):
+            is_near = host in here or is_loopback(host)
+            if protocol == "TCP" and is_near and (host, port) not in links:
                 wide = config.quorum_on_all_addresses and spec is own
                 yield ClientAddress("" if wide else host, port), f"server.{spec.server_id}'s"
 

@@ -29,6 +29,7 @@ CLIENTS: Final = "ssl"
 MEMBERS: Final = "ssl.quorum"
 METRICS: Final = "metricsProvider.ssl"
 """What the keys begin with."""
+DIALLING: Final = f"{MEMBERS}.clientKeyStore"
 STORES: Final = ("keyStore", "trustStore")
 
 
@@ -77,7 +78,7 @@ def parse_need(text: str) -> str:
     return "need"
 
 
-@section(*(f"{use}.{store}" for use in (CLIENTS, MEMBERS, METRICS) for store in STORES))
+@section(*(f"{use}.{store}" for use in (CLIENTS, MEMBERS, METRICS) for store in STORES), DIALLING)
 @attrs.define(frozen=True)
 class Store:
     """A file with a key, or with trusted certificates."""
@@ -85,7 +86,9 @@ class Store:
     path: str = key(".location", config_values.string, unset="")
     """The file of the store. A key store holds the server's private key and certificate, followed
     by the certificates of its issuers. A trust store holds the authorities whose certificates the
-    server accepts, and is required whenever the server asks for a certificate."""
+    server accepts, and is required whenever the server asks for a certificate. With
+    `ssl.quorum.clientKeyStore`, a member shows a separate certificate when it connects to another
+    member."""
     kind: str = key(".type", parse_kind, unset="")
     """The format of the store: `PEM`, `JKS` or `PKCS12`. Without this key, the ending of the file's
     name decides: `.pem`, `.jks` or `.p12`."""
@@ -134,6 +137,10 @@ class Tls:
     is false."""
     hostnames: bool = True
     """Whether a member's certificate must name a host of its line."""
+    client_hostnames: bool = True
+    """Whether that holds for a member that connects, too."""
+    dialling_store: Store | None = None
+    """The key with which a member connects to others, if it is not that of `key_store`."""
     offers_http2: bool = False
     """Whether the handshake offers HTTP/2, which only the port for etcd's clients speaks."""
 
@@ -158,6 +165,11 @@ class MembersTls(Tls):
     hostnames: bool = key(".hostnameVerification", config_values.protection, unset=True)
     """If true, which is the default, a member's certificate must name the host in its `server.N`
     line. If false, any certificate of a trusted authority is accepted."""
+    client_hostnames: bool = key(
+        ".clientHostnameVerification", config_values.protection, unset=True
+    )
+    """If false, the certificate of a member that connects to this one need not name a host, so any
+    certificate of a trusted authority can pose as any member. The default is true."""
 
 
 @section(METRICS)
@@ -190,6 +202,7 @@ def read_tls(given: Given, prefix: str, asked_by: str | None, unless: str) -> Tl
     kind, purpose = _KINDS[prefix]
     if asked_by is None:
         stores = [*keys_of(Store, f"{prefix}.keyStore"), *keys_of(Store, f"{prefix}.trustStore")]
+        stores += keys_of(Store, DIALLING) if prefix == MEMBERS else []
         given.set_idle([each.name for each in (*keys_of(kind, prefix), *stores)], f" {unless}")
         return None
     key_store = _read_store(given, f"{prefix}.keyStore")
@@ -203,6 +216,8 @@ def read_tls(given: Given, prefix: str, asked_by: str | None, unless: str) -> Tl
         return attrs.evolve(tls, trust_store=None)
     if trust_store is None:
         raise given.error(asked_by, f"needs {prefix}.trustStore.location, {purpose}")
+    if prefix == MEMBERS:
+        return attrs.evolve(tls, dialling_store=_read_store(given, DIALLING))
     return tls
 
 

@@ -9,6 +9,7 @@ from ipaddress import ip_address
 
 import attrs
 import pytest
+from cryptography.x509.oid import ExtendedKeyUsageOID as Purpose
 
 from tests.server.authority import Authority, Issued, lines_of, read_tls
 from tests.server.fakes import LIMIT_S
@@ -16,7 +17,7 @@ from tests.server.members.test_peers import INFO, Recorder
 from tests.server.test_driver import is_cut
 from zkpy.base.limits import Limits
 from zkpy.config import parse_server
-from zkpy.config.tls import MEMBERS
+from zkpy.config.tls import DIALLING, MEMBERS
 from zkpy.server.certificates.contexts import Certificates
 from zkpy.server.members import links_tls as peer_tls
 from zkpy.server.members.addresses import Directory
@@ -48,6 +49,7 @@ class Setting:
     dials_tls: bool = True
     takes_plain: bool = False
     joiners: bool = False
+    tries_tls: bool = False
 
 
 class Member:
@@ -62,6 +64,7 @@ class Member:
             directory,
             dials_tls=setting.dials_tls,
             takes_plain=setting.takes_plain,
+            tries_tls=setting.tries_tls,
         )
         self.hello = Hello(PROTOCOL_VERSION, NO_CLUSTER, number, 7)
         self.peers = Peers(
@@ -170,6 +173,39 @@ async def test_tls_can_be_enabled_one_member_at_a_time(authority, ssl_quorum, pl
         await learner.inputs.until(("up", 2))
         learner.peers.send([(2, INFO)])
         await leader.inputs.until(("up", 1), (1, [INFO]))
+
+
+async def test_a_member_with_http_turns_to_tls_for_one_with_https(authority):
+    one = Setting(member_of(authority, 1), dials_tls=False, takes_plain=True, tries_tls=True)
+    async with scene(authority, one, Setting(member_of(authority, 2))) as it:
+        it.members[1].dial(2)
+        await it.members[2].inputs.until(("up", 1))
+        assert it.members[2].peers.up[1].is_authenticated
+
+
+def with_two_certificates(authority, number, hosts, *lines):
+    serving = authority.issue(hosts=(HOSTS[number],), purpose=Purpose.SERVER_AUTH)
+    dialling = authority.issue("CN=member", hosts=hosts, purpose=Purpose.CLIENT_AUTH)
+    return Setting(serving, (f"{DIALLING}.location={dialling.save('client')}", *lines))
+
+
+async def test_a_member_connects_with_a_certificate_of_its_own(authority):
+    one, two = (with_two_certificates(authority, n, (HOSTS[n],)) for n in (1, 2))
+    async with scene(authority, one, two) as it:
+        it.members[1].dial(2)
+        await it.members[2].inputs.until(("up", 1))
+
+
+@pytest.mark.parametrize("verifies", [True, False])
+async def test_that_certificate_names_a_host_unless_the_check_is_off(authority, verifies):
+    line = f"{MEMBERS}.clientHostnameVerification={verifies}"
+    one, two = (with_two_certificates(authority, n, (), line) for n in (1, 2))
+    async with scene(authority, one, two) as it:
+        it.members[1].dial(2)
+        if verifies:
+            await it.log.until("its certificate (member) names no host of any server")
+        else:
+            await it.members[2].inputs.until(("up", 1))
 
 
 async def test_without_hostname_verification_the_authority_is_enough(authority):

@@ -43,7 +43,7 @@ def build_context(tls: Tls, *, dials: bool = False) -> ssl.SSLContext:
 
     Raises ConfigError, which names the wrong setting."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT if dials else ssl.PROTOCOL_TLS_SERVER)
-    context.check_hostname = False  # `peer_tls` checks hosts, on both sides
+    context.check_hostname = False  # `links_tls` checks hosts, on both sides
     context.options |= ssl.OP_NO_TICKET | ssl.OP_NO_RENEGOTIATION | ssl.OP_NO_COMPRESSION
     context.options |= ssl.OP_CIPHER_SERVER_PREFERENCE
     if not dials:
@@ -51,7 +51,7 @@ def build_context(tls: Tls, *, dials: bool = False) -> ssl.SSLContext:
         # HTTP/2 comes first: a proxy that offers both cannot pass gRPC on by HTTP/1.1.
         context.set_alpn_protocols(["h2", "http/1.1"] if tls.offers_http2 else ["http/1.1"])
     _set_suites(context, tls)
-    _load_key(context, tls)
+    _load_key(context, tls, (dials and tls.dialling_store) or tls.key_store)
     if tls.trust_store is not None:
         _load_trusted(context, tls, tls.trust_store)
     context.verify_mode = _VERIFY[tls.client_auth]
@@ -63,7 +63,7 @@ def build_context(tls: Tls, *, dials: bool = False) -> ssl.SSLContext:
 
 def files_of(tls: Tls) -> list[str]:
     """The files that `build_context` reads."""
-    stores = [store for store in (tls.key_store, tls.trust_store) if store is not None]
+    stores = filter(None, (tls.key_store, tls.dialling_store, tls.trust_store))
     named = [(store.path, store.key_path, store.password_path) for store in stores]
     return [path for paths in named for path in paths if path]
 
@@ -127,8 +127,8 @@ def openssl_name(suite: str) -> str:
 # --- keys and trusted certificates ---------------------------------------------------------
 
 
-def _load_key(context: ssl.SSLContext, tls: Tls) -> None:
-    store = StoreFile(tls, tls.key_store)
+def _load_key(context: ssl.SSLContext, tls: Tls, key_store: Store) -> None:
+    store = StoreFile(tls, key_store)
     pem = store.key()
     secret: Secret = lambda: store.password  # noqa: E731 - without one, OpenSSL asks the terminal
     try:

@@ -176,8 +176,11 @@ class OtherMembers:
         return show(text_of(voters), version_of(voters))
 
     def _move_ports(self, own: ServerSpec) -> None:
-        """A reconfig may have given this server other ports."""
+        """A reconfig may have given this server other ports.  Ports that are published under other
+        numbers stay."""
         before = self._ports
+        if self._config.quorum_ports is not None:
+            return
         wanted = {each.quorum_port for each in own.addresses}
         voting = {each.election_port for each in own.addresses}
         if before.quorum and (wanted, voting) != (
@@ -204,7 +207,7 @@ class OtherMembers:
         )
         self._peers.leave(left)
         self._votes.leave(silent)
-        log.info("listening for the other members on %s instead", describe_ports(own))
+        log.info("listening for the other members on %s instead", describe_ports(self._config, own))
         if self._config.etcd.manages_members:
             log.warning("change this member's peer URLs in its flags, too, before its next start")
         elif self._config.dynamic_file is None:
@@ -220,7 +223,9 @@ class OtherMembers:
             assert self._peers is not None and self._votes is not None
             self._ports = ports
             await self._listen(self._peers, self._votes, ports)
-            log.info("listening for the other members on %s", describe_ports(self.own))
+            log.info(
+                "listening for the other members on %s", describe_ports(self._config, self.own)
+            )
             warn_of_loopback(self.own, ports, self._directory)
 
     async def _listen(self, peers: Peers, votes: Votes, ports: Ports) -> None:
@@ -250,7 +255,8 @@ class OtherMembers:
             self._certificates,
             self._directory,
             dials_tls=self._config.ssl_quorum,
-            takes_plain=self._config.members_unified,
+            takes_plain=self._config.members_unified or not self._config.ssl_quorum,
+            tries_tls=self._config.etcd.manages_members,
             enter=enter,
         ).enter
 

@@ -10,6 +10,9 @@ A joiner (see `addresses`) has no `server.N` line yet, so any certificate of the
 
 With `portUnification` a server also accepts links without TLS: the first byte of TLS, 0x16, begins
 no Hello.  `sslQuorum` decides whether it uses TLS for its own connections.
+
+etcd's members change from http to https one by one.  One with https uses only TLS.  One with http
+and a certificate accepts both, and connects in the other way whenever one way has failed.
 """
 
 import asyncio
@@ -40,20 +43,28 @@ class PeerSecurity:
         *,
         dials_tls: bool,
         takes_plain: bool,
+        tries_tls: bool = False,
         enter: Callable[[Peers, PeerLink], asyncio.Protocol] | None = None,
     ) -> None:
-        """`enter` returns the protocol that follows the handshake, by default the link itself."""
+        """`enter` returns the protocol that follows the handshake, by default the link itself.
+        Without `dials_tls`, a server that `tries_tls` does so where a plain connection fails."""
         self.certificates = certificates
         self.directory = directory
         self.takes_plain = takes_plain
         self.follow = enter or (lambda peers, link: link)
         self._dials_tls = dials_tls
+        self._tries_tls = tries_tls
+        self._by_tls: dict[int, bool] = {}
+        """Member -> whether the next connection to it tries TLS."""
 
     def enter(self, peers: Peers, link: PeerLink) -> asyncio.Protocol:
         """Return the protocol of a new connection."""
-        if link.wire.side is Side.LEARNER and not self._dials_tls:
-            return self.follow(peers, link)
-        return PeerEntrance(self, peers, link)
+        if link.sid is None or self._dials_tls:
+            return PeerEntrance(self, peers, link)
+        by_tls = self._by_tls.get(link.sid, False)
+        if self._tries_tls:
+            link.on_unheard = partial(self._by_tls.update, {link.sid: not by_tls})
+        return PeerEntrance(self, peers, link) if by_tls else self.follow(peers, link)
 
     def proves(self, names: frozenset[Host], sid: int) -> bool:
         """Whether a certificate with these names can be that server's."""
@@ -139,12 +150,13 @@ class PeerEntrance(Sealed):
         except CertificateError as why:
             self.refused(f"cannot read its certificate: {why}")
             return
+        is_enough = not self._dialled and not security.certificates.tls.client_hostnames
         if link.sid is not None and not security.proves(names, link.sid):
             self.refused(f"its certificate ({show(names)}) names no host of server {link.sid}")
-        elif not security.is_welcome(names):
+        elif not is_enough and not security.is_welcome(names):
             self.refused(f"its certificate ({show(names)}) names no host of any server")
         else:
-            link.proves = partial(security.proves, names)
+            link.proves = lambda sid: is_enough or security.proves(names, sid)
             self._leave()
             self._above = security.follow(self._peers, link)
             self._above.connection_made(self)

@@ -1,4 +1,5 @@
-"""The ports for the other members: those in the server's own `server.N` line.
+"""The ports for the other members: those in the server's own `server.N` line, unless the keys
+`quorumListen*` name others.
 
 They are bound before anything else at the start.  To change its address, a server must be started
 again.
@@ -17,7 +18,7 @@ import attrs
 
 from zkpy.base.errors import ConfigError
 from zkpy.base.hosts import is_loopback
-from zkpy.config import ANY_ADDRESS, Config, PeerAddress, ServerSpec
+from zkpy.config import Config, PeerAddress, ServerSpec
 from zkpy.config.members_access import SERVER
 from zkpy.server.members.addresses import Directory
 from zkpy.server.sockets import bind_everywhere, close_all, refusal_of, wait_to_bind
@@ -68,7 +69,7 @@ def open_ports(config: Config, own: ServerSpec, before: Ports = NO_PORTS) -> Por
             there = ports_of(held)
             return tuple(
                 opened.enter_context(each)
-                for address in own.addresses
+                for address in config.find_listening(own)
                 if port(address) not in there
                 for each in bind_port(address.host, port(address), kind, config)
             )
@@ -118,10 +119,6 @@ def is_here(address: PeerAddress) -> bool:
 
 
 def bind_port(host: str, port: int, kind: int, config: Config) -> list[socket.socket]:
-    if config.quorum_on_all_addresses:
-        host = ANY_ADDRESS
-    elif config.quorum_host is not None:
-        host = config.quorum_host
     try:
         return bind_everywhere(host, port, kind)
     except OSError as why:
@@ -140,8 +137,9 @@ _PORTS: Final[dict[int, tuple[str, str]]] = {
 }
 
 
-def describe_ports(own: ServerSpec) -> str:
-    return ", ".join(f"{a.host}:{a.quorum_port}/{a.election_port}" for a in own.addresses)
+def describe_ports(config: Config, own: ServerSpec) -> str:
+    places = config.find_listening(own)
+    return ", ".join(f"{a.host or '*'}:{a.quorum_port}/{a.election_port}" for a in places)
 
 
 def is_on_loopback(ports: Ports) -> bool:
@@ -152,19 +150,17 @@ def is_on_loopback(ports: Ports) -> bool:
 
 def warn_of_strangers(config: Config, own: ServerSpec, ports: Ports) -> None:
     """Warn at each start of ports that are not protected from other machines."""
-    if is_on_loopback(ports):
+    if is_on_loopback(ports) or config.members_authenticate:
         return
-    where = describe_ports(own)
-    if not config.members_authenticate:
-        how = " (portUnification takes links without TLS)" if config.members_tls else ""
-        if config.members_access.enabled:
-            how = f" ({SERVER} is not true yet)"
-        log.warning(
-            "PEERS ARE NOT AUTHENTICATED%s: any host that can reach the quorum and election ports "
-            "(%s) can join this ensemble, and read and change all its data. Open them to its own "
-            "servers only, or set sslQuorum.",
-            *(how, where),
-        )
+    how = " (portUnification takes links without TLS)" if config.members_unified else ""
+    if config.members_access.enabled:
+        how = f" ({SERVER} is not true yet)"
+    log.warning(
+        "PEERS ARE NOT AUTHENTICATED%s: any host that can reach the quorum and election ports "
+        "(%s) can join this ensemble, and read and change all its data. Open them to its own "
+        "servers only, or set sslQuorum.",
+        *(how, describe_ports(config, own)),
+    )
 
 
 def warn_of_loopback(own: ServerSpec, ports: Ports, directory: Directory) -> None:
