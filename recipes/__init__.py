@@ -1,8 +1,9 @@
 """Patterns on top of kazoo alone, for zkpy and Apache ZooKeeper alike.
 
 `locks`, `election`, `barriers`, `counter`, `config`, `membership`, `registry`, `tasks`, `queue` and
-`kafka` are for programs; docs/guides/recipes has a page for each.  `calls` has HTTP clients call
-the services of `registry` (docs/guides/programs/calls.md).  They share the modules of `shared`.
+`kafka` are for programs; docs/guides/recipes has a page for each.  `aio` has reads, writes and
+watches for asyncio.  `calls` has HTTP clients call the services of `registry`
+(docs/guides/programs/calls.md).  They share the modules of `shared`.
 """
 
 if __name__ == "recipes":

@@ -12,14 +12,16 @@ it. Observers watch only the leader's node, so candidates that come and go behin
 them.
 """
 
-import inspect
+import contextlib
 import logging
 import threading
-from collections.abc import Callable
-from typing import TypeVar
+from collections.abc import AsyncIterator, Callable
+from functools import partial
+from typing import Any, Self, TypeVar
 
 import attrs
 from kazoo.client import KazooClient
+from kazoo.exceptions import CancelledError
 
 from zkpy.formats.contenders import Contender, in_order
 from zkpy.recipes.locks.base import Queued
@@ -27,6 +29,8 @@ from zkpy.recipes.locks.guard import Guard
 from zkpy.recipes.locks.hold import HoldState
 from zkpy.recipes.locks.lock import Lock
 from zkpy.recipes.locks.names import MUTEX_FAMILIES, Format, LockError, contenders_of
+from zkpy.recipes.shared.aio import NOTHING, Signal, awaitable, nothing, run
+from zkpy.recipes.shared.callbacks import awaited, is_async
 from zkpy.recipes.shared.listeners import tell
 from zkpy.recipes.shared.loop import Loop
 from zkpy.recipes.shared.wait import Wait
@@ -50,7 +54,7 @@ class Leadership:
 
     guard: Guard
     """Makes writes that take effect only while this candidate leads."""
-    _over: threading.Event
+    _over: Signal
 
     @property
     def epoch(self) -> int:
@@ -61,17 +65,37 @@ class Leadership:
         """Wait up to `timeout` seconds.  Returns True if the leadership is lost, or if `resign` was
         called.
 
-        A lost connection does not end the leadership, but suspends it: call `check` before you
-        act."""
+        A lost connection suspends the leadership: call `check` before you act.  If no connection
+        comes in time, the leadership is lost, before another candidate can be elected."""
         return self._over.wait(timeout)
+
+    wait_async = awaitable(wait)
 
     def check(self) -> None:
         """Raise LockLostError or LockSuspendedError unless the leadership is held."""
         self.guard.check()
 
 
+@attrs.frozen(eq=False)
+class Candidacy:
+    """One call of `run`, or one `async with` block."""
+
+    wait: Wait
+    over: Signal
+    """Set when the leadership is over, or must end."""
+
+    def cancel(self) -> None:
+        self.wait.cancel()
+
+    def resign(self) -> None:
+        self.over.set()
+
+
 class Election:
-    """A candidate for the leadership at one path."""
+    """A candidate for the leadership at one path.
+
+    `async with election as leadership` waits to be elected, and leads to the end of the block.  If
+    the leadership is lost, the block is cancelled, and raises LockLostError."""
 
     def __init__(
         self, client: KazooClient, path: str, identifier: str = "", *, format: Format = "kazoo"
@@ -80,10 +104,13 @@ class Election:
         Lock."""
         self._lock = Lock(client, path, identifier, format=format)
         self._lock.add_listener(self._on_change)
-        self._runs: dict[threading.Event, None] = {}
-        """One event for each running call of `run`: set when the leadership is over, or must
-        end."""
-        self._leading: threading.Event | None = None
+        self._mutex = threading.RLock()
+        self._runs: dict[Candidacy, None] = {}
+        self._leading: Candidacy | None = None
+        self._early: set[Callable[[Candidacy], None]] | None = set()
+        """What was asked before the first candidacy; None once that has begun."""
+        self._is_closed = False
+        self._exits = contextlib.AsyncExitStack()
 
     def run(self, lead: Callable[[Leadership], T]) -> T:
         """Wait to be elected, and call `lead`; the leadership ends when it returns.
@@ -91,31 +118,72 @@ class Election:
         Returns the result of `lead`.  Raises CancelledError after `cancel`, and LockLostError if
         the leadership was lost meanwhile, unless `lead` raises another error.  Raises TypeError for
         a coroutine function, which would return before it has begun."""
-        if inspect.iscoroutinefunction(lead):
-            raise TypeError(f"{lead.__name__} is a coroutine function: in asyncio, hold a Lock")
-        over = threading.Event()
-        self._runs[over] = None
-        try:
-            with self._lock as guard:
-                self._leading = over
-                if guard.state is HoldState.LOST:
-                    # Lost before `_leading` was set, so `_on_change` could not set the event.
-                    over.set()
-                return lead(Leadership(guard, over))
-        finally:
-            del self._runs[over]
+        if is_async(lead):
+            name = getattr(lead, "__name__", lead)
+            raise TypeError(f"{name} is a coroutine function: use `async with` the election")
+        with contextlib.ExitStack() as exits:
+            return awaited(lead)(self._stand(exits))
+
+    async def __aenter__(self) -> Leadership:
+        async with contextlib.AsyncExitStack() as exits:
+            term = contextlib.ExitStack()
+            exits.push_async_exit(partial(run, term.__exit__))
+            leadership = await run(self._stand, term)
+            await exits.enter_async_context(leadership.guard._cancelling())
+            # Only one task at a time gets here, since it holds the lock.
+            self._exits = exits.pop_all()
+        return leadership
+
+    async def __aexit__(self, *failure: Any) -> None:
+        await self._exits.__aexit__(*failure)
+
+    def _stand(self, exits: contextlib.ExitStack) -> Leadership:
+        """Wait to be elected.  `exits` ends the candidacy."""
+        client = self._lock.client
+        mine = Candidacy(Wait(client), Signal(client.handler.event_object))
+        with self._mutex:
+            for ask in self._early or ():
+                ask(mine)
+            self._early, self._runs[mine] = None, None
+        exits.callback(self._runs.pop, mine)
+        if self._is_closed:
+            raise CancelledError
+        self._lock._acquire(mine.wait, blocking=True)
+        exits.push(self._lock)
+        guard, self._leading = self._lock.guard(), mine
+        guard._hold.give_up_early()
+        if guard.state is HoldState.LOST:
+            # Lost before `_leading` was set, so `_on_change` could not end the term.
+            mine.resign()
+        return Leadership(guard, mine.over)
 
     def resign(self) -> None:
-        """Ask the function `lead` to return, by making `Leadership.wait` return True.  If the
-        candidate is not elected yet, this happens as soon as it is.
+        """Ask the leader's code to end, by making `Leadership.wait` return True.  If the candidate
+        is not elected yet, this happens as soon as it is.
 
-        This applies to every call of `run` in progress, and to no later one."""
-        for over in list(self._runs):
-            over.set()
+        This applies to every candidacy in progress.  It applies to a later one only if that is the
+        object's first, whose thread or task may be about to begin."""
+        self._ask(Candidacy.resign)
 
     def cancel(self) -> None:
-        """Withdraw this candidate, unless it has been elected already."""
-        self._lock.cancel()
+        """Withdraw this candidate, unless it has been elected already.  This applies to the same
+        candidacies as `resign`."""
+        self._ask(Candidacy.cancel)
+
+    def close(self) -> None:
+        """Withdraw and resign for good, as at a shutdown: later candidacies raise kazoo's
+        CancelledError."""
+        self._is_closed = True
+        self.cancel()
+        self.resign()
+
+    def _ask(self, ask: Callable[[Candidacy], None]) -> None:
+        with self._mutex:
+            if self._early is not None:
+                self._early.add(ask)
+            runs = list(self._runs)
+        for each in runs:
+            ask(each)
 
     @property
     def leads(self) -> bool:
@@ -132,9 +200,12 @@ class Election:
         """Return all candidates, in the order in which they will lead."""
         return self._lock.contenders()
 
+    leader_async = awaitable(leader)
+    candidates_async = awaitable(candidates)
+
     def _on_change(self, state: HoldState) -> None:
         if state is HoldState.LOST and self._leading is not None:
-            self._leading.set()
+            self._leading.resign()
 
 
 class LeaderWatch:
@@ -143,17 +214,19 @@ class LeaderWatch:
     `told` runs in this object's own thread, and may block.  Without a connection `leader` keeps its
     last value, and `certain` is false; leaders that come and go meanwhile are not reported.  The
     same holds while the path has znodes of another format, because the order of the candidates is
-    then undefined."""
+    then undefined.
+
+    A task can read the leaders with `async for`, which ends at `close`."""
 
     def __init__(
         self,
         client: KazooClient,
         path: str,
-        told: Callable[[Leader | None], object],
+        told: Callable[[Leader | None], object] = nothing,
         *,
         format: Format = "kazoo",
     ) -> None:
-        self._path, self._told = path.rstrip("/"), told
+        self._path, self._told = path.rstrip("/"), awaited(told)
         self._family = MUTEX_FAMILIES[format]
         self.leader: Leader | None = None
         """The last leader that this object has seen, or None while there is no leader."""
@@ -173,8 +246,21 @@ class LeaderWatch:
 
     def close(self) -> None:
         """Stop watching.  `told` is not called any more."""
-        self._loop.stop()
-        self._watch.close()
+        try:
+            self._loop.stop()
+        finally:
+            self._watch.close()
+
+    close_async = awaitable(close)
+
+    def __aiter__(self) -> AsyncIterator[Leader | None]:
+        return self._loop.changes(lambda: self.leader if self._is_known else NOTHING)
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *failure: object) -> None:
+        await self.close_async()
 
     def _step(self, wait: Wait) -> None:
         breaks = self._loop.breaks
@@ -196,7 +282,8 @@ class LeaderWatch:
             leader = Leader(found[0].decode(errors="replace"), int(found[1].czxid))
         self._read_after = breaks
         if not self._is_known or leader != self.leader:
-            self.leader, self._is_known = leader, True
+            with self._loop.change():
+                self.leader, self._is_known = leader, True
             tell(self._told, leader, self._path)
 
     def _find_first(self, children: list[str] | None) -> Contender | None:

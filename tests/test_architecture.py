@@ -59,6 +59,7 @@ IMPORTS = """
 .__main__: .cli
 zkpy:
 .recipes: .formats .old_names kazoo
+.recipes.shared.aio: .recipes greenlet
 .old_names:
 .recipes.registry.dubbo.rules: .recipes kazoo yaml
 .recipes.calls.httpx: .recipes anyio httpx

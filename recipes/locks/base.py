@@ -6,6 +6,7 @@ the loop then starts again at the first step that is not certain.  A node that i
 deleted, in the background if necessary.
 """
 
+import asyncio
 import contextlib
 import uuid
 from abc import abstractmethod
@@ -19,9 +20,11 @@ from zkpy.formats.contenders import Contender, Family, Role, in_order
 from zkpy.recipes.locks.guard import Guard, LockLostError, NotHeldError
 from zkpy.recipes.locks.hold import Event, Hold, HoldState, OnChange
 from zkpy.recipes.locks.names import contenders_of
-from zkpy.recipes.shared.aio import in_thread, warn_of_standstill
+from zkpy.recipes.shared.aio import awaitable, in_task, run, warn_of_standstill
+from zkpy.recipes.shared.callbacks import scheduled
 from zkpy.recipes.shared.gate import ThreadGate
-from zkpy.recipes.shared.nodes import SequentialNode
+from zkpy.recipes.shared.listeners import tell
+from zkpy.recipes.shared.nodes import Removal, SequentialNode
 from zkpy.recipes.shared.wait import TimeUp, Wait
 from zkpy.recipes.shared.watches import Change
 
@@ -46,7 +49,9 @@ class BaseLock:
         family: Family,
         role: Role = Role.WRITE,
         reentrant: bool = False,
+        cleanup: bool = False,
     ) -> None:
+        self._cleanup = cleanup
         self.client, self.path, self.identifier = client, path.rstrip("/"), identifier
         self._family, self._marker = family, family.marker_of(role)
         self._gate = ThreadGate(reentrant)
@@ -78,8 +83,8 @@ class BaseLock:
 
         The first HELD is reported in the thread that acquires the lock, and RELEASED in the thread
         that releases it.  All other states are reported in kazoo's threads.  `told` must not block,
-        and must not use this client."""
-        self._listeners.append(told)
+        and must not use this client.  An `async def` runs in the caller's event loop instead."""
+        self._listeners.append(scheduled(told))
 
     def remove_listener(self, told: OnChange) -> None:
         """Stop calling `told`."""
@@ -87,7 +92,7 @@ class BaseLock:
 
     def _on_change(self, state: HoldState) -> None:
         for told in list(self._listeners):
-            told(state)
+            tell(told, state, self.path)
 
     # --- acquire and release ----------------------------------------------------------------
 
@@ -95,15 +100,18 @@ class BaseLock:
         """Acquire the lock, and return whether it is now held.
 
         The call waits for earlier contenders for up to `timeout` seconds.  With `blocking=False` or
-        a timeout of 0, it waits only for the server's answer.
+        a timeout of 0, it waits only for the server's answers, and up to a second for a connection.
 
         Raises CancelledError after `cancel`, and MixedContendersError if the path has znodes of
         another format.  Also raises any error of kazoo that a retry does not cure, such as
         NoAuthError or ConnectionClosedError."""
         blocking = blocking and timeout != 0
-        return self._acquire(Wait(self.client, timeout if blocking else None), blocking)
+        wait = Wait(self.client, timeout) if blocking else Wait.trying(self.client, timeout)
+        return self._acquire(wait, blocking)
 
     def _acquire(self, wait: Wait, blocking: bool) -> bool:
+        if self._gate.reentrant and in_task():
+            raise RuntimeError(f"{self.path}: tasks cannot hold a reentrant lock")
         with wait:
             self._waits[wait] = None
             try:
@@ -138,26 +146,45 @@ class BaseLock:
 
     def release(self) -> None:
         """Release the lock, and wait until its znode is deleted.  Raises NotHeldError if the lock
-        is not held.
+        is not held, or if it is reentrant and another thread holds it.
 
         Without a connection this returns at once.  The znode is then deleted with the next
         connection, or when the session ends."""
+        self._release(waits=True)
+
+    def _release(self, *, waits: bool) -> None:
         if self._hold is None:
             raise NotHeldError(f"{self.path} is not held")
-        try:
-            if self._gate.depth == 1:
-                hold, self._hold = self._hold, None
-                hold.release()
-                removal = self._node.delete()
-                with Wait(self.client) as wait:
-                    wait.done(removal)
-        finally:
-            self._gate.leave()
+        if self._gate.reentrant and not self._gate.is_mine:
+            raise NotHeldError(f"{self.path} is held by another thread")
+        removal: Removal | None = None
+        if self._gate.depth == 1:
+            hold, self._hold = self._hold, None
+            hold.release()
+            removal = self._node.delete()
+        # The next caller need not wait for the answer: the server keeps the order of requests.
+        self._gate.leave()
+        if removal is not None and waits:
+            with Wait(self.client) as wait:
+                wait.done(removal)
+
+    acquire_async = awaitable(acquire)
+    release_async = awaitable(release)
 
     def cancel(self) -> None:
-        """End all waiting calls of `acquire`, in other threads, with CancelledError."""
+        """End all waiting calls of `acquire` with kazoo's CancelledError."""
         for wait in list(self._waits):
             wait.cancel()
+
+    def __call__(
+        self, timeout: float | None = None, *, blocking: bool = True, cancel_on_loss: bool = False
+    ) -> "Block":
+        """Hold the lock in a block with options: `with lock(timeout=5) as guard`, or `async with`.
+
+        The block raises TimeUp where `acquire` would return False.  With `cancel_on_loss`, the body
+        of an `async with` is cancelled when `guard.lost()` would return, and raises
+        LockLostError."""
+        return Block(self, timeout, blocking, cancel_on_loss)
 
     def __enter__(self) -> Guard:
         self.acquire()
@@ -165,21 +192,18 @@ class BaseLock:
 
     def __exit__(self, kind: type[BaseException] | None, *failure: object) -> None:
         lost = self._hold is not None and self._hold.state is HoldState.LOST
-        self.release()
+        # A task that is cancelled has to end soon, even on a silent network.
+        self._release(waits=kind is not asyncio.CancelledError)
         if lost and kind is None:
             raise LockLostError(f"{self.path} was lost before it was released")
 
     async def __aenter__(self) -> Guard:
         """For asyncio: other tasks run while this one waits, also those that use the same object.
         Raises RuntimeError for a reentrant lock, which belongs to a thread."""
-        if self._gate.reentrant:
-            raise RuntimeError(f"{self.path}: tasks cannot hold a reentrant lock")
-        wait = Wait(self.client)
-        await in_thread(lambda: self._acquire(wait, True), wait.cancel, self.release)
-        return self.guard()
+        return await run(self.__enter__)
 
     async def __aexit__(self, kind: type[BaseException] | None, *failure: object) -> None:
-        await in_thread(lambda: self.__exit__(kind))
+        await run(self.__exit__, kind)
 
     @contextlib.contextmanager
     def holding(self, wait: Wait, blocking: bool = True) -> Iterator[Hold | None]:
@@ -212,8 +236,14 @@ class BaseLock:
             return self._family.prefix(unique) + self._marker
 
         data = self.identifier.encode()
-        self._node = SequentialNode(self.client, self._directory(), prefix, data)
+        self._node = SequentialNode(self.client, self._directory(), prefix, data, self._ensure)
         self._begun: Hold | None = None
+
+    def _ensure(self, wait: Wait, directory: str) -> None:
+        if self._cleanup:
+            wait.ensure_containers(directory)
+        else:
+            wait.ensure(directory)
 
     def _delete_node(self) -> None:
         """Give up the present node, and delete it if it still exists."""
@@ -227,7 +257,7 @@ class BaseLock:
         while True:
             if not self._node.session_has_ended and self._node.create(wait):
                 if self._begun is None:
-                    self._begun = Hold(self.client, self._node.path, wait.wake)
+                    self._begun = Hold(self.client, self._node.path, wait.wake, self._node.delete)
                     self._begun.begin()
                 hold = self._begun
                 if not self._await_turn(wait, hold, blocking):
@@ -280,6 +310,8 @@ class BaseLock:
         with Wait(self.client) as wait:
             return wait.persist(lambda: self._read_contenders(wait))
 
+    contenders_async = awaitable(contenders)
+
     def _read_contenders(self, wait: Wait) -> list[Queued]:
         asked = [(each, self._read(each)) for each in self._read_names(wait)]
         found = [(each, wait.found(answer)) for each, answer in asked]
@@ -290,6 +322,38 @@ class BaseLock:
 
     def _read(self, contender: Contender) -> Any:
         return self.client.get_async(f"{self._directory()}/{contender.name}")
+
+
+@attrs.define
+class Block:
+    """One `with` or `async with` block of a lock, with its options."""
+
+    _lock: BaseLock
+    _timeout: float | None
+    _blocking: bool
+    _cancel_on_loss: bool
+    _exits: contextlib.AsyncExitStack = attrs.field(factory=contextlib.AsyncExitStack)
+
+    def __enter__(self) -> Guard:
+        if self._cancel_on_loss and not in_task():
+            raise TypeError("only a task can be cancelled: use `async with`")
+        if not self._lock.acquire(self._blocking, self._timeout):
+            link = "" if self._lock.client.connected else ", and there is no connection"
+            raise TimeUp(f"{self._lock.path} was not acquired within {self._timeout or 0} s{link}")
+        return self._lock.guard()
+
+    def __exit__(self, kind: type[BaseException] | None, *failure: object) -> None:
+        self._lock.__exit__(kind)
+
+    async def __aenter__(self) -> Guard:
+        guard = await run(self.__enter__)
+        self._exits.push_async_exit(self._lock)
+        if self._cancel_on_loss:
+            await self._exits.enter_async_context(guard._cancelling())
+        return guard
+
+    async def __aexit__(self, *failure: Any) -> None:
+        await self._exits.__aexit__(*failure)
 
 
 def queued(contender: Contender, data: bytes, stat: Any) -> Queued:

@@ -10,22 +10,33 @@ whether a write whose answer was lost was carried out: kazoo raises ConnectionLo
 has to look; a write with a version may simply be retried.
 """
 
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator
 from typing import Any
 
-from kazoo.client import TransactionRequest
-from kazoo.exceptions import ConnectionClosedError, NoNodeError, SessionExpiredError
+from kazoo.exceptions import (
+    ConnectionClosedError,
+    ConnectionLoss,
+    NoNodeError,
+    NotReadOnlyCallError,
+    SessionExpiredError,
+)
 
 from zkpy.recipes.locks.hold import Event, Hold, HoldState
 from zkpy.recipes.locks.names import LockError
-from zkpy.recipes.shared.wait import answering_threads, raise_first, refuse_threads
+from zkpy.recipes.shared.aio import awaitable
+from zkpy.recipes.shared.session import State
+from zkpy.recipes.shared.transaction import Transaction
+from zkpy.recipes.shared.wait import Wait, raise_first
 
 
 class LockLostError(LockError):
-    """The lock is not held any more: its session has ended, or its znode was deleted."""
+    """The lock is not held any more: its session has ended or timed out, or its znode is gone."""
 
 
 class LockSuspendedError(LockError):
-    """There is no connection, so the lock may be held or lost."""
+    """No connection confirms the session, so the lock may be held or lost."""
 
 
 class NotHeldError(LockError):
@@ -91,6 +102,43 @@ class Guard:
         with self.transaction() as writes:
             writes.delete(path, version)
 
+    create_async = awaitable(create)
+    set_async = awaitable(set)
+    delete_async = awaitable(delete)
+
+    async def lost(self) -> None:
+        """Wait until the lock is lost or released.
+
+        From this call on, a client without a connection gives the lock up before its session can
+        expire, so that the task hears of the loss before another client holds the lock."""
+        self._hold.give_up_early()
+        await self._hold.over.wait_async()
+
+    @contextlib.asynccontextmanager
+    async def _cancelling(self) -> AsyncIterator[None]:
+        """A block that a loss cancels, and that then raises LockLostError."""
+
+        async def watch() -> None:
+            await self.lost()
+            if self._hold.state is HoldState.LOST:
+                scope.reschedule(0)
+
+        # A timeout already knows how to tell its own cancellation from those of others.
+        scope = asyncio.timeout(None)
+        try:
+            async with scope:
+                watcher = asyncio.create_task(watch())
+                try:
+                    yield
+                finally:
+                    watcher.cancel()
+        except TimeoutError as why:
+            if scope.expired():
+                raise LockLostError(
+                    f"the lock with node {self._hold.path} is lost"
+                ) from why.__cause__
+            raise
+
     def __enter__(self) -> "Guard":
         self.check()
         return self
@@ -100,35 +148,27 @@ class Guard:
             self.check()
 
 
-class GuardedTransaction(TransactionRequest):  # type: ignore[misc]
-    """A transaction that collects the writes of a `with` block, and sends them at its end.
-    `results` then has one result for each write.  The methods are those of kazoo's
+class GuardedTransaction(Transaction):
+    """A transaction that collects the writes of a `with` or `async with` block, and sends them at
+    its end.  `results` then has one result for each write.  The methods are those of kazoo's
     TransactionRequest.
 
     If the transaction is refused, nothing is written.  It then raises LockLostError,
     LockSuspendedError, or kazoo's error for the first write that failed, such as NoNodeError.
     After ConnectionLoss, the writes may have been carried out or not."""
 
-    results: list[Any]
-
     def __init__(self, hold: Hold, guard: Guard) -> None:
         super().__init__(hold.client)
-        self._hold, self._guard, self.results = hold, guard, []
+        self._hold, self._guard = hold, guard
         self.check(hold.path, -1)
-
-    def create(self, path: str, value: bytes = b"", **options: Any) -> None:
-        """Add the creation of a znode to the transaction."""
-        if path.endswith("/"):
-            # kazoo would drop the slash here, and create a numbered sibling of the parent.
-            raise ValueError(f"{path!r}: a name is needed before the number of a sequential node")
-        super().create(path, value, **options)
 
     def commit(self) -> list[Any]:
         """Send the writes, and return one result for each."""
         self._guard.check()
-        refuse_threads(answering_threads(self._hold.client))
         try:
-            held, *self.results = super().commit()
+            held, *self.results = self._send()
+        except NotReadOnlyCallError as why:
+            raise LockSuspendedError("the server is read-only, and has written nothing") from why
         except ConnectionClosedError:
             raise
         except SessionExpiredError as why:
@@ -137,6 +177,17 @@ class GuardedTransaction(TransactionRequest):  # type: ignore[misc]
             raise self._lost() from held
         raise_first([held, *self.results])
         return list(self.results)
+
+    def _send(self) -> Any:
+        with Wait(self.client) as wait:
+            wait.session.refuse_own_threads()
+            asked = self.commit_async()
+            asked.rawlink(wait.wake)
+            # kazoo keeps a request that just missed its connection until it has another.
+            wait.until(lambda: asked.ready() or wait.session.state is State.TIMED_OUT)
+        if not asked.ready():
+            raise ConnectionLoss
+        return asked.get()
 
     def _lost(self) -> LockLostError:
         self._hold.handle(Event.NODE_GONE)

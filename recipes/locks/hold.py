@@ -2,14 +2,17 @@
 
 A hold begins when the node is created, while its owner still waits for its turn, so that no request
 is needed once the turn has come.  It begins as suspended: the node exists, but this client has not
-read yet whether it belongs to the present session.  kazoo's connection states and reads of the node
+read yet whether it belongs to the present session.  The states of the session and reads of the node
 change the state, by the table `NEXT`; LOST and RELEASED are final.
 
     suspended --confirmed--> held --the connection breaks--> suspended
     either --the session or the node is gone--> lost,  --release--> released
 
-Each break is counted.  An answer that was received before a break may be handled after it: it
-confirms nothing then.
+Each change of the session is counted.  An answer that was received before a change may be handled
+after it: it confirms nothing then.
+
+A holder whose session has timed out gives up by itself, and deletes its node in case the session is
+alive.  A contender that still waits keeps its place.
 """
 
 import enum
@@ -20,17 +23,19 @@ from typing import Any, Final
 import attrs
 from kazoo.client import KazooClient
 from kazoo.exceptions import NoNodeError, SessionExpiredError
-from kazoo.protocol.states import EventType, KazooState, WatchedEvent
+from kazoo.protocol.states import EventType, WatchedEvent
 
+from zkpy.recipes.shared.aio import Signal, nothing
 from zkpy.recipes.shared.listeners import tell
-from zkpy.recipes.shared.wait import is_forked, session_of
+from zkpy.recipes.shared.session import Session, State
+from zkpy.recipes.shared.wait import session_of
 
 
 class HoldState(enum.Enum):
     """What a holder knows of its lock, or of its item of a queue."""
 
     HELD = "held"
-    """The znode of the lock or item exists, and its session has a connection."""
+    """The znode of the lock or item exists, and its session cannot have expired."""
     SUSPENDED = "suspended"
     """The client cannot tell whether it still holds the lock or item.  Do nothing that only the
     holder may do."""
@@ -71,16 +76,25 @@ class Hold:
     client: KazooClient
     path: str
     on_change: OnChange
+    remove: Callable[[], object] = nothing
+    """Deletes the node in the background, when the holder gives up."""
     state: HoldState = HoldState.SUSPENDED
     token: int = 0
     """The node's czxid, once it was read: the zxid of the transaction that created it.  Under one
     parent the nodes' numbers grow with their zxids, so each later holder has a larger token."""
+    over: Signal = attrs.field(factory=Signal)
+    """Set in a final state."""
+    _gives_up_at: tuple[State, ...] = ()
     _breaks: int = 0
     _mutex: threading.RLock = attrs.field(factory=threading.RLock)
 
+    @property
+    def _session(self) -> Session:
+        return Session.of(self.client)
+
     def begin(self) -> None:
         """Listen first, then read the node, so that a break in between is seen."""
-        self.client.add_listener(self._on_connection)
+        self._session.add_listener(self._on_session)
         self._confirm()
 
     def announce(self, told: OnChange) -> bool:
@@ -89,9 +103,14 @@ class Hold:
         with self._mutex:
             if self.state is not HoldState.HELD:
                 return False
-            self.on_change = told
+            self.on_change, self._gives_up_at = told, (State.TIMED_OUT,)
             tell(self.on_change, self.state, self.path)
             return True
+
+    def give_up_early(self) -> None:
+        """From now on, the hold is lost *before* its session can expire."""
+        self._gives_up_at = (State.AT_RISK, State.TIMED_OUT)
+        self._consider(self._session.state)
 
     def release(self) -> None:
         self.handle(Event.RELEASED)
@@ -101,8 +120,8 @@ class Hold:
 
     @property
     def known(self) -> HoldState:
-        """The state as far as this process knows: after a fork, the child gets no events."""
-        is_told = self.state is not HoldState.HELD or not is_forked(self.client)
+        """The state by the clock: a process that was paused or forked has had no event."""
+        is_told = self.state is not HoldState.HELD or self._session.confirms
         return self.state if is_told else HoldState.SUSPENDED
 
     def handle(self, event: Event) -> None:
@@ -112,19 +131,28 @@ class Hold:
                 return
             self.state = state
             if self.is_final():
-                self.client.remove_listener(self._on_connection)
+                self._session.remove_listener(self._on_session)
             # Inside the mutex, so that states are reported in order.
             tell(self.on_change, state, self.path)
+            if self.is_final():
+                self.over.set()
 
-    def _on_connection(self, state: str) -> None:
-        if state == KazooState.CONNECTED:
+    def _on_session(self, state: State) -> None:
+        with self._mutex:
+            self._breaks += 1
+        if state is State.CONFIRMED:
             self._confirm()
-        elif state == KazooState.SUSPENDED:
-            with self._mutex:
-                self._breaks += 1
-            self.handle(Event.DISCONNECTED)
-        else:
+        elif state is State.ENDED:
             self.handle(Event.NODE_GONE)
+        else:
+            self.handle(Event.DISCONNECTED)
+            self._consider(state)
+
+    def _consider(self, state: State) -> None:
+        if state in self._gives_up_at and not self.is_final():
+            # In this order: the next holder must not begin before this one has ended.
+            self.handle(Event.NODE_GONE)
+            self.remove()
 
     def _confirm(self) -> None:
         breaks = self._breaks
@@ -145,7 +173,7 @@ class Hold:
             if breaks != self._breaks:
                 return
             session = session_of(self.client)
-            if session is None:
+            if session is None or self._session.state is not State.CONFIRMED:
                 return
             self.token = stat.czxid
             # A member may still show the node of a session that has ended.

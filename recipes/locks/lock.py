@@ -37,13 +37,18 @@ class QueuedLock(BaseLock):
         *,
         reentrant: bool = False,
         format: Format = "kazoo",
+        cleanup: bool = False,
     ) -> None:
         """`identifier` is a label for people, which `contenders` shows.
 
         With `reentrant`, the thread that holds the lock may acquire it again, and must release it
         as often.  `format` is "kazoo" or "curator", and decides how the znodes are named.  A path
-        can be shared with kazoo's locks or with Curator's, but not with both."""
-        super().__init__(client, path, identifier, self.families[format], self.role, reentrant)
+        can be shared with kazoo's locks or with Curator's, but not with both.
+
+        With `cleanup`, the missing znodes of the path are created as containers, which the server
+        deletes some time after the last contender has gone."""
+        family = self.families[format]
+        super().__init__(client, path, identifier, family, self.role, reentrant, cleanup)
 
     def _is_my_turn(self, wait: Wait, change: Change | None) -> bool | None:
         before = names_before(self._children(wait), self._node.name, self._family)

@@ -5,6 +5,7 @@ and Curator sorts a name without its marker by the whole name, which begins with
 a path with two is refused.
 """
 
+import re
 from collections.abc import Iterable, Mapping
 from typing import Final, Literal
 
@@ -25,6 +26,9 @@ READ_WRITE_FAMILIES: Final[Mapping[Format, Family]] = {
     "curator": CURATOR_READ_WRITE,
 }
 
+FOREIGN: Final = re.compile(rf"(_c_.*|.*__|(lock|lease|latch|read|write)-){NUMBER.pattern}")
+"""The contenders of other libraries.  A number alone may be part of any name, such as a time."""
+
 
 class LockError(Exception):
     """The base class of all errors of locks."""
@@ -37,14 +41,14 @@ class MixedContendersError(LockError):
 def contenders_of(children: Iterable[str], family: Family) -> list[Contender]:
     """The contenders among the children.  Raises MixedContendersError.
 
-    kazoo ignores names without a number, and so does this with kazoo's format; for Curator they are
-    contenders too."""
+    kazoo ignores all other names.  With kazoo's format, so does this function, unless a name is
+    that of another library's contender.  For Curator every child is a contender."""
     found: list[Contender] = []
     for name in children:
         contender = parse(name, family)
         if contender is not None:
             found.append(contender)
-        elif family.counts_all or NUMBER.search(name):
+        elif family.counts_all or FOREIGN.fullmatch(name):
             raise MixedContendersError(
                 f"{name!r} is not a node of {family.name}: use one path for each kind of lock"
             )

@@ -1,12 +1,17 @@
 """What the recipes share, on top of kazoo.
 
+session     `Session`: whether a client's session is certain to be alive
+trust       the rules for that
+hooks       kazoo's private parts
 wait        `Wait`: a call that waits for answers within a timeout
 watches     watches that end with the call or object that needs them
 nodes       ephemeral nodes whose create may lose its answer, and their removal
+transaction a multi that raises its error, for `with` and `async with`
 once        multis that are carried out at most once
 claims      claims on the items of a queue, or on tasks
-gate        lets one thread at a time use an object
-aio         lets a task of asyncio await a call that waits
+gate        lets one thread or task at a time use an object
+aio         lets a task of asyncio run the code that waits
+callbacks   a program's callbacks, which may be `async def`
 loop        `Loop`: a thread that reads again after each change on the server
 children    the decoded children of a path, read by a loop
 listeners   calls a program's listeners, in order

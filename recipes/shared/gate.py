@@ -1,40 +1,62 @@
-"""`ThreadGate`: lets one thread at a time use an object that waits for the server."""
+"""`ThreadGate`: lets one thread or task at a time use an object that waits for the server."""
 
+import asyncio
+import collections
 import threading
 
+from zkpy.recipes.shared.aio import in_task
 from zkpy.recipes.shared.wait import Wait
 
 
+def caller() -> object:
+    return asyncio.current_task() if in_task() else threading.get_ident()
+
+
 class ThreadGate:
-    """With `reentrant`, the thread that is inside may enter again."""
+    """Callers enter in the order of arrival.  With `reentrant`, the one inside may enter again."""
 
     def __init__(self, reentrant: bool) -> None:
         self.reentrant = reentrant
         self.depth = 0
-        """How often the thread inside has to leave."""
-        self._owner = 0
+        """How often the caller inside has to leave."""
+        self._owner: object = None
         self._mutex = threading.Lock()
-        self._waits: dict[Wait, None] = {}
+        self._waits = collections.OrderedDict[Wait, None]()
 
-    def enter(self) -> bool:
-        """Whether the calling thread is in the gate after this call."""
-        me = threading.get_ident()
+    @property
+    def is_mine(self) -> bool:
+        return self._owner == caller()
+
+    def enter(self, wait: Wait | None = None) -> bool:
+        """Whether the caller is in the gate after this call."""
         with self._mutex:
-            if self.depth and not (self.reentrant and self._owner == me):
+            is_free = not self.depth and next(iter(self._waits), wait) is wait
+            if not is_free and not (self.reentrant and self.is_mine):
                 return False
-            self._owner, self.depth = me, self.depth + 1
+            self._owner, self.depth = caller(), self.depth + 1
             return True
 
     def wait(self, wait: Wait) -> None:
         """Enter as soon as possible, within the timeout of `wait`."""
-        self._waits[wait] = None
+        with self._mutex:
+            self._waits[wait] = None
         try:
-            wait.until(self.enter)
+            wait.until(lambda: self.enter(wait))
         finally:
-            del self._waits[wait]
+            with self._mutex:
+                del self._waits[wait]
+            # The gate may have woken this caller just when it gave up.
+            self._wake_next()
 
     def leave(self) -> None:
         with self._mutex:
             self.depth -= 1
-        for each in list(self._waits):
-            each.wake()
+            if not self.depth:
+                self._owner = None
+        self._wake_next()
+
+    def _wake_next(self) -> None:
+        with self._mutex:
+            first = None if self.depth else next(iter(self._waits), None)
+        if first is not None:
+            first.wake()

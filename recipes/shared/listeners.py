@@ -5,6 +5,8 @@ import logging
 from collections.abc import Callable, Iterable
 from typing import Final, Generic, TypeVar
 
+from zkpy.recipes.shared.callbacks import awaited
+
 log = logging.getLogger(__name__)
 
 E = TypeVar("E")
@@ -40,7 +42,7 @@ class Listeners(Generic[E]):
         return not self._untold
 
     def add(self, told: Callable[[E], object]) -> None:
-        self._listeners.append(told)
+        self._listeners.append(awaited(told))
 
     def note(self, events: Iterable[E]) -> None:
         self._untold.extend(events)

@@ -1,8 +1,8 @@
 """`Loop`: the thread of a recipe that watches znodes, and reads them again after each change.
 
 `step` is called at the start, after each reconnect, and when a watch, a timer or a caller wakes the
-loop; never without a connection. A watch only says that something may have changed, so many
-watches between two steps make one step, and a step reads everything that it needs.
+loop; never unless the session is confirmed. A watch only says that something may have changed, so
+many watches between two steps make one step, and a step reads everything that it needs.
 
 All of this runs in one thread, which is not one of kazoo's: a step may wait for answers, and
 the program's callbacks may block, or use the client.
@@ -10,16 +10,19 @@ the program's callbacks may block, or use the client.
 
 import contextlib
 import logging
+import math
 import threading
-from collections.abc import Callable, Iterator
-from typing import Final
+import time
+from collections.abc import AsyncIterator, Callable, Iterator
+from typing import Final, TypeVar
 
 from kazoo.client import KazooClient
-from kazoo.exceptions import CancelledError, ConnectionClosedError
-from kazoo.protocol.states import KazooState
+from kazoo.exceptions import CancelledError, ConnectionClosedError, NotReadOnlyCallError
 
-from zkpy.recipes.shared.aio import nothing
+from zkpy.recipes.shared.aio import NOTHING, Signal, in_task, nothing, run
+from zkpy.recipes.shared.callbacks import POLL_S, waits_for_caller
 from zkpy.recipes.shared.listeners import CALLBACK_ERRORS
+from zkpy.recipes.shared.session import Session, State
 from zkpy.recipes.shared.wait import (
     CLOSED,
     FORKED,
@@ -31,12 +34,20 @@ from zkpy.recipes.shared.wait import (
 )
 
 log = logging.getLogger(__name__)
+T = TypeVar("T")
 
 RETRY_S: Final = 1.0
 """The pause after a step that failed with an error that a new connection does not cure."""
 
 Step = Callable[[Wait], float | None]
 """Returns the longest time until the next call, in seconds; None if there is no limit."""
+
+
+def refuse_unpatched(client: KazooClient) -> None:
+    """Raise RuntimeError if the client runs in greenlets, which a real thread cannot wake."""
+    is_green = client.handler.name in ("sequential_gevent_handler", "sequential_eventlet_handler")
+    if is_green and threading.get_ident.__module__ == "_thread":
+        raise RuntimeError("with gevent or eventlet, this recipe needs their monkey-patching")
 
 
 class Loop:
@@ -46,7 +57,7 @@ class Loop:
         self, client: KazooClient, name: str, step: Step, broken: Callable[[], object] = nothing
     ) -> None:
         """`broken` is called in the loop's thread after the connection was lost."""
-        self.client = client
+        self.client, self.session = client, Session.of(client)
         self.breaks = 0
         """How often a connection broke.  Data that was read before a break may be outdated."""
         self.needs_sync = True
@@ -54,9 +65,12 @@ class Loop:
         member that lags behind may then show it an older state than it has seen."""
         self._step, self._broken = step, broken
         self._event = threading.Event()
-        self._news = threading.Condition()
+        self._mutex = threading.RLock()
+        self._readers: dict[Wait, None] = {}
+        """The calls of `wait` in progress."""
+        self._stopped, self._ended = Signal(), Signal()
         self._wait: Wait | None = None
-        self._stopping = self._started = False
+        self._started = False
         self._told_breaks = 0
         self.failure: BaseException | None = None
         """The error of the last background step, unless a lost connection caused it."""
@@ -67,38 +81,46 @@ class Loop:
     def start(self) -> None:
         """Start the thread.  Raises RuntimeError after an earlier start or stop, and
         ConnectionClosedError if this process was forked after the client was started."""
-        if self._stopping or self._started:
+        if self.stopping or self._started:
             raise RuntimeError(f"{self._thread.name} can be started only once: make another")
         refuse_forked(self.client)
-        self.client.add_listener(self._on_connection)
+        refuse_unpatched(self.client)
+        self.session.add_listener(self._on_session)
         self._thread.start()
         self._started = True  # before, the thread may not count as alive
 
     def stop(self, timeout: float | None = None) -> bool:
         """End the thread, and wait for its end for at most `timeout` seconds.
 
-        True if it has ended.  Called by the thread itself, this returns True at once: the thread
-        ends after the present step."""
-        self._stopping = True
-        self.client.remove_listener(self._on_connection)
+        True if it has ended.  Called by the thread itself, or by code for which the thread waits,
+        this returns True at once: the thread ends after the present step."""
+        self._stopped.set()
+        self.session.remove_listener(self._on_session)
         wait = self._wait
         if wait is not None:
             wait.cancel()
         self._event.set()
         self._notify()
-        if self._thread is threading.current_thread() or not self._thread.is_alive():
-            return True
-        self._thread.join(timeout)
-        return not self._thread.is_alive()
+        deadline = time.monotonic() + (math.inf if timeout is None else timeout)
+        while self._thread.is_alive() and not waits_for_caller(self._thread):
+            left = deadline - time.monotonic()
+            if self._ended.wait(max(0, min(left, POLL_S))):
+                if not in_task():
+                    self._thread.join()
+                break
+            if left <= 0:
+                return False
+        return True
 
     # --- calls that wait for news -----------------------------------------------------------
 
     @contextlib.contextmanager
     def change(self) -> Iterator[None]:
         """A block, for one thread at a time, after which all calls of `wait` look again."""
-        with self._news:
+        with self._mutex:
             yield
-            self._news.notify_all()
+        for reader in list(self._readers):
+            reader.wake()
 
     def _notify(self) -> None:
         with self.change():
@@ -108,22 +130,41 @@ class Loop:
         """Wait until `holds()` is true.  Raises TimeUp, CancelledError once the loop is stopped,
         and ConnectionClosedError in a process that was forked after the start."""
 
-        def found() -> str:
-            # `holds` is called once a turn: a second call might give another answer.
-            if holds():
-                return "held"
-            if self._stopping:
-                return "stopped"
-            self._check_life()
-            return ""
+        def found() -> bool:
+            with self._mutex:
+                if holds():
+                    return True
+                if self.stopping:
+                    raise CancelledError
+                self._check_life()
+                return False
 
-        with self._news:
-            ending = self._news.wait_for(found, timeout)
-        if not ending:
-            link = "" if self.client.connected else ", and there is no connection"
-            raise TimeUp(f"{self._thread.name}: not within {timeout} s{link}") from self.failure
-        if ending == "stopped":
-            raise CancelledError
+        with Wait(self.client, timeout) as wait:
+            self._readers[wait] = None
+            try:
+                wait.until_change(found)
+            except TimeUp:
+                link = "" if self.client.connected else ", and there is no connection"
+                message = f"{self._thread.name}: not within {timeout} s{link}"
+                raise TimeUp(message) from self.failure
+            finally:
+                del self._readers[wait]
+
+    async def changes(self, read: Callable[[], T]) -> AsyncIterator[T]:
+        """Yield `read()` whenever it differs from the last value, and is not NOTHING, until the
+        loop is stopped.  A slow task misses the values in between."""
+        shown = latest = NOTHING
+
+        def differs() -> bool:
+            nonlocal latest
+            latest = read()
+            return latest is not NOTHING and latest != shown
+
+        while not self.stopping:
+            await run(self.wait, lambda: self.stopping or differs(), None)
+            if not self.stopping:
+                shown = latest
+                yield shown
 
     def _check_life(self) -> None:
         """Log why a call may wait for ever.  It is no error: another thread may start the loop, or
@@ -142,7 +183,7 @@ class Loop:
 
     def _is_left_behind(self) -> bool:
         """Whether this is a process that was forked after the start, without the thread."""
-        return self._started and not self._thread.is_alive() and not self._stopping
+        return self._started and not self._thread.is_alive() and not self.stopping
 
     def warn_of_fork(self) -> None:
         """Log once that this process will never see a change.  Call it when a program reads."""
@@ -153,17 +194,17 @@ class Loop:
     @property
     def stopping(self) -> bool:
         """Whether `stop` was called."""
-        return self._stopping
+        return self._stopped.is_set()
 
     @property
     def is_running(self) -> bool:
-        return self._thread.is_alive()
+        return self._thread.is_alive() and not self._ended.is_set()
 
     @property
     def follows(self) -> bool:
-        """Whether a change on the server causes a step: not without a connection, after `stop`, or
-        in a process that was forked after the start."""
-        return bool(self.client.connected) and not self._stopping and self.is_running
+        """Whether a change on the server causes a step: not unless the session is confirmed, nor
+        after `stop`, nor in a process that was forked after the start."""
+        return self.session.confirms and not self.stopping and self.is_running
 
     # --- the thread ---------------------------------------------------------------------------
 
@@ -179,23 +220,25 @@ class Loop:
     def settle(self, seconds: float) -> None:
         """At the start of a step: wait for further changes, which then need no step of their
         own."""
-        with self._news:
-            self._news.wait_for(lambda: self._stopping, seconds)
+        self._stopped.wait(seconds)
         self._event.clear()
 
-    def _on_connection(self, state: str) -> None:
-        if state != KazooState.CONNECTED:
+    def _on_session(self, state: State) -> None:
+        if state is not State.CONFIRMED:
             self.breaks += 1
-        if state == KazooState.LOST:
+        if state is State.ENDED:
             self.needs_sync = True
         self._event.set()
 
     def _run(self) -> None:
-        while not self._stopping:
-            pause = self._turn()
-            self._event.wait(pause)
-            # The next turn sees any change from here on, or the change wakes us from its wait.
-            self._event.clear()
+        try:
+            while not self.stopping:
+                pause = self._turn()
+                self._event.wait(pause)
+                # The next turn sees any change from here on, or the change wakes us from its wait.
+                self._event.clear()
+        finally:
+            self._ended.set()
 
     def _turn(self) -> float | None:
         try:
@@ -204,14 +247,17 @@ class Loop:
                 self._told_breaks = breaks
                 self._broken()
                 self._notify()
-            return self._call_step() if self.client.connected else None
+            if self.session.confirms:
+                return self._call_step()
+            # The trust may run out and return before the listeners are told of either.
+            return POLL_S if self.session.state is State.CONFIRMED else None
         except (CancelledError, ConnectionClosedError):
             return None
-        except UNKNOWN_OUTCOME as why:
+        except (*UNKNOWN_OUTCOME, NotReadOnlyCallError) as why:
             log.debug("retrying after %r", why)
-            return 0 if self.client.connected else None
+            return 0
         except CALLBACK_ERRORS as why:
-            if self._stopping:
+            if self.stopping:
                 return None
             if repr(why) != repr(self.failure):
                 log.exception("%s failed: retrying every %s s", self._thread.name, RETRY_S)
@@ -221,7 +267,7 @@ class Loop:
     def _call_step(self) -> float | None:
         with Wait(self.client) as wait:
             self._wait = wait
-            if self._stopping:
+            if self.stopping:
                 return None
             pause = self._step(wait)
         self.failure = None

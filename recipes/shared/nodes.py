@@ -12,9 +12,16 @@ from collections.abc import Callable
 from typing import Any
 
 from kazoo.client import KazooClient
-from kazoo.exceptions import ConnectionLoss, NodeExistsError, NoNodeError, OperationTimeoutError
+from kazoo.exceptions import (
+    ConnectionLoss,
+    NodeExistsError,
+    NoNodeError,
+    NotReadOnlyCallError,
+    OperationTimeoutError,
+)
 
 from zkpy.formats.contenders import NUMBER
+from zkpy.recipes.shared.session import Session, State
 from zkpy.recipes.shared.wait import UNKNOWN_OUTCOME, Wait, session_of
 
 log = logging.getLogger(__name__)
@@ -23,11 +30,18 @@ log = logging.getLogger(__name__)
 class SequentialNode:
     """An ephemeral, sequential node under `parent`, with a unique name, for one session.
 
-    `prefix` is called with a fresh uuid, and returns the name up to its number."""
+    `prefix` is called with a fresh uuid, and returns the name up to its number.  `ensure` creates
+    the parent if it is missing."""
 
     def __init__(
-        self, client: KazooClient, parent: str, prefix: Callable[[uuid.UUID], str], data: bytes
+        self,
+        client: KazooClient,
+        parent: str,
+        prefix: Callable[[uuid.UUID], str],
+        data: bytes,
+        ensure: Callable[[Wait, str], None] = Wait.ensure,
     ) -> None:
+        self._ensure = ensure
         self.client, self.parent, self.data = client, parent, data
         self.prefix = prefix(uuid.uuid4())
         self.name = ""
@@ -64,7 +78,7 @@ class SequentialNode:
             try:
                 return name_of(wait.result(self._ask()))
             except NoNodeError:
-                wait.ensure(self.parent)
+                self._ensure(wait, self.parent)
 
     def _ask(self) -> Any:
         return self.client.create_async(
@@ -147,6 +161,7 @@ class Cleanup(ABC):
     def __init__(self, client: KazooClient, what: str) -> None:
         self.client, self.is_done = client, False
         self._what, self._links = what, list[Callable[[], None]]()
+        self._session = Session.of(client)
 
     def link(self, told: Callable[[], None]) -> None:
         """Call `told` when it is done."""
@@ -181,9 +196,18 @@ class Cleanup(ABC):
         if isinstance(why, ConnectionLoss | OperationTimeoutError) and self.client.handler.running:
             self.start()
             return
+        if isinstance(why, NotReadOnlyCallError):
+            self._session.add_listener(self._resume)
+            if self._session.state is State.CONFIRMED:
+                self._resume(State.CONFIRMED)
+            return
         if not isinstance(why, (*UNKNOWN_OUTCOME, NoNodeError)):
             log.warning("could not delete %s: %r", self._what, why)
         self.end()
+
+    def _resume(self, state: State) -> None:
+        if state in (State.CONFIRMED, State.ENDED) and self._session.remove_listener(self._resume):
+            self.start()
 
     def end(self, *ignored: object) -> None:
         self.is_done = True

@@ -3,11 +3,8 @@
     with Wait(client, timeout=10) as wait:
         names = wait.persist(lambda: wait.children("/path"))
 
-kazoo reports three different things, which a recipe must not confuse:
-
-- ConnectionLoss: the request may have been carried out or not;
-- SUSPENDED: the session may be alive or not, and only a new connection can tell;
-- LOST: the session is over, and its ephemeral nodes are deleted.
+ConnectionLoss means that a request may have been carried out or not.  It says nothing about the
+session, whose state `session.py` knows.
 
 Do not wait in kazoo's own threads (watches, listeners): such a thread would wait for itself. `Wait`
 raises an error where it would wait for ever: in such a thread, and in a process that was forked
@@ -15,7 +12,6 @@ after the client was started.
 """
 
 import logging
-import threading
 import time
 from collections.abc import Callable, Iterable
 from typing import Any, Final, Protocol, TypeVar
@@ -25,22 +21,27 @@ from kazoo.exceptions import (
     CancelledError,
     ConnectionClosedError,
     ConnectionLoss,
+    NodeExistsError,
     NoNodeError,
+    NotReadOnlyCallError,
     OperationTimeoutError,
     RolledBackError,
     RuntimeInconsistency,
     SessionExpiredError,
 )
-from kazoo.protocol.states import KeeperState
+
+from zkpy.recipes.shared.aio import Signal
+from zkpy.recipes.shared.hooks import create_container, is_forked
+from zkpy.recipes.shared.hooks import is_closed as is_closed
+from zkpy.recipes.shared.session import Session
 
 T = TypeVar("T")
 log = logging.getLogger(__name__)
 
 UNKNOWN_OUTCOME: Final = (ConnectionLoss, OperationTimeoutError, SessionExpiredError)
 """After these errors, the request may have been carried out or not."""
-POLL_S: Final = 1.0
-"""The longest time after which a call notices that its client has given up: a client that never had
-a connection does not report its end."""
+TRY_S: Final = 1.0
+"""How long a call that only tries waits for a connection."""
 CLOSED: Final = "the client is stopped, or was never started"
 FORKED: Final = "the client was started before this process was forked: start another one here"
 
@@ -50,7 +51,7 @@ Found = tuple[bytes, Any]
 """The data and the ZnodeStat of a znode."""
 
 
-class TimeUp(Exception):
+class TimeUp(TimeoutError):
     """A call did not end within its timeout."""
 
 
@@ -68,26 +69,35 @@ class Background(Protocol):
 
 
 class Wait:
-    """One blocking call: it waits for a condition, until its timeout or until it is cancelled.
+    """One call of a thread or task: it waits for conditions, until its timeout or `cancel`.
 
     A context manager: inside the block, changes of the connection wake it."""
 
     def __init__(self, client: KazooClient, timeout: float | None = None) -> None:
         """`timeout` is in seconds from now; None waits for ever."""
-        self.client = client
+        self.client, self.session = client, Session.of(client)
+        self._is_try = False
         self._timeout = timeout
         self._deadline = None if timeout is None else time.monotonic() + timeout
-        self._event = client.handler.event_object()
+        self._event = Signal(client.handler.event_object)
         self._cancelled = False
         self.endings: dict[object, Callable[[], object]] = {}
         """Functions to call when this wait is over."""
 
+    @classmethod
+    def trying(cls, client: KazooClient, timeout: float | None = None) -> "Wait":
+        """A wait for the server's answers alone.  It also ends after TRY_S without a connection
+        that can write, and a silent connection is dropped before the session's timeout."""
+        wait = cls(client, timeout or None)
+        wait._is_try = True
+        return wait
+
     def __enter__(self) -> "Wait":
-        self.client.add_listener(self.wake)
+        self.session.waits[self.wake] = None
         return self
 
     def __exit__(self, *failure: object) -> None:
-        self.client.remove_listener(self.wake)
+        self.session.waits.pop(self.wake, None)
         for ending in list(self.endings.values()):
             ending()
 
@@ -103,6 +113,7 @@ class Wait:
         """Wait until `condition()` is true.  Raises TimeUp, CancelledError.
 
         With `poll`, the condition is checked at least every so many seconds."""
+        gone_since: float | None = None
         while True:
             # Cleared before the condition is read: a change after the read wakes us again.
             self._event.clear()
@@ -110,34 +121,58 @@ class Wait:
                 raise CancelledError
             if condition():
                 return
-            left = None if self._deadline is None else self._deadline - time.monotonic()
+            now = time.monotonic()
+            left = None if self._deadline is None else self._deadline - now
             if left is not None and left <= 0:
                 link = "" if is_connected(self.client) else ", and there is no connection"
                 raise TimeUp(f"not done within {self._timeout} s{link}")
-            refuse_threads(answering_threads(self.client))
-            self._event.wait(min((each for each in (left, poll) if each is not None), default=None))
+            patience = None
+            if self._is_try and not self._can_write():
+                gone_since = gone_since or now
+                patience = gone_since + TRY_S - now
+                if patience <= 0:
+                    raise TimeUp("there is no connection")
+            self.session.refuse_own_threads()
+            limits = (each for each in (left, poll, patience) if each is not None)
+            self._event.wait(min(limits, default=None))
+
+    def until_change(self, condition: Callable[[], object]) -> None:
+        """Like `until`, for a condition that only a watch can make true."""
+
+        def holds() -> bool:
+            if condition():
+                return True
+            self.session.refuse_own_threads(watches=True)
+            return False
+
+        self.until(holds)
+
+    def _can_write(self) -> bool:
+        return is_connected(self.client) and not self.session.is_read_only
 
     def done(self, work: Background) -> None:
         """Wait until `work` is done, while there is a connection."""
         work.link(self.wake)
-        self.until(lambda: work.is_done or not is_connected(self.client))
+        self.until(lambda: work.is_done or not self._can_write())
 
     def connection(self) -> None:
         """Wait for a connection.  Raises ConnectionClosedError if there will be none."""
-        self.until(lambda: self.client.connected or is_closed(self.client), POLL_S)
+        self.until(lambda: self.client.connected or is_closed(self.client))
         refuse_forked(self.client)
         if is_closed(self.client):
             raise ConnectionClosedError(CLOSED)
 
     def persist(self, step: Callable[[], T]) -> T:
         """Return the result of `step`; repeat it, with a connection, while its outcome is
-        unknown."""
+        unknown, or while a read-only server refuses it."""
         while True:
             self.connection()
             try:
                 return step()
             except UNKNOWN_OUTCOME as why:
                 log.debug("retrying after %r", why)
+            except NotReadOnlyCallError:
+                self.until(lambda: not self.session.is_read_only)
 
     # --- requests -----------------------------------------------------------------------------
 
@@ -187,6 +222,20 @@ class Wait:
         """Create a persistent znode and its parents, unless they exist."""
         self.result(self.client.ensure_path_async(path))
 
+    def ensure_containers(self, path: str) -> None:
+        """Like `ensure`, with znodes that the server deletes after their last child."""
+        if not path:
+            return self.ensure("/")
+        while True:
+            try:
+                self.result(create_container(self.client, path))
+            except NoNodeError:
+                self.ensure_containers(path.rpartition("/")[0])
+            except NodeExistsError:
+                return None
+            else:
+                return None
+
     def delete(self, path: str) -> None:
         """Delete a znode, if it exists."""
         try:
@@ -206,40 +255,9 @@ def is_connected(client: KazooClient) -> bool:
     return bool(client.connected) and not is_forked(client)
 
 
-def is_closed(client: KazooClient) -> bool:
-    """Whether the client will have no connection, unless the program starts it again."""
-    if client.client_state != KeeperState.CLOSED:
-        return client.client_state == KeeperState.AUTH_FAILED or is_forked(client)
-    # The state is also CLOSED from `start_async` to the first attempt to connect.
-    connection = client._connection
-    return bool(client._stopped.is_set() or connection.connection_stopped.is_set())
-
-
-def is_forked(client: KazooClient) -> bool:
-    """Whether the client was started before this process was forked.  Its threads are not in this
-    process, so no request would ever be answered."""
-    thread = client._connection._connection_routine
-    has_gone = isinstance(thread, threading.Thread) and not thread.is_alive()
-    # A thread that ends in its own process sets this event first.
-    return has_gone and not client._connection.connection_stopped.is_set()
-
-
 def refuse_forked(client: KazooClient) -> None:
     if is_forked(client):
         raise ConnectionClosedError(FORKED)
-
-
-def answering_threads(client: KazooClient) -> list[Any]:
-    """The threads of the client without which no call gets its answer."""
-    return [client._connection._connection_routine, *client.handler._workers[:1]]
-
-
-def refuse_threads(threads: list[Any]) -> None:
-    """Raise RuntimeError if this is one of the threads: it would wait for itself."""
-    if threading.current_thread() in threads:
-        raise RuntimeError(
-            "a listener or watch of kazoo's must not wait: call this in a thread of your own"
-        )
 
 
 def session_of(client: KazooClient) -> int | None:

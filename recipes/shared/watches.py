@@ -18,7 +18,7 @@ from typing import Final
 import attrs
 from kazoo.client import KazooClient
 
-from zkpy.recipes.shared.wait import Wait, refuse_threads
+from zkpy.recipes.shared.wait import Wait
 
 
 @attrs.define(eq=False)
@@ -90,5 +90,5 @@ class Change(Watch):
     def has_come(self) -> bool:
         """Raises RuntimeError where it never will: in the thread of the watches."""
         if not self._has_come:
-            refuse_threads(self._client.handler._workers)
+            self._wait.session.refuse_own_threads(watches=True)
         return self._has_come

@@ -3,8 +3,8 @@
 It reads ZooKeeper's frames: 4 bytes of length; from a client the ConnectRequest first, then
 xid, opcode, body; from the server the ConnectResponse first, then xid, zxid, error, body.
 Requests are counted from 1 as a client sends them, over all connections through the proxy;
-pings, authentication, watches set anew and the end of a session (all that a client does
-by itself) are passed on uncounted.
+pings, the recipes' heartbeats, authentication, watches set anew and the end of a session (all
+that a client does by itself) are passed on uncounted.
 
     proxy.arm(Fault(at=3, when=When.AFTER))      # the answer to the third request is lost
     proxy.arm(Fault(at=2, do=Link.expire))       # the session has ended before the second
@@ -43,6 +43,7 @@ _NAMES: Final = {
     14: "multi",
     15: "create2",
 }
+_HEARTBEAT: Final = ("sync", "/zookeeper/heartbeat")
 _HAS_NO_PATH: Final = (14,)
 
 
@@ -315,7 +316,7 @@ class Link:
             return None
         name = _NAMES.get(operation, str(operation))
         path = "" if operation in _HAS_NO_PATH else path_of(frame)
-        if (name, path) == self.proxy.uncounted:
+        if (name, path) in (self.proxy.uncounted, _HEARTBEAT):
             return None
         self._counted.add(xid)
         return self.proxy.note(self, name, path)

@@ -8,13 +8,13 @@ import pytest
 from kazoo.exceptions import ConnectionLoss, NoNodeError, SessionExpiredError
 from kazoo.protocol.states import (
     EventType,
-    KazooState,
     KeeperState,
     WatchedEvent,
     ZnodeStat,
 )
 
 from zkpy.recipes.locks.hold import NEXT, Event, Hold, HoldState
+from zkpy.recipes.shared.session import State
 
 SESSION, OTHER, CZXID = 7, 8, 41
 FINAL = (HoldState.LOST, HoldState.RELEASED)
@@ -38,12 +38,14 @@ class Answer:
 
 @attrs.define(eq=False)
 class FakeClient:
-    """A client that answers when the test says so."""
+    """A client that answers when the test says so.  It is its own Session."""
 
     client_id: tuple[int, bytes] | None = (SESSION, b"")
     listeners: list[Callable[[str], None]] = attrs.field(factory=list)
     asked: list[Answer] = attrs.field(factory=list)
     watch: Callable[[WatchedEvent], None] | None = None
+
+    state: State = State.CONFIRMED
 
     def add_listener(self, told):
         self.listeners.append(told)
@@ -58,6 +60,7 @@ class FakeClient:
         return self.asked[-1]
 
     def become(self, state, session=SESSION):
+        self.state = state
         self.client_id = None if session is None else (session, b"")
         for told in list(self.listeners):
             told(state)
@@ -68,7 +71,8 @@ class FakeClient:
 
 
 @pytest.fixture
-def client():
+def client(monkeypatch):
+    monkeypatch.setattr("zkpy.recipes.locks.hold.Session.of", lambda client: client)
     return FakeClient()
 
 
@@ -117,9 +121,9 @@ def test_missing_znode_is_lost(client, hold, failure):
 
 def test_hold_is_suspended_until_its_znode_is_read_again(client, hold, told):
     client.asked[0].come()
-    client.become(KazooState.SUSPENDED, None)
+    client.become(State.SUSPENDED, None)
     assert state_of(hold) is HoldState.SUSPENDED
-    client.become(KazooState.CONNECTED)
+    client.become(State.CONFIRMED)
     assert state_of(hold) is HoldState.SUSPENDED
     client.asked[1].come()
     assert told == [HoldState.HELD, HoldState.SUSPENDED, HoldState.HELD]
@@ -127,8 +131,8 @@ def test_hold_is_suspended_until_its_znode_is_read_again(client, hold, told):
 
 def test_answer_from_before_a_break_confirms_nothing(client, hold):
     """It was read, the connection broke and came back, and only then the answer is handled."""
-    client.become(KazooState.SUSPENDED, None)
-    client.become(KazooState.CONNECTED)
+    client.become(State.SUSPENDED, None)
+    client.become(State.CONFIRMED)
     client.asked[0].come()
     assert state_of(hold) is HoldState.SUSPENDED
     client.asked[1].come()
@@ -145,16 +149,16 @@ def test_answer_without_a_connection_confirms_nothing(client, hold):
 def test_lost_answer_is_requested_again(client, hold):
     client.asked[0].come(failure=ConnectionLoss())
     assert state_of(hold) is HoldState.SUSPENDED
-    client.become(KazooState.CONNECTED)
+    client.become(State.CONFIRMED)
     client.asked[1].come()
     assert state_of(hold) is HoldState.HELD
 
 
 def test_lost_hold_stays_lost(client, hold, told):
     client.asked[0].come()
-    client.become(KazooState.SUSPENDED, None)
-    client.become(KazooState.LOST, None)
-    client.become(KazooState.CONNECTED, OTHER)
+    client.become(State.SUSPENDED, None)
+    client.become(State.ENDED, None)
+    client.become(State.CONFIRMED, OTHER)
     assert len(client.asked) == 1
     hold.release()
     assert told == [HoldState.HELD, HoldState.SUSPENDED, HoldState.LOST]

@@ -277,7 +277,7 @@ def test_expired_session_loses_its_lock(connect, proxy, root):
 
 @pytest.mark.parametrize(
     ("make", "directory", "at"),
-    [(Lock, "", 3), (partial(Semaphore, leases=1), "/leases", 6)],
+    [(Lock, "", 3), (partial(Semaphore, leases=1), "/leases", 7)],
     ids=["lock", "semaphore"],
 )
 def test_contender_without_a_znode_does_not_hold(make, directory, at, client, connect, proxy, root):

@@ -78,4 +78,9 @@ def test_kazoo_ignores_children_without_a_number():
     with pytest.raises(MixedContendersError):
         contenders_of(["config"], CURATOR_MUTEX)
     with pytest.raises(MixedContendersError):
-        contenders_of(["other-0000000001"], KAZOO)
+        contenders_of(["lock-0000000001"], KAZOO)
+
+
+@pytest.mark.parametrize("name", ["1000000000", "run-1700000000", "block-1700000000"])
+def test_name_that_ends_in_digits_is_no_contender(name):
+    assert contenders_of([name], KAZOO) == []

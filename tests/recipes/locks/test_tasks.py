@@ -1,7 +1,6 @@
 """Locks in asyncio: tasks wait without threads of the event loop, and may be cancelled."""
 
 import asyncio
-import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -9,7 +8,6 @@ from kazoo.exceptions import CancelledError
 
 from tests.recipes.faults import until, until_children
 from zkpy.recipes.locks import Lock, LockLostError, Semaphore
-from zkpy.recipes.shared.aio import in_thread
 from zkpy.testing.proxy import LIMIT_S
 
 
@@ -43,18 +41,6 @@ async def test_a_cancelled_task_does_not_get_the_lock(client, root):
             await tasks[0]
     assert await asyncio.wait_for(tasks[1], LIMIT_S) == "held"
     assert not shared.held
-
-
-async def test_a_call_that_succeeds_after_a_cancellation_is_undone():
-    ended, undone = threading.Event(), threading.Event()
-
-    task = asyncio.create_task(in_thread(ended.set, undo=undone.set))
-    await asyncio.sleep(0)
-    assert ended.wait(LIMIT_S)  # the event loop stands still, so the task does not know yet
-    task.cancel()
-    with pytest.raises(asyncio.CancelledError):
-        await task
-    assert undone.is_set()
 
 
 def test_a_task_learns_that_it_has_lost_a_semaphore(client, root):

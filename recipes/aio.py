@@ -1,0 +1,177 @@
+"""`AsyncClient`: reads, writes and watches for tasks, on the session that the recipes use.
+
+async with AsyncClient(KazooClient("zk1:2181")) as zk:
+    await zk.create("/motto", b"hello")
+    async for found in zk.watch("/motto"):
+        print(found)
+"""
+
+import contextlib
+from collections.abc import AsyncIterator, Callable, Sequence
+from functools import partial
+from typing import Any, Final, Self, TypeVar
+
+from kazoo.client import KazooClient
+from kazoo.exceptions import NoNodeError
+from kazoo.protocol.states import ZnodeStat
+from kazoo.security import ACL
+
+from zkpy.recipes.shared.aio import NOTHING, Signal, run, start
+from zkpy.recipes.shared.session import Session
+from zkpy.recipes.shared.transaction import Transaction
+from zkpy.recipes.shared.wait import TimeUp, Wait, is_closed
+from zkpy.recipes.shared.watches import Change
+
+T = TypeVar("T")
+
+STOP_S: Final = 2.0
+
+
+class AsyncClient:
+    """The calls of a KazooClient for tasks, with kazoo's results and errors.  Threads and recipes
+    may use the same client.  `async with` starts the client, and stops it at the end.
+
+    Each call waits for a connection, so limit it with `asyncio.timeout`.  A read is repeated if the
+    connection breaks.  A write is sent only once: after ConnectionLoss or a cancellation, it may
+    have been carried out or not."""
+
+    def __init__(self, client: KazooClient) -> None:
+        self.client = client
+        """The KazooClient, which the recipes take."""
+        Session.of(client)
+
+    async def start(self, timeout: float | None = 15) -> None:
+        """Start the client, and wait for its connection.  After `timeout` seconds or a
+        cancellation, a client that this call has started is stopped again.  Raises TimeUp."""
+        is_mine = is_closed(self.client)
+        if is_mine:
+            self.client.start_async()
+        try:
+            with Wait(self.client, timeout) as wait:
+                await run(wait.until, lambda: self.client.connected)
+        except BaseException:
+            if is_mine:
+                await self.stop()
+            raise
+
+    async def stop(self, timeout: float | None = STOP_S) -> None:
+        """End the session, and close the client.  If no server answers within `timeout` seconds,
+        the call returns, and the client goes on stopping in the background."""
+
+        def end() -> None:
+            self.client.stop()
+            self.client.close()
+
+        ended, outcome = Signal(), start(end)
+        outcome.add_done_callback(lambda its: ended.set())
+        if await ended.wait_async(timeout):
+            outcome.result()
+
+    async def __aenter__(self) -> Self:
+        await self.start()
+        return self
+
+    async def __aexit__(self, *failure: object) -> None:
+        await self.stop()
+
+    # --- reads ----------------------------------------------------------------------------------
+
+    async def get(self, path: str) -> tuple[bytes, ZnodeStat]:
+        """Return the data and the stat of a znode.  Null data is returned as b""."""
+        data, stat = await self._repeat(self.client.get_async, path)
+        return data or b"", stat
+
+    async def exists(self, path: str) -> ZnodeStat | None:
+        """Return the stat of a znode, or None if it does not exist."""
+        return await self._repeat(self.client.exists_async, path)
+
+    async def get_children(self, path: str) -> list[str]:
+        """Return the names of a znode's children."""
+        return list(await self._repeat(self.client.get_children_async, path))
+
+    async def sync(self, path: str) -> None:
+        """Wait until the server has every write that was answered before this call."""
+        await self._repeat(self.client.sync_async, path)
+
+    def watch(self, path: str) -> AsyncIterator[tuple[bytes, ZnodeStat] | None]:
+        """Yield the data and the stat of a znode, or None while it does not exist: first the
+        present state, then the latest one after each change.  The watch outlives lost connections
+        and sessions, and raises ConnectionClosedError when the client is stopped."""
+        return self._follow(Wait.read, path, lambda found: found[1].mzxid)
+
+    def watch_children(self, path: str) -> AsyncIterator[list[str] | None]:
+        """Like `watch`, for the names of a znode's children."""
+        return self._follow(Wait.children, path, frozenset)
+
+    # --- writes ---------------------------------------------------------------------------------
+
+    async def create(
+        self,
+        path: str,
+        value: bytes = b"",
+        acl: Sequence[ACL] | None = None,
+        *,
+        ephemeral: bool = False,
+        sequence: bool = False,
+        makepath: bool = False,
+    ) -> str:
+        """Create a znode, and return its path."""
+        options = (acl, ephemeral, sequence, makepath)
+        return str(await self._send(self.client.create_async, path, value, *options))
+
+    async def ensure_path(self, path: str) -> None:
+        """Create a znode and its parents, unless they exist."""
+        await self._repeat(self.client.ensure_path_async, path)
+
+    async def set(self, path: str, value: bytes, version: int = -1) -> ZnodeStat:
+        """Write `value`, and return the new stat."""
+        return await self._send(self.client.set_async, path, value, version)
+
+    async def delete(self, path: str, version: int = -1, *, recursive: bool = False) -> None:
+        """Delete a znode.  With `recursive`, its descendants are deleted first, one by one, and a
+        znode that is missing is no error."""
+        if not recursive:
+            await self._send(self.client.delete_async, path, version)
+            return
+        if version != -1:
+            raise ValueError("a recursive delete cannot depend on a version")
+        with contextlib.suppress(NoNodeError):
+            for name in await self.get_children(path):
+                await self.delete(f"{path.rstrip('/')}/{name}", recursive=True)
+            await self.delete(path)
+
+    def transaction(self) -> Transaction:
+        """Begin a transaction, for `async with`."""
+        return Transaction(self.client)
+
+    # --- the waits ------------------------------------------------------------------------------
+
+    async def _repeat(self, ask: Callable[[str], Any], path: str) -> Any:
+        with Wait(self.client) as wait:
+            return await run(wait.persist, lambda: wait.result(ask(path)))
+
+    async def _send(self, ask: Callable[..., Any], *arguments: object) -> Any:
+        with Wait(self.client) as wait:
+            # Not into kazoo's queue: a write that is cancelled in an outage must not happen later.
+            await run(wait.connection)
+            return await run(wait.result, ask(*arguments))
+
+    async def _follow(
+        self, read: Callable[..., T | None], path: str, version_of: Callable[[T], object]
+    ) -> AsyncIterator[T | None]:
+        def look() -> T | None:
+            return wait.follow(partial(read, wait), path, change.of(path))
+
+        shown = NOTHING
+        with Wait(self.client) as wait:
+            while True:
+                change = Change(wait)
+                found = await run(wait.persist, look)
+                version = None if found is None else version_of(found)
+                if version != shown:
+                    shown = version
+                    yield found
+                await run(wait.until, lambda: change.has_come() or is_closed(self.client))  # noqa: B023
+
+
+__all__ = ["AsyncClient", "TimeUp", "Transaction"]

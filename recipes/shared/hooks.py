@@ -1,0 +1,178 @@
+"""All use of kazoo's private parts.  Each was checked against kazoo 2.11.
+
+kazoo tells neither when a server last answered nor which timeout it granted.  It also writes one
+byte for each request to a socket that wakes its connection's thread.  That socket takes about 270,
+and then blocks every sender, that thread included.  `Hooks` wraps four methods of one client, and
+replaces the writing end of that socket.  The requests stay in kazoo's own queue, so their order and
+their errors are kazoo's.
+"""
+
+import contextlib
+import socket
+import threading
+from abc import ABC, abstractmethod
+from typing import Any, Final
+
+from kazoo.client import KazooClient
+from kazoo.protocol.paths import _prefix_root
+from kazoo.protocol.serialization import Auth, Create, Sync
+from kazoo.protocol.states import KeeperState
+from kazoo.security import OPEN_ACL_UNSAFE
+
+MOST_IN_FLIGHT: Final = 100
+"""The number of requests that may lack their answer.  A heartbeat waits behind no more."""
+CREATE_CONTAINER: Final = 19
+CONTAINER_FLAG: Final = 4
+
+
+class Bell:
+    """The writing end of the wake-up socket.  It sends one byte for any number of requests."""
+
+    def __init__(self, writer: socket.socket) -> None:
+        writer.setblocking(False)
+        self._writer, self.is_rung = writer, False
+
+    def send(self, byte: bytes) -> None:
+        if not self.is_rung:
+            self.is_rung = True
+            # A socket that was full before the hooks came wakes the thread as well.
+            with contextlib.suppress(BlockingIOError):
+                self._writer.send(byte)
+
+    def close(self) -> None:
+        self._writer.close()
+
+
+class Hooks(ABC):
+    """Takes part in the work of a client's connection thread, which calls all `on_` methods."""
+
+    def __init__(self, client: KazooClient) -> None:
+        self.client = client
+        connection = self._connection = client._connection
+        self._kazoos_connect, connection._connect = connection._connect, self._connect
+        self._kazoos_send, connection._send_request = connection._send_request, self._send
+        self._kazoos_read, connection._read_socket = connection._read_socket, self._read
+        self._kazoos_change, client._session_callback = client._session_callback, self._change
+        self.ring()
+
+    @abstractmethod
+    def on_dial(self) -> None:
+        """kazoo begins an attempt to connect."""
+
+    @abstractmethod
+    def on_turn(self, timeout: float) -> None:
+        """kazoo is about to send, in a session of `timeout` seconds.  This method may call
+        `sync_first` or `ping`, and may raise ConnectionDropped."""
+
+    @abstractmethod
+    def on_read(self) -> None:
+        """kazoo has read an answer or an event."""
+
+    @abstractmethod
+    def on_change(self, state: str) -> contextlib.AbstractContextManager[None]:
+        """The block in which kazoo takes a new KeeperState, and calls its listeners."""
+
+    def ring(self) -> None:
+        """Have the connection's thread call `on_turn`.  Any thread may call this method."""
+        writer = self._connection._write_sock
+        # The program may close the client at any time.
+        with contextlib.suppress(OSError):
+            if writer is not None:
+                if not isinstance(writer, Bell):
+                    writer = self._connection._write_sock = Bell(writer)
+                writer.send(b"\0")
+
+    def sync_first(self, path: str) -> Any:
+        """Put a sync before all requests that wait, and return its AsyncResult.  `path` ignores the
+        chroot."""
+        answer = self.client.handler.async_result()
+        self.client._queue.appendleft((Sync(path), answer))
+        self._is_urgent = True
+        return answer
+
+    def ping(self, timeout: float) -> None:
+        """On a read-only connection, kazoo also looks for a better server with each ping."""
+        self._connection._send_ping(timeout)
+
+    def _connect(self, *address: object) -> Any:
+        self.on_dial()
+        # Before the handshake, since kazoo's listeners may send: a new start has a new socket.
+        self.ring()
+        return self._kazoos_connect(*address)
+
+    def _send(self, read_timeout: float, connect_timeout: float) -> None:
+        self._is_urgent = False
+        # kazoo's read timeout is two thirds of the timeout that the server has granted.
+        self.on_turn(read_timeout * 1.5)
+        if self._is_urgent or self._may_send():
+            self._kazoos_send(read_timeout, connect_timeout)
+        else:
+            self._connection._read_sock.recv(1)
+        # Reset before the look at the queue: a sender that finds the bell rung is in the queue.
+        self._connection._write_sock.is_rung = False
+        if self._may_send():
+            self.ring()
+
+    def _read(self, read_timeout: float) -> Any:
+        while True:
+            outcome = self._kazoos_read(read_timeout)
+            self.on_read()
+            # A record of TLS may hold several answers, of which kazoo's select knows nothing.
+            if outcome is not None or not getattr(self._connection._socket, "pending", int)():
+                break
+        if self._may_send():
+            self.ring()
+        return outcome
+
+    def _may_send(self) -> bool:
+        queue = self.client._queue
+        if not queue:
+            return False
+        # The answer to a login overtakes others, and kazoo would take it for that of a heartbeat.
+        most = 1 if isinstance(queue[0][0], Auth) else MOST_IN_FLIGHT
+        return len(self.client._pending) < most
+
+    def _change(self, state: str) -> None:
+        with self.on_change(state):
+            self._kazoos_change(state)
+
+
+def create_container(client: KazooClient, path: str) -> Any:
+    """Like `create_async`, for a znode that the server deletes after its last child."""
+    acl = client.default_acl or OPEN_ACL_UNSAFE
+    answer = client.handler.async_result()
+    client._call(
+        CreateContainer(_prefix_root(client.chroot, path), b"", acl, CONTAINER_FLAG), answer
+    )
+    return answer
+
+
+class CreateContainer(Create):  # type: ignore[misc]
+    type = CREATE_CONTAINER
+
+
+def is_stopping(client: KazooClient) -> bool:
+    return bool(client._stopped.is_set())
+
+
+def is_closed(client: KazooClient) -> bool:
+    """Whether the client will have no connection, unless the program starts it again."""
+    if client.client_state != KeeperState.CLOSED:
+        return client.client_state == KeeperState.AUTH_FAILED or is_forked(client)
+    # The state is also CLOSED from `start_async` to the first attempt to connect.
+    return is_stopping(client) or bool(client._connection.connection_stopped.is_set())
+
+
+def is_forked(client: KazooClient) -> bool:
+    """Whether the client was started before this process was forked.  Its threads are not in this
+    process, so no request would ever be answered."""
+    thread = client._connection._connection_routine
+    has_gone = isinstance(thread, threading.Thread) and not thread.is_alive()
+    # A thread that ends in its own process sets this event first.
+    return has_gone and not client._connection.connection_stopped.is_set()
+
+
+def threads_of(client: KazooClient, *, watches: bool) -> list[Any]:
+    """The threads without which no call gets its answer; with `watches`, also that of watches."""
+    workers = client.handler._workers
+    return [client._connection._connection_routine, *(workers if watches else workers[:1])]

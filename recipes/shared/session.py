@@ -1,0 +1,164 @@
+"""`Session`: what one client knows of its session.  All recipes of the client ask this object.
+
+From `Session.of(client)` on, the client sends heartbeats, and drops a connection that is silent.
+No request blocks its sender, in any thread.  `trust.py` has the rules, and `hooks.py` ties them to
+kazoo.  One thread keeps the time, since kazoo's own may be stuck in an attempt to connect.
+"""
+
+import contextlib
+import threading
+import time
+from collections.abc import Callable, Iterator
+from typing import Any, Final
+
+from kazoo.client import KazooClient
+from kazoo.exceptions import ConnectionDropped
+from kazoo.protocol.states import KeeperState
+
+from zkpy.recipes.shared.hooks import Hooks, is_closed, is_forked, is_stopping, threads_of
+from zkpy.recipes.shared.listeners import tell
+from zkpy.recipes.shared.trust import State, Trust
+
+HEARTBEAT: Final = "/zookeeper/heartbeat"
+"""The path of the heartbeats' syncs.  No such znode exists."""
+ENDS: Final = (KeeperState.EXPIRED_SESSION, KeeperState.AUTH_FAILED, KeeperState.CLOSED)
+CLOCK: Final = getattr(time, "CLOCK_BOOTTIME", None)
+_MUTEX: Final = threading.Lock()
+
+
+def now() -> float:
+    """A monotonic clock.  On Linux, it also counts the time for which the machine was asleep."""
+    return time.monotonic() if CLOCK is None else time.clock_gettime(CLOCK)
+
+
+class Session(Hooks):
+    """The sessions of one client, one after the other."""
+
+    @classmethod
+    def of(cls, client: KazooClient) -> "Session":
+        """The client's only Session."""
+        if "_zkpy_session" not in vars(client):
+            with _MUTEX:
+                if "_zkpy_session" not in vars(client):
+                    client._zkpy_session = cls(client)
+        session: Session = client._zkpy_session
+        return session
+
+    def __init__(self, client: KazooClient) -> None:
+        self.state = State.ENDED
+        """The state that the listeners were last told."""
+        self.waits: dict[Callable[[], object], None] = {}
+        """Functions that are called after each change of the state or of the connection."""
+        self._listeners: dict[Callable[[State], object], bool] = {}
+        self._trust = Trust()
+        self._heartbeat: Any = None
+        self._mutex = client.handler.rlock_object()
+        self._alarm = client.handler.event_object()
+        self._timer: Any = None
+        super().__init__(client)
+        self._start_timer()
+
+    @property
+    def confirms(self) -> bool:
+        """Whether the session is certain to be alive now, and the connection follows the leader.
+
+        This reads the clock, so it is right even before the listeners have heard of a pause."""
+        return self._trust.state(now()) is State.CONFIRMED and not is_forked(self.client)
+
+    @property
+    def is_read_only(self) -> bool:
+        return bool(self.client.client_state == KeeperState.CONNECTED_RO)
+
+    def add_listener(self, told: Callable[[State], object]) -> None:
+        """Call `told` with each new state, in order.  It may send requests, but must not wait."""
+        self._listeners[told] = True
+
+    def remove_listener(self, told: Callable[[State], object]) -> bool:
+        """Whether it was a listener."""
+        return self._listeners.pop(told, False)
+
+    def refuse_own_threads(self, *, watches: bool = False) -> None:
+        """Raise RuntimeError in a thread that would wait for itself if it waited for an answer, or,
+        with `watches`, for a watch."""
+        if threading.current_thread() in (self._timer, *threads_of(self.client, watches=watches)):
+            raise RuntimeError(
+                "a listener or watch of kazoo's must not wait: call this in a thread of your own"
+            )
+
+    # --- the connection's thread --------------------------------------------------------------
+
+    def on_dial(self) -> None:
+        self._trust.dial(now())
+        self._start_timer()
+
+    def on_turn(self, timeout: float) -> None:
+        trust, moment = self._trust, now()
+        if trust.is_silent(moment):
+            raise ConnectionDropped("the server has not answered a heartbeat")
+        if trust.is_due(moment) and not is_stopping(self.client):
+            trust.timeout = timeout
+            trust.beat(moment)
+            self._alarm.set()
+            if self.is_read_only:
+                self.ping(timeout)
+            else:
+                self._heartbeat = self.sync_first(HEARTBEAT)
+
+    def on_read(self) -> None:
+        heartbeat, moment = self._heartbeat, now()
+        if heartbeat is not None and heartbeat.ready():
+            # The trust may have run out in a pause of this process, which listeners must hear.
+            self._tell()
+            self._heartbeat = None
+            self._trust.answer(moment, confirms=heartbeat.successful())
+            self._tell()
+        elif self.is_read_only:
+            self._trust.answer(moment, confirms=False)
+        self._trust.read(moment)
+
+    @contextlib.contextmanager
+    def on_change(self, state: str) -> Iterator[None]:
+        # Before kazoo calls the program's listeners, which may ask whether a lock is held.
+        self._trust.disconnect(has_ended=state in ENDS)
+        self._heartbeat = None
+        yield
+        self._tell(again=state in ENDS)
+        self._wake_waits()
+        self._alarm.set()
+
+    def _tell(self, *, again: bool = False) -> None:
+        with self._mutex:
+            state = self._trust.state(now())
+            if state is not self.state or again:
+                self.state = state
+                for told in list(self._listeners):
+                    tell(told, state, "the session")
+                self._wake_waits()
+
+    def _wake_waits(self) -> None:
+        for wake in list(self.waits):
+            wake()
+
+    # --- the timer's thread, which runs while the client does ----------------------------------
+
+    def _start_timer(self) -> None:
+        with self._mutex:
+            if self._timer is None and not is_closed(self.client):
+                self._timer = self.client.handler.spawn(self._keep_time)
+
+    def _keep_time(self) -> None:
+        while True:
+            self._alarm.clear()
+            with self._mutex:
+                if is_closed(self.client):
+                    self._timer = None
+                    return
+            moment = now()
+            self._tell()
+            if self._trust.is_due(moment) or self._trust.is_silent(moment):
+                self.ring()
+            pause = self._trust.pause(moment)
+            self._alarm.wait(None if pause is None else max(0, moment + pause - now()))
+
+
+__all__ = ["Session", "State"]
