@@ -17,7 +17,13 @@ from kazoo.client import KazooClient
 
 from zkpy.formats.contenders import Family, Role
 from zkpy.recipes.locks.base import BaseLock
-from zkpy.recipes.locks.names import MUTEX_FAMILIES, READ_WRITE_FAMILIES, Format
+from zkpy.recipes.locks.names import (
+    MUTEX_FAMILIES,
+    READ_WRITE_FAMILIES,
+    Format,
+    mixed,
+    strangers_before,
+)
 from zkpy.recipes.locks.turn import names_before
 from zkpy.recipes.shared.wait import Wait
 from zkpy.recipes.shared.watches import Change
@@ -51,14 +57,27 @@ class QueuedLock(BaseLock):
         super().__init__(client, path, identifier, family, self.role, reentrant, cleanup)
 
     def _is_my_turn(self, wait: Wait, change: Change | None) -> bool | None:
-        before = names_before(self._children(wait), self._node.name, self._family)
+        children = self._children(wait)
+        before = names_before(children, self._node.name, self._family)
+        if before is None:
+            return None
         if not before:
-            return None if before is None else True
+            self._refuse_strangers(wait, children)
+            return True
         path = f"{self.path}/{before[-1]}"
         # This sets no watch if the node does not exist.
         if change is not None and wait.read(path, change.of(path)) is None:
             change.fire()
         return False
+
+    def _refuse_strangers(self, wait: Wait, children: list[str]) -> None:
+        """A numbered child is a contender if it is ephemeral, and otherwise the program's data."""
+        names = strangers_before(children, self._node.name, self._family)
+        asked = {name: self.client.exists_async(f"{self.path}/{name}") for name in names}
+        for name, answer in asked.items():
+            stat = wait.result(answer)
+            if stat is not None and stat.ephemeralOwner:
+                raise mixed(name, self._family)
 
 
 class Lock(QueuedLock):

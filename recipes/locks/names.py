@@ -38,6 +38,20 @@ class MixedContendersError(LockError):
     """The lock's path has a znode of another format, so the order of contenders is undefined."""
 
 
+def strangers_before(children: Iterable[str], own: str, family: Family) -> list[str]:
+    """The other children whose number the server may have given out before that of `own`.  Only
+    their znodes can tell whether they are contenders of an unknown library."""
+    mine = parse(own, family)
+    numbered = ((name, NUMBER.search(name)) for name in children if parse(name, family) is None)
+    return [name for name, found in numbered if found and mine and int(found[0]) < mine.number]
+
+
+def mixed(name: str, family: Family) -> MixedContendersError:
+    return MixedContendersError(
+        f"{name!r} is not a node of {family.name}: use one path for each kind of lock"
+    )
+
+
 def contenders_of(children: Iterable[str], family: Family) -> list[Contender]:
     """The contenders among the children.  Raises MixedContendersError.
 
@@ -49,7 +63,5 @@ def contenders_of(children: Iterable[str], family: Family) -> list[Contender]:
         if contender is not None:
             found.append(contender)
         elif family.counts_all or FOREIGN.fullmatch(name):
-            raise MixedContendersError(
-                f"{name!r} is not a node of {family.name}: use one path for each kind of lock"
-            )
+            raise mixed(name, family)
     return found

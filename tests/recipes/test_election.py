@@ -186,7 +186,7 @@ def test_observers_keep_the_leader_while_the_order_is_unknown(connect, root, spa
     until(lambda: election.leads)
     watch = LeaderWatch(connect(), root, words)
     words.wait("a")
-    stray = client.create(f"{root}/stray-", sequence=True)
+    stray = client.create(f"{root}/_c_stray-", sequence=True)
     blind = LeaderWatch(connect(), root, words)
     watch._loop.wake()
     until(lambda: watch._is_mixed and blind._is_mixed)
