@@ -174,4 +174,4 @@ class AsyncClient:
                 await run(wait.until, lambda: change.has_come() or is_closed(self.client))  # noqa: B023
 
 
-__all__ = ["AsyncClient", "TimeUp", "Transaction"]
+__all__ = ["AsyncClient", "TimeUp", "Transaction", "run"]

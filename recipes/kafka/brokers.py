@@ -62,9 +62,8 @@ class BrokerRegistration(Worker):
         Raises SomebodyElse, and starts nothing, if another broker has the id."""
         self._set_rival(None)
         super().start()
-        with self._loop.change():
-            self.wait_until(lambda: self.epoch or self.rival is not None)
-            rival = self.rival
+        self.wait_until(lambda: self.epoch or self.rival is not None)
+        rival = self.rival
         if rival is not None:
             super().stop()
             raise SomebodyElse(self.path, rival)

@@ -127,9 +127,8 @@ class ServiceRegistration:
         the call raises TimeUp, but the object keeps trying until `deregister`."""
         self._started = True
         self._loop.start()
-        with self._loop.change():
-            self._loop.wait(lambda: self.present or self._gives_up(patient), timeout)
-            rival = self.rival
+        self._loop.wait(lambda: self.present or self._gives_up(patient), timeout)
+        rival = self.rival
         if rival is not None and not patient:
             # The other registration may have gone in the meantime, and ours may be there.
             self.deregister()
