@@ -11,8 +11,9 @@ def until_children(client, path, count):
 
 def begun_since(before):
     """Threads that were started after `before` (`threading.enumerate()`). Threads of earlier tests
-    may end in the meantime."""
-    return [each for each in threading.enumerate() if each not in before]
+    may end in the meantime.  A client's timer ends with the client, and does not count."""
+    new = [each for each in threading.enumerate() if each not in before]
+    return [each for each in new if "_keep_time" not in each.name]
 
 
 def meet_all(play, make, most):

@@ -1,5 +1,6 @@
 """Counter: each addition counts once, whatever answer is lost."""
 
+import gc
 import threading
 
 import pytest
@@ -141,6 +142,7 @@ def test_objects_that_are_garbage_leave_few_znodes(connect, root):
     client = connect()
     for number in range(1, 21):
         assert Counter(client, f"{root}/same").add(1) == number
+        gc.collect()  # the traceback of a NoNodeError keeps the first object in a cycle
     assert len(client.get_children(f"{root}/same")) == 1
     for number in range(20):
         Counter(client, f"{root}/{number}").add(1)
