@@ -285,6 +285,10 @@ class ClientConnection:
         """What has arrived of the next packet."""
         return b"".join(self._buffer.pieces)
 
+    @property
+    def unfinished_bytes(self) -> int:
+        return self._buffer.held
+
     def resume(self, unfinished: bytes) -> None:
         """Go on with a session's connection that another object has served so far."""
         self._enter(State.ESTABLISHED)

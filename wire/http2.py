@@ -490,6 +490,10 @@ class Connection:
             self._end(stream, tail)
 
     @property
+    def stream_count(self) -> int:
+        return len(self._streams)
+
+    @property
     def is_full(self) -> bool:
         """Whether the client has to read before it gets more to do."""
         return self.queued > self.queued_max

@@ -43,6 +43,9 @@ class FakeCore:
         self._unsaved = {}
         self._in_flight = {}
 
+    def weigh_client(self, link):
+        return 0
+
     def overloaded(self, link):
         return self.is_overloaded
 

@@ -38,6 +38,16 @@ class Raw:
         request = ConnectRequest(0, seen, timeout_ms, session, password, read_only)
         self.socket.send(self.wire.send(request))
 
+    def skip_grant(self):
+        """Send requests without waiting for the answer to the handshake, and pass over it."""
+
+        def take_rest(data):
+            self.socket.on_data = self._take
+            self._take(data[4 + int.from_bytes(data[:4]) :])
+
+        self.wire.resume(b"")
+        self.socket.on_data = take_rest
+
     def ask(self, xid, opcode, body):
         self.record.ops.append(Op(xid, opcode, body, self.stage.world.now))
         self.socket.send(self.wire.send(Request(xid, opcode, body)))

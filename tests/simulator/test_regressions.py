@@ -212,7 +212,8 @@ def test_a_restarted_server_gets_no_answer_to_an_old_sync():
     assert observer.replica.zab.serving
     again = Raw(stage, -9, observer.sid, lambda raw: raw.connect(session, password))
     run(stage, 200 * MS)
-    assert again.granted is not None
+    assert again.granted is None, "no quorum has confirmed that the session lives"
+    again.skip_grant()
     again.record.session = session
     for xid in (1, 2, 3):
         body = records.CreateRequest(f"/x{xid}", b"", list(OPEN_ACL), 0)

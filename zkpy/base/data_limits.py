@@ -66,6 +66,12 @@ class DataLimits:
     compacts it.  Without this key, the history covers at least the last five minutes.  In each
     case, the oldest history is compacted early when `maxDataBytes` is reached.  The leader's value
     applies."""
+    is_quota: bool = False
+    """`bytes_max` comes from etcd's `--quota-backend-bytes`, which limits a file there."""
+    client_bytes: int = 0
+    """The memory for what clients hold beside the data (`zkpy.server.scale`); 0: no limit."""
+    short_bytes: int = 0
+    """Memory is short when the process has this much."""
 
     @property
     def kept_ms(self) -> int:

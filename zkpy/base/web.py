@@ -55,6 +55,15 @@ class Response:
     """Further headers."""
     successor: "asyncio.Protocol | None" = None
     """With the status 101, the protocol that takes the connection over."""
+    held_bytes: int = 0
+    """The memory that an iterator holds until its last piece."""
+
+    @property
+    def size(self) -> int:
+        """The memory of the body."""
+        if isinstance(self.body, bytes):
+            return len(self.body)
+        return sum(map(len, self.body)) if isinstance(self.body, list) else self.held_bytes
 
 
 class Site(Protocol):

@@ -11,6 +11,7 @@ from zkpy.base.config_keys import KEYS
 from zkpy.cli.port_table import show_ports
 from zkpy.cli.serve import build_config, server_options
 from zkpy.config import Config, Setting
+from zkpy.offline.memory_limit import find_memory, warn_of_bound
 
 KEY_WIDTH: Final = 44
 
@@ -37,9 +38,10 @@ def check(
     for setting in [*config.given.in_effect.values(), *(defaults(config) if with_defaults else ())]:
         click.echo(show(setting))
     click.echo("\n".join(["", *show_ports(config), ""]))
-    for warning in config.warnings:
+    warnings = [*config.warnings, *warn_of_bound(config.limits.data, find_memory(), config.readers)]
+    for warning in warnings:
         click.echo(f"warning: {warning}", err=True)
-    warned = f" (warnings: {len(config.warnings)})" if config.warnings else ""
+    warned = f" (warnings: {len(warnings)})" if warnings else ""
     click.echo(f"ok{warned}: {describe(config)}")
 
 

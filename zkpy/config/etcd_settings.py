@@ -51,6 +51,11 @@ def load_flags(flags: Flags, seat: Seat | None = None) -> Config:
     if not any(key.startswith("admin.") for key in settings):
         settings["admin.enableServer"] = Setting("admin.enableServer", "false", "default")
     config = from_settings(settings.values(), SOURCE)
+    if "quota-backend-bytes" in flags.known and all(
+        each.key != "maxDataBytes" for each in flags.options
+    ):
+        data = attrs.evolve(config.limits.data, is_quota=True)
+        config = attrs.evolve(config, limits=attrs.evolve(config.limits, data=data))
     unused = [*translation.find_unused(), *flags.unused]
     warnings = [f"these have no effect on zkpy: {', '.join(unused)}"] if unused else []
     return attrs.evolve(config, warnings=(*warnings, *config.warnings))

@@ -8,12 +8,21 @@ from zkpy.replica.keys.space_alarm import ALARMS, BOUND_MEMBER
 from zkpy.state.keys.row import value_of
 from zkpy.state.keys.table import SortedRows
 from zkpy.wire.etcd import needs_room
-from zkpy.wire.etcd_admin import AlarmMember
+from zkpy.wire.etcd_admin import AlarmMember, AlarmType
 
 
 def load(rows: SortedRows) -> list[AlarmMember]:
     found = rows.between(ALARMS, ALARMS[:-1] + b"0", rows.count)
     return [AlarmMember.decode(value_of(row)) for row in found]
+
+
+def show(alarms: list[AlarmMember], member: int) -> list[AlarmMember]:
+    """The alarms as this member reports them.  The bound concerns all members, so each names
+    itself."""
+    named = dict.fromkeys(
+        member if each.memberID == BOUND_MEMBER else each.memberID for each in alarms
+    )
+    return [AlarmMember(memberID=each, alarm=AlarmType.NOSPACE) for each in named]
 
 
 def forbid(alarms: list[AlarmMember], request: object) -> bool:

@@ -7,6 +7,7 @@ from functools import partial
 from typing import Final
 from zlib import crc32
 
+from zkpy.etcd import alarms
 from zkpy.etcd.api import EtcdService
 from zkpy.etcd.calls import Call, Job, Part, Pass, Procedure, Tick
 from zkpy.etcd.kv import in_parts
@@ -80,7 +81,8 @@ def refuse_downgrade(api: EtcdService, call: Call, request: Message) -> Message:
 def alarm(api: EtcdService, call: Call, request: AlarmRequest) -> Procedure:
     if request.action == AlarmAction.GET:
         wanted = (AlarmType.NONE, AlarmType.NOSPACE)
-        return AlarmResponse(alarms=api.alarms if request.alarm in wanted else [])
+        raised = alarms.show(api.alarms, api.status.member_id)
+        return AlarmResponse(alarms=raised if request.alarm in wanted else [])
     key = ALARMS + b"%d" % request.memberID
     known = AlarmMember(memberID=request.memberID, alarm=AlarmType.NOSPACE)
     if request.action == AlarmAction.DEACTIVATE:
@@ -95,19 +97,20 @@ def alarm(api: EtcdService, call: Call, request: AlarmRequest) -> Procedure:
 
 
 def status(api: EtcdService, call: Call, request: StatusRequest) -> StatusResponse:
-    now = api.status
+    now, size = api.status, api.keys.stored_bytes()
+    raised = alarms.show(api.alarms, now.member_id)
     return StatusResponse(
         version=VERSION,
-        dbSize=now.size,
+        dbSize=size,
         leader=now.leader,
         raftIndex=now.index,
         raftTerm=now.term,
         raftAppliedIndex=now.index,
         errors=[
             *([] if now.leader else ["etcdserver: no leader"]),
-            *[f"memberID:{each.memberID} alarm:NOSPACE" for each in api.alarms],
+            *[f"memberID:{each.memberID} alarm:NOSPACE" for each in raised],
         ],
-        dbSizeInUse=now.size,
+        dbSizeInUse=size,
         isLearner=any(each.isLearner for each in api.members() if now.member_id == each.ID),
         dbSizeQuota=max(api.keys.limits.data.bytes_max, 0),
         storageVersion=STORAGE_VERSION,

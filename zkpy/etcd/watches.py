@@ -21,7 +21,7 @@ from zkpy.replica.keys.requests import REQUEST_BYTES_MIN
 from zkpy.replica.keys.watches import WatchNews
 from zkpy.state.keys.history import Change
 from zkpy.state.keys.keyspaces import ETCD
-from zkpy.state.keys.refusals import COMPACTED, UNAVAILABLE, Refusal
+from zkpy.state.keys.refusals import COMPACTED, RESOURCE_EXHAUSTED, UNAVAILABLE, Refusal
 from zkpy.wire.etcd import (
     FilterType,
     ResponseHeader,
@@ -35,6 +35,8 @@ NO_WATCH: Final = -1
 """The id in messages about no watch, or about all."""
 WATCHES_MAX: Final = 100_000
 """Watches of one stream."""
+WATCH_BYTES: Final = 1500
+"""The memory of a watch beside its keys."""
 QUEUED_BYTES_MAX: Final = 16 * 1024 * 1024
 """Requests of a stream that may wait behind one whose rights are not known yet."""
 CODES: Final = {
@@ -49,6 +51,7 @@ _WATCH_ID: Final = 2 << 3
 """The tag of the id in `WatchResponse`."""
 _IS_FRAGMENT: Final = b"\x38\x01"
 TOO_MANY_QUEUED: Final = (UNAVAILABLE, "zkpy: too many requests wait for this member to catch up")
+NO_MEMORY: Final = (RESOURCE_EXHAUSTED, "zkpy: the server has no memory for so many watches")
 EMPTY_RANGE: Final = "mvcc: watcher range is empty"
 DUPLICATE_ID: Final = "mvcc: duplicate watch ID provided on the WatchStream"
 
@@ -104,7 +107,21 @@ class WatchStream(Stream, Waiter, WatchReader, ProgressTeller):
         """The number of the request to the core that `_queued` waits for."""
         self._queued: deque[WatchRequest] = deque()
         self._queued_bytes = 0
+        self._watch_bytes = 0
         api.watch_streams[self] = None
+
+    def weigh(self) -> int:
+        """The memory of its watches, and of the requests that wait."""
+        return self._watch_bytes + self._queued_bytes
+
+    @property
+    def address(self) -> str:
+        return self._call.address
+
+    def shed(self) -> None:
+        """End the stream, because memory is short."""
+        self._api.end(self._call)
+        self._call.finish(*NO_MEMORY)
 
     def receive(self, request: WatchRequest) -> None:
         """Requests are answered in order: clients match new watches with their ids by that."""
@@ -189,6 +206,7 @@ class WatchStream(Stream, Waiter, WatchReader, ProgressTeller):
         if request.prev_kv and request.start_revision == self._api.keys.keyspace(ETCD).compacted:
             watch.previous_after = request.start_revision  # the values before it are compacted
         self._by_id[watch_id] = self._by_number[number] = watch
+        self._watch_bytes += _size_of(request)
         if request.progress_notify:
             self._notified[watch_id] = watch
         self._api.watches[number] = self
@@ -209,6 +227,7 @@ class WatchStream(Stream, Waiter, WatchReader, ProgressTeller):
             self._send(WatchResponse(watch_id=watch_id, canceled=True))
 
     def _drop(self, watch: _Watch) -> None:
+        self._watch_bytes -= _size_of(watch.request)
         del self._by_id[watch.id]
         del self._by_number[watch.number]
         self._notified.pop(watch.id, None)
@@ -326,6 +345,10 @@ class WatchStream(Stream, Waiter, WatchReader, ProgressTeller):
     def _send(self, response: WatchResponse) -> None:
         self._api.sign(response)
         self._call.send(response)
+
+
+def _size_of(request: WatchCreateRequest) -> int:
+    return WATCH_BYTES + 2 * len(request.key) + len(request.range_end) + 8 * len(request.filters)
 
 
 def split(changes: list[Change], previous_after: int, limit: int) -> list[list[Change]]:

@@ -2,13 +2,19 @@
 
 A server needs up to three times the size of its data.  A member that gets a snapshot from the
 leader holds the old and the new data for a moment, and a start holds the data, the log since the
-last snapshot and one log file.  Answers and Python's allocator take the rest.
+last snapshot and one log file.  The last third is for clients: connections, answers and watches.
 """
 
 import os
 import resource
 from pathlib import Path
 from typing import Final
+
+import attrs
+
+from zkpy.base.data_limits import AUTO, DataLimits
+from zkpy.base.limits import Limits
+from zkpy.state.size import show_bytes
 
 BASE_BYTES: Final = 64 * 1024 * 1024
 """The memory that a server without data may need."""
@@ -52,3 +58,35 @@ def _read(path: Path) -> str:
 def derive_bound(memory: int, readers: int) -> int:
     """Return the default of `maxDataBytes`.  Each reader process may come to hold its own copy."""
     return max((memory - BASE_BYTES) // (COPIES + readers), BOUND_MIN)
+
+
+def fit_memory(limits: Limits, memory: int, readers: int) -> Limits:
+    """Derive the limits that follow from the memory, and lower those that are too high for it."""
+    third, data = derive_bound(memory, readers), limits.data
+    is_derived = data.bytes_max == AUTO or (data.is_quota and not 0 < data.bytes_max <= third)
+    return attrs.evolve(
+        limits,
+        data=attrs.evolve(
+            data,
+            bytes_max=third if is_derived else data.bytes_max,
+            client_bytes=third,
+            short_bytes=BASE_BYTES + third * 9 // 4,
+        ),
+        outstanding_bytes_max=min(limits.outstanding_bytes_max, third // 16),
+        share_bytes_max=min(limits.share_bytes_max, third // 256),
+        window_bytes_max=min(limits.window_bytes_max, third // 4),
+    )
+
+
+def warn_of_bound(data: DataLimits, memory: int, readers: int) -> list[str]:
+    """A warning if the settings ask for more data than the memory can hold."""
+    third = derive_bound(memory, readers)
+    if data.bytes_max <= third and (data.bytes_max or not data.is_quota):
+        return []
+    fits = f"the memory of {show_bytes(memory)} is enough for {show_bytes(third)} of data"
+    if data.is_quota:
+        return [f"--quota-backend-bytes is lowered: zkpy keeps all data in memory, and {fits}"]
+    return [
+        f"maxDataBytes is {show_bytes(data.bytes_max)}, but {fits}: a client that writes more may "
+        "end the server, which may then not start again. Lower maxDataBytes, or add memory"
+    ]

@@ -160,6 +160,11 @@ class ReaderProcesses(ReaderLinks):
     def has(self, session: int) -> bool:
         """Whether a reader may have a connection of the session."""
 
+    @property
+    @abstractmethod
+    def sessions(self) -> list[int]:
+        """The sessions of which a reader may have a connection."""
+
     @abstractmethod
     def keep_only(self, may_stay: Callable[[int], bool]) -> list[int]:
         """Close the connections of all other sessions; returns the sessions that stay."""

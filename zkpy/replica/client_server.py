@@ -49,6 +49,11 @@ class ClientServer(ABC):
         """Whether the shell should still not read from this client; ask in each pass."""
         return self.clients.overloaded(link, self._now)
 
+    def weigh_client(self, link: int) -> int:
+        """The memory that a client holds here: its requests, its replies and its watches."""
+        found = self.clients.links.by_id.get(link)
+        return 0 if found is None else found.weigh() + self.clients.watches.weigh(link)
+
     def take_audit(self, ending: bool = False) -> list[str]:
         """Lines of the audit log since the last call; none unless `audited` is set.
 

@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING, Final
 
 import attrs
 
-from zkpy.base.data_limits import AUTO
 from zkpy.base.effects import Recovered
 from zkpy.base.errors import ConfigError
 from zkpy.base.limits import Limits
@@ -27,7 +26,7 @@ from zkpy.config.text import decode_text
 from zkpy.config.tls import Tls
 from zkpy.offline import bootstrap
 from zkpy.offline.data import find_server_id, fit_volume, propose_voters
-from zkpy.offline.memory_limit import derive_bound, find_memory
+from zkpy.offline.memory_limit import find_memory, fit_memory, warn_of_bound
 from zkpy.replica.core import Replica, ReplicaOptions
 from zkpy.replica.leader.prepare import Rules
 from zkpy.replica.membership import VOTERS_MIN_STANDALONE, MembershipRules
@@ -113,6 +112,8 @@ def read_election_keys(config: Config) -> tuple[bytes, ...]:
 
 def build_replica(config: Config, recovered: Recovered, return_ms: int = 0) -> Replica:
     """`return_ms`: how long sessions may take to come back."""
+    for warning in warn_of_bound(config.limits.data, find_memory(), config.readers):
+        log.warning("%s", warning)
     config = attrs.evolve(config, limits=limits_of(config))
     server_id = find_server_id(config, recovered)
     options = ReplicaOptions(
@@ -210,12 +211,9 @@ def find_rules(config: Config) -> Rules:
 def limits_of(config: Config) -> Limits:
     """The limits of the configuration, for this machine; a server alone has no learners, and keeps
     no applied entries.  New entries then reuse memory that is still in the processor's cache."""
-    limits, data = config.limits, config.limits.data
-    if data.bytes_max == AUTO:
-        data = attrs.evolve(data, bytes_max=derive_bound(find_memory(), config.readers))
+    limits = fit_memory(config.limits, find_memory(), config.readers)
     return attrs.evolve(
         limits,
-        data=data,
         snap_bytes=fit_volume(limits.snap_bytes, config.log_dir),
         window_bytes_max=limits.window_bytes_max if config.is_ensemble else 0,
     )

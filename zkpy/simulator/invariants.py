@@ -26,6 +26,7 @@ How the rules are checked:
     C11    expiry not before the timeout after the last touch    on every expiry proposed
     C13    no reply when the leader, or the quorum, was silent,
            or the server has long ceased to serve                on every send to a client
+    C15    no expiry soon after a reply to a steady client       on every expiry committed
 """
 
 import struct
@@ -55,7 +56,7 @@ from zkpy.replica.membership import shown
 from zkpy.simulator.cluster import Member, SimulatedEnsemble, Watcher
 from zkpy.simulator.histories import Commit
 from zkpy.simulator.setup import Setup
-from zkpy.simulator.world import Violation
+from zkpy.simulator.world import MS, Violation
 from zkpy.wire import txn as txns
 from zkpy.wire.peer import Ack, AckEpoch, LeaderInfo, Ping, Role
 from zkpy.wire.txn import LEADER, CloseSessionTxn, CreateSessionTxn, MultiTxn, TxnHeader
@@ -134,6 +135,8 @@ class Seen:
     """Server id -> epoch of its last LEADERINFO."""
     heard: dict[int, int] = attrs.Factory(dict)
     """Server id -> local ms of its last message."""
+    paces: dict[int, tuple[int, int]] = attrs.Factory(dict)
+    """Link -> local ms of its client's last message, and from when on that client is steady."""
     touched: dict[int, int] = attrs.Factory(dict)
     """On a leader: session -> local ms at which it last heard from the client."""
     serves_since: int | None = None
@@ -169,6 +172,8 @@ class Invariants(Watcher):
         self._digests: dict[int, int] = {}
         self._timeouts: dict[int, int] = {}
         self._ending: dict[int, None] = {}
+        self._trusted: dict[int, int] = {}
+        """Session -> until when its client may rely on it, in virtual time."""
 
     # --- events from the ensemble
 
@@ -282,6 +287,7 @@ class Invariants(Watcher):
                 check(self, member, sid, message)
         if ready.clients and self.checks_client_silence:
             self._check_not_cut_off(member)
+            self._note_trust(member, ready)
 
     def made_durable(self, member: Member, batch: DiskBatch) -> None:
         disk = self.disks[member.sid]
@@ -303,7 +309,11 @@ class Invariants(Watcher):
     def heard_client(self, member: Member, link: int) -> None:
         client = member.replica.clients.links.by_id.get(link)
         if client is not None and client.session:
-            self.seen[member.sid].touched[client.session] = member.clock.now_ms()
+            seen, now = self.seen[member.sid], member.clock.now_ms()
+            seen.touched[client.session] = now
+            last, steady = seen.paces.get(link, (client.opened_ms, 0))
+            is_late = now - last > client.timeout_ms // 2
+            seen.paces[link] = now, now + client.timeout_ms if is_late else steady
 
     def stepped(self, member: Member) -> None:
         seen, replica = self.seen[member.sid], member.replica
@@ -387,6 +397,8 @@ class Invariants(Watcher):
         commit = Commit(entry.zxid, now)
         if entry.kind == EntryKind.TXN:
             commit.header, commit.txn = txns.decode(entry.data)
+            if type(commit.txn) is CloseSessionTxn and commit.header.origin == LEADER:
+                self._check_trust(commit.header.session, now)
         elif entry.kind == EntryKind.CONFIG:
             commit.header, commit.txn = shown(VoterSet.decode(entry.data).at(entry.zxid)) or (
                 None,
@@ -596,6 +608,28 @@ class Invariants(Watcher):
         unnoticed = 2 * self.setup.tick_ms
         pauses = [end - max(begin, since) - unnoticed for begin, end in member.pauses]
         return sum(pause for pause in pauses if pause > 0)
+
+    # --- the holder of a lock is warned first: C15
+
+    def _note_trust(self, member: Member, ready: Ready) -> None:
+        """After a reply, a client relies on its session for two thirds of the timeout."""
+        paces, now = self.seen[member.sid].paces, member.clock.now_ms()
+        for link, _ in ready.clients if member.replica.serving else ():
+            client = member.replica.clients.links.by_id.get(link)
+            if client is None or client.is_local:
+                continue
+            last, steady = paces.get(link, (client.opened_ms, 0))
+            if steady <= now <= last + client.timeout_ms // 2:
+                left_ms = last + client.timeout_ms * 2 // 3 - now
+                self._trusted[client.session] = member.world.now + left_ms * MS
+
+    def _check_trust(self, session: int, now: int) -> None:
+        early = self._trusted.pop(session, 0) - now
+        # The leader also finishes a long end that the client has asked for.
+        if early > 0 and self.checks_expiry and session not in self._ending:
+            raise Violation(
+                "C15", f"session {session:#x} expires {early // MS} ms before its client knows"
+            )
 
     # --- staleness: C13
 

@@ -132,7 +132,8 @@ def draw_plan(seed: int, choice: Choice = DRAWN) -> Plan:
         faults.intervals.update(draw_rot(random.Random(f"{seed} rot"), duration))
     conditions = draw_conditions(rng)
     count = rng.choice((1, 2, 3, 3, 5, 8))
-    mixes = [draw_mix(rng, 4 * setup.tick_ms) for _ in range(count)]
+    session_ticks = random.Random(f"{seed} sessions").choice((2, 4, 4))
+    mixes = [draw_mix(rng, session_ticks * setup.tick_ms) for _ in range(count)]
     setup, interval = _draw_reconfigs(seed, choice, setup, duration)
     if not setup.changes:
         setup = _draw_weights(random.Random(f"{seed} weights"), setup)
@@ -156,8 +157,9 @@ def draw_plan(seed: int, choice: Choice = DRAWN) -> Plan:
 
 
 def _draw_failover(rng: random.Random, setup: Setup) -> Setup:
-    """Mostly both settings, and sometimes with servers that have neither."""
-    ticks, keeps = rng.choice([(0.6, True), (0.6, True), (1.5, True), (0.6, False), (0, True)])
+    """Mostly both settings, and sometimes with servers that have neither.  The failover time may be
+    longer than the sessions, and than syncLimit."""
+    ticks, keeps = rng.choice((0.6, 0.6, 0.6, 1.5, 4, 12, 0)), rng.random() < 0.8
     count = rng.choice((1, 1, 2)) if rng.random() < OPTED_OUT_CHANCE else 0
     return attrs.evolve(
         setup,

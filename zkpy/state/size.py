@@ -1,6 +1,7 @@
 """The size of the stored data: an estimate of the memory that it takes.
 
-The estimate follows from the data alone, so all members agree on it, and it takes constant time.
+The estimate follows from the data alone, so all members agree on it if all or none have a catalog.
+It takes constant time.
 The constants are what CPython needs beside the bytes themselves, measured on a 64-bit machine.
 
 The history of keys is not part of the size.  It gets what the data leaves of the bound, and is
@@ -22,11 +23,11 @@ WARNING_SHARE: Final = 0.8
 
 
 def stored_bytes(state: ReplicatedState) -> int:
-    """Return the size of all znodes, ACLs, sessions, keys and leases."""
+    """Return the size of all znodes, ACLs, sessions, keys and leases, and of the catalog."""
     lifetimes = state.lifetimes
     size = state.data_bytes + state.node_count * ZNODE_BYTES + state.tree.acl_bytes
     size += (lifetimes.ephemeral_count + lifetimes.mortal_count) * EPHEMERAL_BYTES
-    size += len(state.sessions) * SESSION_BYTES
+    size += len(state.sessions) * SESSION_BYTES + state.catalog_bytes
     for keys in state.keys.spaces.values():
         size += keys.row_bytes + keys.table.count * KEY_BYTES + len(keys.leases) * LEASE_BYTES
     return size

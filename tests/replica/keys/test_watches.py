@@ -32,12 +32,10 @@ class Client:
         return news.more
 
 
-@pytest.mark.patches
-def test_each_change_is_told_once_and_in_order(seed, monkeypatch):
-    monkeypatch.setattr(module, "KEPT_MAX", 200)
+def test_each_change_is_told_once_and_in_order(seed):
     rng = random.Random(seed)
     keys, clients, past, due = Keyspaces(), [], [], set()
-    watches = KeyWatches(keys)
+    watches = KeyWatches(keys, bound=100_000)
     header = TxnHeader(0, 0, 0, 0, 0, 0)
 
     def apply(request):
@@ -119,3 +117,19 @@ def test_a_key_that_has_not_changed_since_is_not_searched_for():
     put(b"a")
     assert watches.take() == [quiet]
     assert [change.revision for change in watches.read(quiet, 9).changes] == [4]
+
+
+@pytest.mark.parametrize(("writes", "is_over"), [(20, False), (30, True)])
+def test_compacted_changes_are_kept_for_a_frozen_watch_within_a_limit_in_bytes(writes, is_over):
+    keys, header = Keyspaces(), TxnHeader(0, 0, 0, 0, 0, 0)
+    keys.apply(header, keyspaces.write(ETCD, pb.PutRequest(key=b"a")))
+    watches = KeyWatches(keys, bound=10_000_000)
+    frozen = watches.watch(ETCD, b"a", b"", 0)
+    for _ in range(writes):
+        keys.apply(header, keyspaces.write(ETCD, pb.PutRequest(key=b"a", value=bytes(100_000))))
+        revision = keys.get(ETCD).revision
+        watches.save_before(ETCD, revision)
+        keys.apply(header, keyspaces.write(ETCD, pb.CompactionRequest(revision=revision)))
+    news = watches.read(frozen, 1000)
+    assert bool(news.compacted) == is_over
+    assert len(news.changes) == (0 if is_over else 6), "one read is limited in bytes, too"

@@ -90,6 +90,9 @@ def test_the_bound_is_exceeded_by_one_write_at_most_and_the_log_tells(world, cli
         ((OpCode.SET_ACL, SetACLRequest("/n0", [ACL(1, "digest", "x" * 99 + ":y")], -1)), REFUSED),
         (multi(deletion("/n0"), creation("/new", b"small")), 0),
         (multi(deletion("/n0"), creation("/new", 2 * VALUE)), REFUSED),
+        (multi(deletion("/n0"), creation("/n0"), change("/n0", VALUE)), 0),
+        (multi(deletion("/n0"), creation("/n0"), change("/n0", VALUE), creation("/a")), REFUSED),
+        (multi(creation("/new", VALUE), deletion("/new")), 0),
         (multi(*[change("/n0", b"")] * 3, creation("/new", 2 * VALUE)), REFUSED),
     ],
 )
@@ -117,8 +120,15 @@ def test_data_above_the_bound_opens_and_can_be_deleted():
 
 def test_sessions_have_a_reserve_of_their_own(world, client):
     granted = [world.connect().granted.timeout_ms > 0 for _ in range(30)]
-    assert granted == [True] * 24 + [False] * 6
+    assert granted == [True] * 25 + [False] * 5
+    assert sum("refusing new sessions" in line for _, line in world.replica.take_notices()) == 1
     client.ask(OpCode.CLOSE_SESSION)
+    assert world.connect().granted.timeout_ms > 0
+
+
+def test_sessions_from_before_the_bound_leave_the_reserve_alone(world):
+    clients = [world.connect() for _ in range(50)]
+    fill(clients[0])
     assert world.connect().granted.timeout_ms > 0
 
 

@@ -33,8 +33,8 @@ import attrs
 
 from zkpy.base.hosts import is_loopback
 from zkpy.base.steps import Steps
-from zkpy.consul.catalog import definitions, instances
-from zkpy.consul.catalog.definitions import CRITICAL, PASSING, TTL, Service
+from zkpy.consul.catalog import definitions, footprint, instances
+from zkpy.consul.catalog.definitions import CALLED, CRITICAL, PASSING, TTL, Service
 from zkpy.consul.catalog.entries import ALIVE, Entry, Health, Node, health_of, service_of, worst
 from zkpy.consul.ensemble import DATACENTER
 from zkpy.formats.instances import DUBBO
@@ -67,7 +67,8 @@ class _Group:
 
 
 class Catalog:
-    def __init__(self, base: str, datacenter: str = DATACENTER) -> None:
+    def __init__(self, base: str, datacenter: str = DATACENTER, json_bytes: int = 2**60) -> None:
+        """`json_bytes` limits the JSON that it keeps for later answers."""
         self.base = base
         self.datacenter = datacenter
         self.noted_zxid = 2**63
@@ -100,12 +101,25 @@ class Catalog:
         """The id of a service or check -> the path of its record."""
         self._holders: dict[tuple[str, str], dict[str, None]] = {}
         """The kind and the id of an agent's service or check -> its records on all machines."""
+        self.kept_json = footprint.KeptJson(json_bytes, self._all_entries)
+        self._sizes: dict[str, int] = {}
+        """The memory that the catalog takes for each znode."""
+        self._sum_of_sizes = 0
+
+    @property
+    def size(self) -> int:
+        """An estimate of its memory, which counts as stored data."""
+        size = self._sum_of_sizes + len(self._groups) * footprint.GROUP_BYTES
+        return size + len(self._suffixes) * footprint.SUFFIX_BYTES
+
+    def _all_entries(self) -> Iterator[Entry]:
+        return (entry for group in self._groups.values() for entry in group.entries.values())
 
     # --- changes
 
     def load(self, tree: DataTree) -> Steps[None]:
         """Note all that there is, and what has gone without a `note`."""
-        known = [*{**self._records, **self._noted}]
+        known = [*{**self._records, **self._noted, **self._sizes}]
         for name, group in self._groups.items():
             known += [*group.entries, *group.dubbos]
             known += [path for each in group.spellings or [name] for path in self._parents_of(each)]
@@ -123,6 +137,28 @@ class Catalog:
         """A znode at or below `base` or RECORDS was created, changed or deleted.  Returns the names
         of the services whose answers may have changed, in lower case."""
         self.notes += 1
+        names = self._follow(tree, path)
+        self._sum_of_sizes -= self._sizes.pop(path, 0)
+        if path in tree.nodes:
+            self._sizes[path] = size = self._measure(tree, path)
+            self._sum_of_sizes += size
+        return names
+
+    def _measure(self, tree: DataTree, path: str) -> int:
+        size = footprint.PATH_BYTES + 3 * len(path)
+        service = self._noted.get(path)
+        if service is not None:
+            cared = sum(each.kind in CALLED or each.deregister_ms > 0 for each in service.checks)
+            size += footprint.RECORD_BYTES + cared * footprint.CARE_BYTES
+        else:
+            name = path.removeprefix(self.base + "/").rpartition("/")[0]
+            group = self._groups.get(name.lower())
+            entry = None if group is None else group.entries.get(path)
+            if entry is None or entry.path != path:
+                return size
+        return size + footprint.INSTANCE_BYTES + footprint.size_of_parsed(tree.data_of(path) or b"")
+
+    def _follow(self, tree: DataTree, path: str) -> list[str]:
         zxid = self._advance(tree, path)
         if path.startswith(RECORDS + "/"):
             name = registration_paths.service_of(path)

@@ -43,7 +43,9 @@ _NOT_IN_LABELS: Final = re.compile("[^a-zA-Z0-9]")
 def instances(query: Query, view: View, name: str) -> Steps[Answer]:
     index = view.catalog.index_of(view.tree, name)
     found = _select(query, view, name)
-    return (yield from _list(query, view, _encode(query, found, consul_json.show_instance), index))
+    return (
+        yield from _list(query, view, _encode(query, view, found, consul_json.show_instance), index)
+    )
 
 
 def health(query: Query, view: View, name: str) -> Steps[Answer]:
@@ -51,7 +53,9 @@ def health(query: Query, view: View, name: str) -> Steps[Answer]:
     found = _select(query, view, name)
     if query.flag("passing"):
         found = [each for each in found if each.status == PASSING]
-    return (yield from _list(query, view, _encode(query, found, consul_json.show_health), index))
+    return (
+        yield from _list(query, view, _encode(query, view, found, consul_json.show_health), index)
+    )
 
 
 def checks_of_service(query: Query, view: View, name: str) -> Steps[Answer]:
@@ -113,9 +117,8 @@ def services(query: Query, view: View, rest: str) -> Steps[Answer]:
             return None
         if len(entries) > 1:
             return _encode_tags(entries)
-        if _encode_tags not in entries[0].encoded:  # most services of a large catalog
-            entries[0].encoded[_encode_tags] = _encode_tags(entries)
-        return entries[0].encoded[_encode_tags]
+        known = entries[0].encoded.get(_encode_tags)  # most services of a large catalog
+        return known or view.catalog.kept_json.keep(entries[0], _encode_tags, _encode_tags(entries))
 
     return (yield from _list(query, view, map(show, view.services()), index, b"{", b"}"))
 
@@ -166,7 +169,7 @@ def targets(query: Query, view: View, rest: str) -> Steps[Answer]:
         for entry in _select(query, view, name)
         if entry.service.port and entry.path
     )
-    return (yield from _list(query, view, _encode(query, found, _show_target), 0))
+    return (yield from _list(query, view, _encode(query, view, found, _show_target), 0))
 
 
 def _show_target(entry: Entry) -> dict[str, Any]:
@@ -220,7 +223,7 @@ def node(query: Query, view: View, name: str) -> Steps[Answer]:
     if found is None:
         return (yield from _show(query, view, [b"null"], index))
     keyed = _by_id(view.at_node(name))
-    shown = zip(keyed, _encode(query, keyed.values(), consul_json.show_service), strict=True)
+    shown = zip(keyed, _encode(query, view, keyed.values(), consul_json.show_service), strict=True)
     members = (each and member(id, each) for id, each in shown)
     start = b'{"Node":%b,"Services":{' % encode(consul_json.show_node(found))
     return (yield from _list(query, view, members, index, start, b"}}"))
@@ -230,7 +233,7 @@ def node_services(query: Query, view: View, name: str) -> Steps[Answer]:
     index, found = view.catalog.index, _named_node(query, view, name)
     if found is None:
         return (yield from _show(query, view, [b'{"Node":null,"Services":null}'], index))
-    shown = _encode(query, view.at_node(name), consul_json.show_service)
+    shown = _encode(query, view, view.at_node(name), consul_json.show_service)
     start = b'{"Node":%b,"Services":[' % encode(consul_json.show_node(found))
     return (yield from _list(query, view, shown, index, start, b"]}"))
 
@@ -289,7 +292,7 @@ def _own_checks(entries: Iterable[Entry]) -> Iterator[_Check]:
 
 def agents_services(query: Query, view: View, rest: str) -> Steps[Answer]:
     found = view.registered()
-    shown = zip(found, _encode(query, found, consul_json.show_agents_service), strict=True)
+    shown = zip(found, _encode(query, view, found, consul_json.show_agents_service), strict=True)
     members = (each and member(entry.service.id, each) for entry, each in shown)
     return (yield from _list(query, view, members, 0, b"{", b"}"))
 
@@ -364,7 +367,9 @@ def _show_status(query: Query, content: object, status: str, missing: str = "") 
 # --- JSON
 
 
-def _encode(query: Query, entries: Iterable[Entry], show: _Show) -> Iterator[bytes | None]:
+def _encode(
+    query: Query, view: View, entries: Iterable[Entry], show: _Show
+) -> Iterator[bytes | None]:
     """The JSON of each instance, or None if the query's filter leaves the instance out."""
     test = filter_of(query)
     for entry in entries:
@@ -372,9 +377,7 @@ def _encode(query: Query, entries: Iterable[Entry], show: _Show) -> Iterator[byt
             yield None
             continue
         known = entry.encoded.get(show)
-        if known is None:
-            known = entry.encoded[show] = encode(show(entry))
-        yield known
+        yield known or view.catalog.kept_json.keep(entry, show, encode(show(entry)))
 
 
 def _encode_checks(query: Query, checks: Iterable[_Check | None]) -> Iterator[bytes | None]:

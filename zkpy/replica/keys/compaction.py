@@ -32,6 +32,9 @@ REVISIONS_EVERY_MS: Final = 300_000
 """The time between two compactions to a number of revisions, as in etcd."""
 LEAST_PARTS: Final = 20
 """The histories may always take the bound divided by this, so that watches work at the bound."""
+SLACK_PARTS: Final = 4
+"""etcd's runbook for a full store compacts up to the present revision, which fails if that is done
+already.  So the leader leaves the last step to it, unless that costs the bound divided by this."""
 CHANGES_MAX: Final = 50_000
 """About the most changes that one compaction drops.  That takes a member a few milliseconds."""
 REPORT_MS: Final = 60_000
@@ -96,9 +99,12 @@ class Compaction:
 
     def _plan(self, space: int, keys: Keyspace, bound: int, stored: int, now: int) -> int:
         """The revision up to which a history has to be compacted, or 0."""
-        if bound and self._takes_too_much(keys, max(bound - stored, bound // LEAST_PARTS)):
+        room = max(bound - stored, bound // LEAST_PARTS)
+        if bound and self._takes_too_much(keys, room):
             revision = _without_oldest(keys, keys.history_bytes // 4)
-            if space == ETCD:
+            if space == ETCD and not self._takes_too_much(keys, room + bound // SLACK_PARTS):
+                revision = min(revision, keys.revision - 1)
+            if space == ETCD and revision > keys.compacted:
                 self._report(True, revision, "to stay within maxDataBytes", now)
             return revision
         is_long = keys.history_bytes >= LONG_BYTES

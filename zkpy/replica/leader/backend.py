@@ -230,7 +230,8 @@ class LeaderBackend(Backend):
     def _append(self, header: TxnHeader, opcode: int, txn: Txn) -> None:
         """Append what was just prepared to the log."""
         header.time_ms = self._wall_ms if self._wall_at == self.now else self._read_clock()
-        if self._bound.is_full and opcode != _RECONFIG and self._bound.refuses(txn):
+        bound = self._bound
+        if bound.is_full and opcode != _RECONFIG and bound.refuses(header, txn, self._pending):
             if type(txn) is CreateSessionTxn:
                 del self._pending.opening[header.session]
             txn = self._preparer.refuse(ErrorCode.QUOTA_EXCEEDED)
@@ -469,6 +470,7 @@ class LeaderBackend(Backend):
     def hear(self, sid: int, ping: Ping) -> None:
         if ping.bytes_max is not None:
             self._bound.hear(sid, ping.bytes_max, self._others())
+        self._expiry.hear_member(sid, self.now)
         for session in _sessions_in(ping.sessions):
             self._expiry.touch(session, self.now)
 
@@ -576,12 +578,15 @@ class LeaderBackend(Backend):
         self._zab.send(sid, forwarding.encode(self.keys.times_of(message)))
 
     def _on_sync(self, sid: int, message: forwarding.Sync) -> None:
+        self._expiry.hear_member(sid, self.now)  # it may be a probe: see `zookeeper.contact`
         self._note_sync(sid, message.number)
 
     # --- time ---
 
     def handle_timer(self) -> None:
         self._close_due_sessions()
+        if self._bound.has_others:
+            self._bound.keep_only(self._others())
         self._leader_keys.handle_timer()
         if self.now >= self._look_at:
             self._look_at = self.now + self._limits.tick_ms // 8

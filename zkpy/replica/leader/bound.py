@@ -14,14 +14,13 @@ bound.  So new sessions, etcd's logins and changes of a service's health have a 
 from collections.abc import Callable
 from typing import Final
 
+from zkpy.replica.leader.pending import NodeView, Pending
 from zkpy.state import acl as acls
-from zkpy.state import znode as zn
 from zkpy.state.apply import ReplicatedState
 from zkpy.state.keys import consul_rules, keyspaces
 from zkpy.state.keys.keyspace import Keyspace
 from zkpy.state.registration_paths import is_of_service, is_record
 from zkpy.state.size import SESSION_BYTES, WARNING_SHARE, ZNODE_BYTES, show_bytes, stored_bytes
-from zkpy.state.tree import DataTree
 from zkpy.wire.consul import ConsulRequest, Entry, Operation, Verb
 from zkpy.wire.errors import RemoteProtocolError
 from zkpy.wire.etcd import needs_room
@@ -31,13 +30,18 @@ from zkpy.wire.txn import (
     DeleteTxn,
     KeysTxn,
     MultiTxn,
-    SetACLTxn,
     SetDataTxn,
     Txn,
+    TxnHeader,
 )
 
 RESERVE_PARTS: Final = 10
 """The reserve is the bound divided by this."""
+OWN_SESSION: Final = -1
+"""The xid of a createSession of the server itself, for a backup or a deregistration.  It is never
+refused: such a session ends with its request, or belongs to a service that is counted."""
+REGISTRATION_BYTES: Final = 2500
+"""The least that the catalog frees with a registration.  It outweighs the note of the departure."""
 REPORT_MS: Final = 10_000
 """The least time between two lines in the log, unless the state of affairs gets worse."""
 ROOM, NEAR, FULL = 0, 1, 2
@@ -64,6 +68,9 @@ class DataBound:
         self.size = 0
         self.is_full = False
         self._reserve_ends = 0
+        self._sessions_max = 0
+        """Sessions have a reserve of their own: without one, a client cannot even delete."""
+        self._has_refused_session = False
         self._reported = ROOM
         self._worst = ROOM
         """The worst level that was reported since `_reported_at`."""
@@ -72,6 +79,14 @@ class DataBound:
     def hear(self, sid: int, bytes_max: int, members: list[int]) -> None:
         """Take the bound in a learner's ping.  `members` are the ids of all other members."""
         self._bounds[sid] = max(bytes_max, 0)
+        self.keep_only(members)
+
+    @property
+    def has_others(self) -> bool:
+        return len(self._bounds) > 1
+
+    def keep_only(self, members: list[int]) -> None:
+        """Forget the bounds of former members, also when no learner is left to send a ping."""
         known = [self._server_id, *members]
         self._bounds = {each: size for each, size in self._bounds.items() if each in known}
         self.bytes_max = min([size for size in self._bounds.values() if size], default=0)
@@ -83,6 +98,8 @@ class DataBound:
         is_full = 0 < bound <= size
         if is_full and not self.is_full:
             self._reserve_ends = size + bound // RESERVE_PARTS
+            self._sessions_max = len(self._state.sessions) + bound // RESERVE_PARTS // SESSION_BYTES
+            self._has_refused_session = False
         self.is_full = is_full
         level = FULL if is_full else NEAR if 0 < bound * WARNING_SHARE <= size else ROOM
         if level != self._reported and (
@@ -106,14 +123,21 @@ class DataBound:
 
     # --- what is refused while `is_full`
 
-    def refuses(self, txn: Txn) -> bool:
-        """Whether a transaction on znodes or sessions is refused."""
+    def refuses(self, header: TxnHeader, txn: Txn, pending: Pending) -> bool:
+        """Whether the transaction that was just prepared is refused."""
         if isinstance(txn, CreateSessionTxn):
-            # Not from the common reserve: without a session, a client cannot even delete.
-            return len(self._state.sessions) * SESSION_BYTES >= self.bytes_max // RESERVE_PARTS
+            return header.cxid != OWN_SESSION and self._refuses_session()
         if isinstance(txn, MultiTxn) and self.size < self._reserve_ends and _changes_health(txn):
             return False
-        return _growth_of(txn, self._state.tree) > 0
+        return _growth_of(pending) > 0
+
+    def _refuses_session(self) -> bool:
+        """The handshake has no way to tell the client why."""
+        is_refused = len(self._state.sessions) >= self._sessions_max
+        if is_refused and not self._has_refused_session:
+            self._tell(True, "refusing new sessions: their reserve above maxDataBytes is used up")
+        self._has_refused_session |= is_refused
+        return is_refused
 
     def refuses_keys(self, txn: KeysTxn) -> bool:
         if (
@@ -131,32 +155,23 @@ class DataBound:
         return needs_room(request)
 
 
-def _growth_of(txn: Txn, tree: DataTree) -> int:
-    """About how many bytes the transaction adds to the tree; negative if it frees some."""
-    if isinstance(txn, CreateTxn):
-        return ZNODE_BYTES + len(txn.path) + len(txn.data or b"") + len(acls.pack(txn.acl))
-    if isinstance(txn, SetDataTxn):
-        return len(txn.data or b"") - _data_bytes(tree, txn.path)
-    if isinstance(txn, SetACLTxn):
-        return len(acls.pack(txn.acl)) - len(acls.pack(tree.acl_of(txn.path)))
-    if isinstance(txn, DeleteTxn):
-        return -ZNODE_BYTES - len(txn.path) - _data_bytes(tree, txn.path)
-    if not isinstance(txn, MultiTxn):
-        return 0
-    # A znode frees its bytes only once, however often the multi names it.
-    growth, freed = 0, dict[str, int]()
-    for part in txn.txns:
-        change = _growth_of(part, tree)
-        if change < 0 and isinstance(part, SetDataTxn | SetACLTxn | DeleteTxn):
-            freed[part.path] = change
+def _growth_of(pending: Pending) -> int:
+    """The bytes that the prepared transaction adds to the tree as the writes before it leave it;
+    negative if it frees some."""
+    growth = 0
+    for path, before, after in pending.prepared():
+        if before is not None and after is not None and before.acl is after.acl:
+            growth += after.data_bytes - before.data_bytes
         else:
-            growth += change
-    return growth + sum(freed.values())
+            growth += _size_of(path, after) - _size_of(path, before)
+    return growth
 
 
-def _data_bytes(tree: DataTree, path: str) -> int:
-    znode = tree.nodes.get(path)
-    return 0 if znode is None else zn.data_length(znode)
+def _size_of(path: str, znode: NodeView | None) -> int:
+    if znode is None:
+        return 0
+    size = ZNODE_BYTES + len(path) + znode.data_bytes + len(acls.pack(znode.acl))
+    return size + (REGISTRATION_BYTES if is_record(path) else 0)
 
 
 def _changes_health(multi: MultiTxn) -> bool:

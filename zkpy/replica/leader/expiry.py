@@ -5,6 +5,10 @@ gives every session its full timeout (C11), and a role change drops the whole ob
 that inherits very many sessions takes them over in several passes, or it could miss its first
 pings.  Each timeout begins when its session is taken over, so earlier touches do not matter.
 
+A member that falls silent may go on answering clients for a while (`zookeeper.contact`), and cannot
+say so.  So its sessions count as heard when the member itself was last heard, unless it has
+reported by then that their clients are silent.
+
 Deadlines are rounded up to the next tick, as in ZooKeeper's ExpiryQueue.  One bucket holds the
 sessions of one tick, and a touch costs one assignment: a session moves to a later bucket only
 when its bucket comes due.  A closed session leaves its bucket at once, because timeouts may last
@@ -68,6 +72,8 @@ class SessionExpiry:
         self._timeout_of: _Timeouts = _closed
         self._until = 0
         """See `postpone`."""
+        self._members: dict[int, int] = {}
+        """Server id -> when that member was last heard from."""
 
     def __contains__(self, session: int) -> bool:
         """Whether an open session is still alive.  No session expires before all are tracked."""
@@ -103,6 +109,10 @@ class SessionExpiry:
         if tracked is not None and now > tracked.heard_ms:
             tracked.heard_ms = now
         return tracked is not None
+
+    def hear_member(self, server: int, now: int) -> None:
+        """The member has named the sessions that it has heard from."""
+        self._members[server] = now
 
     def owner_of(self, session: int) -> int | None:
         tracked = self._tracked.get(session)
@@ -186,6 +196,11 @@ class SessionExpiry:
     def _settle(self, session: int, now: int, heard_ms: int, expired: list[int]) -> None:
         tracked = self._tracked[session]
         tracked.heard_ms = max(tracked.heard_ms, heard_ms)
+        if tracked.heard_ms + tracked.timeout_ms <= now:
+            # Clients ping after a third of their timeout, and give up a connection after two.
+            silent_ms = self._members.get(tracked.owner, 0) - tracked.heard_ms
+            if 0 < silent_ms < tracked.timeout_ms * 2 // 3:
+                tracked.heard_ms += silent_ms
         if tracked.heard_ms + tracked.timeout_ms > now:
             self._schedule(session, tracked)
         else:

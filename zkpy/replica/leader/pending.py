@@ -200,6 +200,14 @@ class Pending:
             if known is not None:
                 self._growths[root] = known[0] + more - less, known[1] + longer - shorter
 
+    def prepared(self) -> list[tuple[str, NodeView | None, NodeView | None]]:
+        """(path, the znode before, the znode after) for each step of the transaction that is being
+        prepared."""
+        return [
+            (each.path, each.before.view if each.before else self._from_tree(each.path), each.view)
+            for each in self._changes
+        ]
+
     def undo(self) -> None:
         """Drop everything put since the last `seal`."""
         self._growths.clear()

@@ -23,6 +23,7 @@ from zkpy.replica.core import Replica
 from zkpy.replica.keys.requests import Place
 from zkpy.replica.keys.roles import FIRST_KEYS_NUMBER, KeysRole
 from zkpy.replica.readers.reader import READER_BITS, SILENCED, Copy
+from zkpy.replica.zookeeper.contact import Contact
 from zkpy.replica.zookeeper.keeping import Passage
 from zkpy.replica.zookeeper.links import ClientLink
 from zkpy.replica.zookeeper.local import LocalSessions
@@ -46,18 +47,21 @@ def open_relay(replica: Replica) -> "Relay":
     """From now on, this member has readers.  They go on from `Relay.begin_copy`."""
     clients = replica.clients
     outstanding = clients.requests.outstanding
-    relay = Relay(outstanding, clients.local, replica.find_place, replica.move_leader)
+    contact = clients.contact or Contact()
+    relay = Relay(outstanding, clients.local, contact, replica.find_place, replica.move_leader)
     clients.add_readers(relay, replica.backend)
     return relay
 
 
 def find_alive(replica: Replica, now: int) -> int:
     """The value of ALIVE after a pass.  Readers answer until it is one tick old.  If the other
-    members would replace a frozen leader earlier, it is dated back by the difference (C13)."""
+    members would replace a frozen leader earlier, or if the contact with them would be lost
+    earlier, it is dated back by the difference (C13)."""
     if replica.withheld:
         return SILENCED
     tick_ms, failover_ms = replica.options.limits.tick_ms, replica.zab.active.failover_ms
-    return now - (tick_ms - failover_ms) if 0 < failover_ms < tick_ms else now
+    until = now + (failover_ms if 0 < failover_ms < tick_ms else tick_ms)
+    return min(until, replica.contact_lost_at - 1) - tick_ms
 
 
 class Relay(ReaderProcesses):
@@ -65,6 +69,7 @@ class Relay(ReaderProcesses):
         self,
         outstanding: Outstanding,
         local: LocalSessions | None,
+        contact: Contact,
         find_place: Callable[[], Place],
         move_leader: Callable[[int], None],
     ) -> None:
@@ -72,6 +77,7 @@ class Relay(ReaderProcesses):
         self._server_id = outstanding.server
         self._incarnation = outstanding.incarnation
         self._local = local
+        self._contact = contact
         self._out: list[tuple[int, bytes]] = []
         self._owners: dict[int, int] = {}
         """Session -> the reader that has its connection."""
@@ -119,6 +125,10 @@ class Relay(ReaderProcesses):
 
     def has(self, session: int) -> bool:
         return session in self._owners
+
+    @property
+    def sessions(self) -> list[int]:
+        return list(self._owners)
 
     def keep_only(self, may_stay: Callable[[int], bool]) -> list[int]:
         for session in [session for session in self._owners if not may_stay(session)]:
@@ -174,6 +184,7 @@ class Relay(ReaderProcesses):
         if isinstance(message, forwarding.Claimed) and message.timeout_ms:
             self._dismiss(message.session, reader)
             self._owners[message.session] = reader
+            self._contact.note(message.timeout_ms)
         if reader:  # otherwise it was a connection of this process, which is gone
             self._out.append((reader, pack(Kind.ANSWER, forwarding.encode(message))))
 
@@ -261,6 +272,7 @@ class Relay(ReaderProcesses):
         """Open a session without a transaction, if that is possible."""
         assert isinstance(write.body, OpenSession)
         timeout_ms, stand_in = write.body.timeout_ms, self._stand_in
+        self._contact.note(timeout_ms)
         stand_in.session = write.session
         password = self._upstream.open(stand_in, timeout_ms)
         if password is None:

@@ -14,6 +14,7 @@ reads.py            answers from the tree, long ones in steps
 long_reads.py       the turns of long ones
 watches.py          which connections get which event
 events.py           what clients are told by their watches
+contact.py          answers clients only while their sessions cannot have expired
 keeping.py          keeps clients connected through a change of leader
 local.py            sessions that only this server knows
 audit.py            the audit log: which client asked for which change, and the result

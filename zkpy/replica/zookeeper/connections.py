@@ -6,6 +6,7 @@ Each part has one job, and its own state:
     Handshakes       from its first packet to its session
     Requests         from its bytes to the replies, in order
     Events           what it is told by its watches
+    Contact          whether they may be answered
     Keeping          which connections outlast a change of leader
     LocalSessions    if they are enabled: sessions that only this server knows
 """
@@ -19,6 +20,7 @@ from zkpy.replica.backend import Backend, ReaderProcesses, Upstream
 from zkpy.replica.leader.moves import MOVE
 from zkpy.replica.zookeeper.audit import Audit
 from zkpy.replica.zookeeper.authentication import Authentication
+from zkpy.replica.zookeeper.contact import NEVER, Contact
 from zkpy.replica.zookeeper.events import WATCHES_AT_ONCE, Events
 from zkpy.replica.zookeeper.handshake import Handshakes
 from zkpy.replica.zookeeper.identities import Authenticator
@@ -59,12 +61,14 @@ class Clients:
         local_sessions: LocalSessionRules | None,
         time_slice: TimeSlice,
         hold_ms: int = 0,
+        contact: Contact | None = None,
     ) -> None:
         self._state = state
         self.audit = audit
         """None without an audit log."""
         self.notices: list[str] = []
         self.links = links = LinkTable(limits.frame_bytes_max, self._forget)
+        self.contact = links.contact = contact
         self.failures, self.counts = links.failures, links.counts
         self._authentication = Authentication(authenticator, limits, rng, links)
         self._refusals = self._authentication.refusals
@@ -115,6 +119,7 @@ class Clients:
             for link in self.links.by_session.values():
                 self._upstream.left(link)
         self.keeping.end()
+        self.keeping.withheld_since = None
         self._former.extend(self.links.drop_all())
         if self.audit is not None:
             self.audit.lose()
@@ -128,6 +133,8 @@ class Clients:
 
     def _take_backend(self, backend: Backend, serving: bool) -> Upstream:
         self._backend = backend
+        if self.contact is not None:
+            self.contact.hurry()
         if self.local is not None:
             self.local.enter(backend, self._state, serving)
         self._upstream: Upstream = backend if self.local is None else self.local
@@ -174,6 +181,22 @@ class Clients:
                 moved.pop(session, None)
             elif session in self.links.by_session or (relay is not None and relay.has(session)):
                 moved[session] = None
+
+    def keep_contact(self, backend: Backend, now: int) -> None:
+        """Send a probe if one is due.  Call it in each pass of a member that serves."""
+        contact = self.contact
+        if contact is not None and now >= contact.probe_at:
+            if now >= contact.lost_at:  # the clients that stay may have more time
+                self._find_shortest(contact)
+            if contact.shortest_ms != NEVER:
+                backend.sync(contact.probe(now))
+
+    def _find_shortest(self, contact: Contact) -> None:
+        timeouts = [link.timeout_ms for link in self.links.by_session.values() if not link.is_own]
+        if self.relay is not None:  # a session there may be too new for the state
+            find = self._state.sessions.timeout_of
+            timeouts += [find(each) or contact.shortest_ms for each in self.relay.sessions]
+        contact.review(min(timeouts, default=NEVER))
 
     def take_output(
         self, is_withheld: bool, now: int
@@ -280,6 +303,8 @@ class Clients:
             self._tidy_at = now + TIDY_MS
             self.requests.forget_lists()
             self.links.forgive_unread()
+            if self.contact is not None:
+                self._find_shortest(self.contact)
         self.handshakes.close_silent(now)
         self.keeping.handle_timer(now)
         if self._refusals:

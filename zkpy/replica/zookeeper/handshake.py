@@ -10,6 +10,7 @@ from itertools import islice
 from zkpy.base import zxid as zxids
 from zkpy.base.limits import Limits
 from zkpy.replica.backend import Upstream
+from zkpy.replica.leader.bound import OWN_SESSION
 from zkpy.replica.zookeeper.handshake_limit import TokenBucket
 from zkpy.replica.zookeeper.links import LINKS_PER_PASS, ClientLink, LinkTable
 from zkpy.replica.zookeeper.outstanding import Waiting
@@ -185,7 +186,8 @@ class Handshakes:
         link.session = self._session_ids.draw(self._state)
         password = self._upstream.open(link, timeout_ms)
         if password is None:
-            self._requests.write(link, Request(0, OpCode.CREATE_SESSION, OpenSession(timeout_ms)))
+            xid = OWN_SESSION if link.is_own else 0
+            self._requests.write(link, Request(xid, OpCode.CREATE_SESSION, OpenSession(timeout_ms)))
         else:
             self._grant(link, link.session, timeout_ms, password)
 

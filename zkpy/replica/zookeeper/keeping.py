@@ -12,7 +12,8 @@ A client may have left for another member without this one noticing.  Its write 
 again (C12), so the log records each such move (`zkpy.replica.leader.moves`).
 
 A client that gets no answer for a third of its session timeout is disconnected, which leaves it
-time to try another server.  That also holds while zab is paused.
+time to try another server.  That also holds while zab is paused, and while the member has no
+`contact` with a majority.
 """
 
 from collections.abc import Callable
@@ -23,7 +24,7 @@ from zkpy.replica.zookeeper.links import LinkTable
 
 PATIENCE_SHARE: Final = 3
 SWEEP_MS: Final = 100
-"""The time between two searches for clients that have waited long enough."""
+"""The longest time between two searches for clients that have waited long enough."""
 CLOSED_AT_ONCE: Final = 1000
 
 
@@ -42,7 +43,7 @@ class Keeping:
     """How long the clients of one process have had no answer, and which of them may stay."""
 
     def __init__(self, links: LinkTable, hold_ms: int) -> None:
-        """No client waits longer than `hold_ms`; with 0, clients are not kept."""
+        """No client waits longer than `hold_ms`; with 0, clients are not kept for a new leader."""
         self._links = links
         self.hold_ms = hold_ms
         self.is_holding = False
@@ -60,15 +61,19 @@ class Keeping:
     def end(self) -> None:
         """The connections are closed, or served again."""
         self.is_holding = False
-        self.withheld_since = None
         self.moved.clear()
 
     def note_output(self, is_withheld: bool, now: int) -> None:
         """Call this in each pass."""
         if not is_withheld:
             self.withheld_since = None
-        elif self.withheld_since is None and self.hold_ms:
-            self.withheld_since, self.sweep_at = now, now + SWEEP_MS
+        elif self.withheld_since is None and self._links.contact is not None:
+            self.withheld_since, self.sweep_at = now, now + self._sweep_ms
+
+    @property
+    def _sweep_ms(self) -> int:
+        contact = self._links.contact
+        return SWEEP_MS if contact is None else min(SWEEP_MS, contact.interval_ms)
 
     def is_over(self, now: int) -> bool:
         """Whether the clients have been held for as long as any may be."""
@@ -83,10 +88,10 @@ class Keeping:
         late = [
             link
             for link in self._links.by_session.values()
-            if waited_ms >= min(link.timeout_ms // PATIENCE_SHARE, self.hold_ms)
+            if waited_ms >= link.timeout_ms // PATIENCE_SHARE or 0 < self.hold_ms <= waited_ms
         ]
         self._links.abandon(late[:CLOSED_AT_ONCE])
-        self.sweep_at = now if len(late) > CLOSED_AT_ONCE else now + SWEEP_MS
+        self.sweep_at = now if len(late) > CLOSED_AT_ONCE else now + self._sweep_ms
 
     def close_unsafe(self, passage: Passage, may_stay: Callable[[int], bool]) -> None:
         """Before the clients are served again.  `may_stay` judges a session."""

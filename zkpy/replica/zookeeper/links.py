@@ -12,6 +12,7 @@ from typing import Final
 
 from librt.strings import read_i64_be
 
+from zkpy.replica.zookeeper.contact import Contact
 from zkpy.replica.zookeeper.counts import FRAME_HEAD, ResponseSizes, ServingCounts
 from zkpy.replica.zookeeper.digest_md5 import SaslExchange
 from zkpy.replica.zookeeper.identities import identities_of_address
@@ -34,6 +35,8 @@ for a megabyte, and other clients are served between two passes."""
 PIECE_BYTES: Final = 2 * LARGE_BYTES_PER_PASS
 """A longer body is made and sent in pieces of about this size, one in each pass.  To join 12 MB
 takes 10 ms, most of them for new pages of memory."""
+PACKET_BYTES: Final = 200
+"""The memory of a request or a reply beside its own bytes."""
 
 LINKS_PER_PASS: Final = 400
 """A pass sends to so many links at most, at 8 to 15 us for each.  An event may have 10,000
@@ -166,6 +169,15 @@ class ClientLink(Queued):
         self.wrote = False
         """`out` has the reply to a write."""
 
+    def weigh(self) -> int:
+        """The memory of its requests and replies that wait."""
+        size = self.connection.unfinished_bytes + self.identity_bytes
+        size += sum([request.size for request in self.held])
+        size += sum([waiting.request.size for waiting in self.queue])
+        size += sum([len(frame) for frame in self.out])
+        size += sum([body.size for body in self.bodies.values()])
+        return size + (len(self.held) + len(self.queue) + len(self.out)) * PACKET_BYTES
+
     def hold(self, requests: Iterable[Request]) -> None:
         """Hold requests, after those already held."""
         if self.held is _NOTHING:
@@ -199,6 +211,8 @@ class LinkTable:
         self._forget = forget
         self.reader_links: ReaderLinks | None = None
         """None without reader processes."""
+        self.contact: Contact | None = None
+        """None for a server without other members."""
         self.failures: list[str] = []
         """Errors for the operator's log."""
         self.counts = ServingCounts()
@@ -237,6 +251,8 @@ class LinkTable:
         self.by_session[session] = link
         link.session = session
         link.timeout_ms = timeout_ms
+        if self.contact is not None and not link.is_own:
+            self.contact.note(timeout_ms)
         return before if before is not link else None
 
     def emit(self, link: ClientLink, data: bytes) -> None:

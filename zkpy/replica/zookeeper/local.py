@@ -30,12 +30,15 @@ from zkpy.replica.zookeeper.links import ClientLink, LinkTable
 from zkpy.replica.zookeeper.requests import Requests
 from zkpy.state.apply import ReplicatedState
 from zkpy.state.sessions import PASSWORD_BYTES, password_of
+from zkpy.state.size import SESSION_BYTES
 from zkpy.wire.codes import OpCode
 from zkpy.wire.forwarding import Identities
 from zkpy.wire.records import OpenSession
 from zkpy.wire.txn import NO_NUMBER, TxnHeader
 
 _CLOSE_SESSION: Final = int(OpCode.CLOSE_SESSION)
+MEMORY_PARTS: Final = 8
+"""Local sessions may take the clients' memory divided by this."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,6 +77,8 @@ class LocalSessions(Upstream):
         self._sessions: dict[int, _Session] = {}
         self._upgraded: dict[int, _Session] = {}
         """Sessions that became global in this role, until they are closed."""
+        self._sessions_max = limits.data.client_bytes // MEMORY_PARTS // SESSION_BYTES
+        """Further sessions are global ones, which count as stored data.  0: no limit."""
         self._tick_ms = limits.tick_ms
         self._expiry = SessionExpiry(limits.tick_ms)
 
@@ -103,7 +108,7 @@ class LocalSessions(Upstream):
     def open(self, link: ClientLink, timeout_ms: int) -> bytes | None:
         # Without a quorum, the session ends with this connection.  Sessions of the server's own
         # connections have to be known to all members.
-        if not self._serving or link.is_own:
+        if not self._serving or link.is_own or 0 < self._sessions_max <= len(self._sessions):
             return self._backend.open(link, timeout_ms)
         link.is_local = True
         if self._rules.zookeeper_passwords:

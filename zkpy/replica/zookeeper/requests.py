@@ -468,8 +468,11 @@ class Requests:
 
     def synced(self, number: int, barrier: int) -> None:
         """A quorum has confirmed the leader: the sync is done when `barrier` is applied here."""
-        self.confirmed.append((barrier, number))
-        self.finish_syncs()
+        if number >= 0:
+            self.confirmed.append((barrier, number))
+            self.finish_syncs()
+        elif self._links.contact is not None:
+            self._links.contact.confirm(number)
 
     def finish_syncs(self) -> None:
         """A loop without recursion, because the next sync may be held behind this one."""

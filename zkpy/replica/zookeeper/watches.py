@@ -31,6 +31,9 @@ Firing = tuple[int, EventType, str]
 
 
 ALL: Final = 1 << 62
+WATCH_BYTES: Final = 150
+PATH_BYTES: Final = 300
+"""The memory of a watch beside its path, and of a watched path, which connections share."""
 
 
 class Kind(IntEnum):
@@ -92,6 +95,8 @@ class WatchTable:
         self._paths: dict[int, dict[str, int] | ShardedDict[int]] = {}
         """connection -> path -> the kinds of its watches there, a bit for each.  A connection gets
         a table when it has many: that takes the memory of three small dictionaries."""
+        self._sizes: dict[int, int] = {}
+        """connection -> the memory of its watches, without what it shares."""
         self.count = 0
         """How many watches there are in all tables."""
         self.path_count = 0
@@ -122,6 +127,7 @@ class WatchTable:
         if not kinds:
             self.pair_count += 1
         held[path] = kinds | 1 << kind
+        self._sizes[connection] = self._sizes.get(connection, 0) + WATCH_BYTES + len(path)
 
     def _is_watched(self, path: str) -> bool:
         data, child, persistent, persistent_child, recursive = self._tables
@@ -204,6 +210,12 @@ class WatchTable:
     def count_paths(self, connection: int) -> int:
         """How many paths a connection watches."""
         return len(self._paths.get(connection, ()))
+
+    def weigh(self, connection: int) -> int:
+        """The memory of a connection's watches, with its share of the watched paths."""
+        size = self._sizes.get(connection, 0)
+        shared = self.count_paths(connection) * self.path_count * PATH_BYTES
+        return size + shared // self.pair_count if size else 0
 
     @property
     def connection_count(self) -> int:
@@ -300,6 +312,7 @@ class WatchTable:
 
     def _unlist(self, connection: int, kind: Kind, path: str) -> None:
         held = self._paths[connection]
+        self._sizes[connection] -= WATCH_BYTES + len(path)
         left = held[path] & ~(1 << kind)
         if left:
             held[path] = left
@@ -307,4 +320,4 @@ class WatchTable:
         del held[path]
         self.pair_count -= 1
         if not held:
-            del self._paths[connection]
+            del self._paths[connection], self._sizes[connection]

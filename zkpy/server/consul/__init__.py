@@ -4,6 +4,7 @@ port.py               HTTP: takes each request to the handler of its route
 callers.py            a request with its client, and the machine that the client runs on
 audit.py              the audit log's lines for changes
 blocking_queries.py   reads that wait for a change
+long_answers.py       makes long answers one after the other
 keys.py               the handlers of keys and transactions
 sessions.py           the handlers of sessions, and the end of a session with its check or node
 key_store.py          the way of both to the core

@@ -11,6 +11,7 @@ from typing import Final
 
 import attrs
 
+from zkpy.base.steps import Steps
 from zkpy.base.web import Response
 from zkpy.consul.answers import Answer
 from zkpy.consul.catalog.queries import ABOUT_ONE_SERVICE, Handler
@@ -20,6 +21,7 @@ from zkpy.replica.core import Replica
 from zkpy.server.consul.blocking_queries import BlockingQueries
 from zkpy.server.consul.callers import Call
 from zkpy.server.consul.catalog_watch import CatalogWatch
+from zkpy.server.consul.long_answers import LongAnswers
 from zkpy.server.http.step_runner import StepRunner
 from zkpy.server.lazy_imports import load
 from zkpy.wire.forwarding import Identities
@@ -38,6 +40,7 @@ class _Kept:
     state: tuple[int, int] = (-1, -1)
     """The zxid of the tree and the number of noted changes, when the answer was begun."""
     answer: Answer | None = None
+    size: int = 0
 
 
 class CatalogReads:
@@ -46,11 +49,14 @@ class CatalogReads:
         replica: Replica,
         watch: CatalogWatch,
         step_runner: StepRunner,
+        long_answers: LongAnswers,
         describe: Callable[[], Servers],
+        kept_bytes_max: int,
     ) -> None:
         self._replica = replica
         self._watch = watch
-        self._step_runner = step_runner
+        self._long_answers = long_answers
+        self._kept_bytes_max = kept_bytes_max
         self._describe = describe
         self._queries = BlockingQueries[str](step_runner)
         """A topic is the name of a service in lower case, or EVERYTHING."""
@@ -89,10 +95,15 @@ class CatalogReads:
             del self._kept[next(iter(self._kept))]
         async with kept.lock:
             if kept.answer is None or kept.state < state:
-                begun, view = self._state(), self.view(call.identities, call.machines)
-                kept.answer = await self._step_runner.finish(handler(call.query, view, call.rest))
-                kept.state = begun
+                begun = self._state()
+                kept.answer = await self._long_answers.make(partial(self._begin, handler, call))
+                kept.state, kept.size = begun, kept.answer.response.size
+                while sum(each.size for each in self._kept.values()) > self._kept_bytes_max:
+                    del self._kept[next(iter(self._kept))]
             return kept.answer
+
+    def _begin(self, handler: Handler, call: Call) -> Steps[Answer]:
+        return handler(call.query, self.view(call.identities, call.machines), call.rest)
 
     def _state(self) -> tuple[int, int]:
         catalog = self._watch.catalog

@@ -106,6 +106,7 @@ class CatalogWatch:
             return  # the next connection tries again
         begun = self._replica.zxid
         await self._step_runner.finish(self.catalog.load(self.tree))
+        self._replica.state.catalog_bytes = self.catalog.size
         for prepare in self.before_loaded:
             await prepare()
         self.catalog.noted_zxid = max(begun, self.client.event_zxid, 1)
@@ -116,6 +117,7 @@ class CatalogWatch:
 
     def _on_event(self, path: str, event: EventType) -> None:
         names = self.catalog.note(self.tree, path)
+        self._replica.state.catalog_bytes = self.catalog.size
         if self._loaded.is_set():
             self.catalog.noted_zxid = max(self.catalog.noted_zxid, self.client.event_zxid)
         for each in self.on_change:

@@ -14,6 +14,7 @@ from zkpy.consul.catalog.definitions import read_json
 from zkpy.consul.errors import Refusal
 from zkpy.server.consul.callers import Call
 from zkpy.server.consul.key_store import KeyStore
+from zkpy.server.consul.long_answers import LongAnswers
 from zkpy.server.http.step_runner import StepRunner
 from zkpy.state.keys import consul_rules
 from zkpy.wire.consul import ConsulResponse, Operation, Verb
@@ -23,6 +24,7 @@ from zkpy.wire.consul import ConsulResponse, Operation, Verb
 class Keys:
     _store: KeyStore
     _step_runner: StepRunner
+    _long_answers: LongAnswers
 
     def read(self, call: Call) -> Awaitable[Response]:
         operation = kv.parse_read(call.query, self._key_of(call))
@@ -32,15 +34,19 @@ class Keys:
     async def _look(self, call: Call, operation: Operation, key: bytes) -> Answer:
         store, query = self._store, call.query
         await store.catch_up(query)
+        if operation.verb == Verb.GET_TREE:
+            return await self._long_answers.make(partial(self._begin_list, call, operation, key))
+        store.access(call.identities).check(operation)
+        index, rows = consul_rules.look_up(store.keyspace, key, False)
+        return kv.show_row(query, rows[0] if rows else None, index, has_leader=store.has_leader)
+
+    def _begin_list(self, call: Call, operation: Operation, prefix: bytes) -> Steps[Answer]:
+        store = self._store
         access = store.access(call.identities)
         access.check(operation)
-        is_prefix = operation.verb == Verb.GET_TREE
-        index, rows = consul_rules.look_up(store.keyspace, key, is_prefix)
-        if not is_prefix:
-            return kv.show_row(query, rows[0] if rows else None, index, has_leader=store.has_leader)
+        index, rows = consul_rules.look_up(store.keyspace, prefix, True)
         readable = access.readable(rows)
-        showing = kv.show_rows(query, operation, readable, index, has_leader=store.has_leader)
-        return await self._step_runner.finish(showing)
+        return kv.show_rows(call.query, operation, readable, index, has_leader=store.has_leader)
 
     def write(self, call: Call) -> Awaitable[Response]:
         return self._change(call, kv.parse_write(call.query, self._key_of(call), call.request.body))

@@ -40,6 +40,7 @@ from zkpy.server.consul.checks import Calls
 from zkpy.server.consul.datacenters import PASSED_ON, Datacenters
 from zkpy.server.consul.key_store import KeyStore
 from zkpy.server.consul.keys import Keys
+from zkpy.server.consul.long_answers import LongAnswers
 from zkpy.server.consul.records import Records
 from zkpy.server.consul.registrations import Registrations
 from zkpy.server.consul.sessions import Sessions
@@ -55,6 +56,9 @@ if TYPE_CHECKING:
 
 BODY_BYTES_MAX: Final = 512 * 1024
 """The longest body of a request, as in Consul."""
+JSON_PARTS: Final = 4
+KEPT_PARTS: Final = 8
+"""The clients' memory, divided by these, is for the JSON of instances and for whole answers."""
 FOR_PROGRAMS: Final = "requests that change something are refused to browsers"
 NO_RESTORE: Final = (
     "zkpy does not restore into a running server: stop the servers, and run `zkpy restore`, see "
@@ -78,7 +82,8 @@ class CatalogSite:
     ) -> None:
         settings = config.catalog
         assert settings.address is not None
-        self.connections_max = share_for_port(find_limit())
+        scale, has_tls = driver.scale, config.web_tls is not None
+        self.connections_max = scale.fit_connections(share_for_port(find_limit()), has_tls=has_tls)
         self._config = config
         self._names = config.own_names
         self._driver = driver
@@ -91,9 +96,12 @@ class CatalogSite:
         self._tokens = Tokens(replica.options.authenticator, settings.tokens)
         self._machines = Machines(self._describe)
         self._datacenters = Datacenters(settings.datacenters)
-        catalog = Catalog(settings.path, settings.datacenter)
+        catalog = Catalog(settings.path, settings.datacenter, scale.client_bytes // JSON_PARTS)
         self._watch = watch = CatalogWatch(driver, replica, step_runner, catalog)
-        self._reads = CatalogReads(replica, watch, step_runner, self._describe)
+        long_answers, kept_bytes = LongAnswers(step_runner, scale), scale.client_bytes // KEPT_PARTS
+        self._reads = CatalogReads(
+            replica, watch, step_runner, long_answers, self._describe, kept_bytes
+        )
         self._store = KeyStore(driver, replica, step_runner)
         sessions = Sessions(self._store, watch, step_runner, self._describe)
         key = SigningKey(watch, is_secret=not config.access.skip_acl)
@@ -103,7 +111,7 @@ class CatalogSite:
         records = Records(driver, replica, watch, config.limits.frame_bytes_max)
         self._check_runner = CheckRunner(watch, step_runner, records, calls, sessions.keep)
         parts = {
-            "keys": Keys(self._store, step_runner),
+            "keys": Keys(self._store, step_runner, long_answers),
             "sessions": sessions,
             "registrations": Registrations(watch, records, calls, sessions),
             "port": self,

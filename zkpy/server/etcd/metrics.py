@@ -14,12 +14,12 @@ from zkpy.etcd.cluster import VERSION
 
 def key_families(api: EtcdService, *, has_all_watches: bool) -> Iterator[Family]:
     """With readers, each process knows only the watches of its own clients."""
-    status = api.keys.status()
+    status, size = api.keys.status(), api.keys.stored_bytes()
     numbers = {
         "etcd_server_has_leader": status.leader != 0,
         "etcd_server_is_leader": status.leader == status.member_id,
-        "etcd_mvcc_db_total_size_in_bytes": status.size,
-        "etcd_mvcc_db_total_size_in_use_in_bytes": status.size,
+        "etcd_mvcc_db_total_size_in_bytes": size,
+        "etcd_mvcc_db_total_size_in_use_in_bytes": size,
         "etcd_debugging_mvcc_keys_total": api.keys.count(),
         "etcd_debugging_mvcc_current_revision": status.revision,
         "etcd_debugging_mvcc_compact_revision": status.compacted,

@@ -14,13 +14,15 @@ import attrs
 
 from zkpy.base.web import Request, Response, Site, say
 from zkpy.etcd.grpc import OtherStreams
-from zkpy.server.http.connections import BODIES_BYTES_MAX, SHORT_BODY_BYTES, Hub, cut
+from zkpy.server.http.connections import SHORT_BODY_BYTES, Hub, cut
 from zkpy.wire.hpack import HeaderField, literal
 from zkpy.wire.http2 import Connection, Event
 
 log = logging.getLogger("zkpy.server")
 
 INTERNAL_ERROR: Final = 2
+FIELD_BYTES: Final = 150
+"""The memory of a header beside its text."""
 QUEUED_BYTES_MAX: Final = 1024 * 1024
 """While a connection has more unsent bytes, its requests wait before they are carried out."""
 
@@ -49,6 +51,11 @@ class PlainStreams(OtherStreams):
         a reset of the stream, and curl then loses the answer."""
         self._answering: dict[int, asyncio.Task[None]] = {}
         self._flowed = asyncio.Event()
+        self._sizes: dict[int, int] = {}
+        """The memory of each stream's headers, and of its answer."""
+
+    def weigh(self) -> int:
+        return sum(self._sizes.values())
 
     def begin(self, number: int, fields: list[HeaderField]) -> None:
         headers = {name.decode("latin-1"): value.decode("latin-1") for name, value in fields}
@@ -56,10 +63,12 @@ class PlainStreams(OtherStreams):
         method, target = headers.get(":method", ""), headers.get(":path", "")
         request = attrs.evolve(self._origin, method=method, target=target, headers=headers)
         self._reading[number] = request, bytearray()
+        self._sizes[number] = sum(FIELD_BYTES + len(name) + len(value) for name, value in fields)
 
     def take(self, event: Event) -> None:
         number = event.stream
         if event.reset:
+            self._sizes.pop(number, None)
             self._forget(number)
         if number not in self._reading:
             return
@@ -92,7 +101,7 @@ class PlainStreams(OtherStreams):
         bound = self._site.body_bytes_max(request)
         if size > bound:
             return say(413, f"Request body too large: it may have {bound} bytes")
-        if size > SHORT_BODY_BYTES and self._hub.bodies_bytes > BODIES_BYTES_MAX:
+        if size > SHORT_BODY_BYTES and self._hub.bodies_bytes > self._hub.bodies_bytes_max:
             return say(503, "too many requests with long bodies: try again later")
         return None
 
@@ -105,6 +114,7 @@ class PlainStreams(OtherStreams):
 
     def _finish(self, number: int, body_bytes: int) -> None:
         self._hub.bodies_bytes -= body_bytes
+        self._sizes.pop(number, None)
         del self._answering[number]
 
     async def _answer(self, number: int, request: Request, refusal: Response | None) -> None:
@@ -112,6 +122,8 @@ class PlainStreams(OtherStreams):
             await self._wait_until(lambda: self._http2.queued <= QUEUED_BYTES_MAX)
             answer = refusal or self._site.answer(request)
             response = await answer if isinstance(answer, Awaitable) else answer
+            self._sizes[number] = self._sizes.get(number, 0) + response.size
+            self._hub.scale.note_output(response.size)
             self._http2.respond(number, _encode_head(response), b"", b"")
             self._on_output()
             if request.method != "HEAD":

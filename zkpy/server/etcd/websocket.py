@@ -18,7 +18,8 @@ from websockets.protocol import Protocol, Side, State
 from websockets.utils import accept_key
 
 from zkpy.base.web import TEXT, Request, Response, say
-from zkpy.server.http.connections import Room
+from zkpy.server.http.connections import Room, Weighed
+from zkpy.server.scale import Load
 
 log = logging.getLogger("zkpy.server")
 
@@ -44,7 +45,7 @@ def accept(request: Request, converse: Conversation, room: Room, bytes_max: int)
     return Response(101, TEXT, b"", headers=tuple(answered), successor=successor)
 
 
-class WebSocket(asyncio.Protocol):
+class WebSocket(asyncio.Protocol, Weighed):
     """One connection after the handshake.  It is read only while no message waits."""
 
     _transport: asyncio.Transport
@@ -87,6 +88,7 @@ class WebSocket(asyncio.Protocol):
                     self._has_message.set()
         self._flush()
         self._pause_or_resume()
+        self._room.scale.note_input(len(data))
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._room.leave(self)
@@ -108,6 +110,14 @@ class WebSocket(asyncio.Protocol):
 
     def abort(self) -> None:
         self._transport.abort()
+
+    def weigh(self) -> Load:
+        size = self._transport.get_write_buffer_size()
+        if not self._transport.is_closing():
+            size += (
+                len(self._frames.reader.buffer) + len(self._parts) + sum(map(len, self._messages))
+            )
+        return Load(size, self._request.host, self.abort)
 
     def _pause_or_resume(self) -> None:
         if self._transport.is_closing():
@@ -157,6 +167,7 @@ class WebSocket(asyncio.Protocol):
                 break
             if data:
                 self._transport.write(data)
+                self._room.scale.note_output(len(data))
             else:
                 self._transport.close()
         if self._frames.state is not State.OPEN and self._alarm is None:

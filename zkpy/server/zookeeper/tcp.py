@@ -16,10 +16,11 @@ from collections.abc import Callable
 from typing import Final, cast
 
 from zkpy.admin.metrics import Metrics
+from zkpy.base.config_values import INT_MAX
 from zkpy.base.hosts import join_address
 from zkpy.base.limits import Limits
 from zkpy.server.driver import Driver, Link
-from zkpy.server.log_limits import FailureLog
+from zkpy.server.scale import Load
 from zkpy.server.sockets import keep_alive, plain_host
 from zkpy.server.zookeeper import memory
 from zkpy.server.zookeeper.descriptors import share_for_clients
@@ -45,7 +46,13 @@ class TcpClients:
     """All client connections of one server."""
 
     def __init__(
-        self, driver: Driver, limits: Limits, metrics: Metrics, *, keepalive: bool = False
+        self,
+        driver: Driver,
+        limits: Limits,
+        metrics: Metrics,
+        *,
+        keepalive: bool = False,
+        has_tls: bool = False,
     ) -> None:
         self.driver = driver
         self.limits = limits
@@ -62,11 +69,13 @@ class TcpClients:
         """Connections that are admitted and served by reader processes."""
         self._open_files_max = self._room = 0
         """The limit of open files, and the connections that it leaves for clients; 0: any."""
+        self._fitting = driver.scale.fit_connections(INT_MAX, has_tls=has_tls)
+        """The connections that there is memory for."""
         self._servers: list[asyncio.Server] = []
-        self._drops = FailureLog()
         self._trimming: asyncio.TimerHandle | None = None
         """Set while clients leave so much unread that memory must be given back afterwards."""
         driver.weigh = self.weigh
+        driver.scale.sources.append(self._find_loads)
 
     async def listen(
         self,
@@ -122,6 +131,9 @@ class TcpClients:
                 f"of the {self._open_files_max} files that it may open; raise that limit "
                 "(LimitNOFILE= in a systemd unit, ulimit -n in a shell)",
             )
+        elif self._fitting <= connected:
+            why = f"{connected} are connected, and the server has no memory for more"
+            self._refuse(None, connected, f"refusing new clients: {why}")
         elif 0 < limits.connections_per_address_max <= here:
             bound = f"maxClientCnxns is {limits.connections_per_address_max} for one address"
             self._refuse(host, here, f"refusing new clients from {host}: {bound}")
@@ -157,21 +169,19 @@ class TcpClients:
 
     def weigh(self) -> None:
         """Bound what all clients together leave unread: those with the most are dropped."""
-        unread = {link: link.unread for link in self.links.values()}
-        total, bound = sum(unread.values()), self.limits.output_total_bytes_max
-        if total > TRIM_BYTES and self._trimming is None:
+        loads = [Load(link.unread, link.address, link.drop) for link in self.links.values()]
+        if sum([load.size for load in loads]) > TRIM_BYTES and self._trimming is None:
             self._trim_later()
-        if total <= bound:
-            return
-        for link in sorted(unread, key=unread.__getitem__, reverse=True):
-            self._drops.tell(
-                f"dropping {link.address}: all clients left {total >> 20} MB unread, more than "
-                f"{bound >> 20} MB, and this one the most ({unread[link] >> 20} MB)"
-            )
-            link.drop()
-            total -= unread[link]
-            if total <= bound // 2:  # not one by one, as more is sent
-                return
+        self.driver.scale.shed(
+            loads, self.limits.output_total_bytes_max, "all clients left {} unread"
+        )
+
+    def _find_loads(self) -> list[Load]:
+        return [
+            Load(link.unread + self.driver.weigh_in_core(link), link.address, link.drop)
+            for link in self.links.values()
+            if link.is_open
+        ]
 
     def _trim_later(self) -> None:
         self._trimming = asyncio.get_running_loop().call_later(TRIM_S, self._trim)

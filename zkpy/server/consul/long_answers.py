@@ -1,0 +1,48 @@
+"""Makes long answers one after the other.
+
+A hundred clients may ask for all keys at once.  If their answers grew side by side, they would fill
+the memory before the first one reached its connection, where `zkpy.server.scale` weighs it.
+"""
+
+import asyncio
+from collections.abc import Callable
+
+import attrs
+
+from zkpy.base.steps import Steps
+from zkpy.consul.answers import PIECE_BYTES, Answer
+from zkpy.server.http.step_runner import StepRunner
+from zkpy.server.scale import Scale
+
+
+@attrs.define(eq=False)
+class LongAnswers:
+    _step_runner: StepRunner
+    _scale: Scale
+    _making: asyncio.Lock = attrs.field(factory=asyncio.Lock, init=False)
+    _under_way: int = attrs.field(default=0, init=False)
+
+    async def make(self, begin: Callable[[], Steps[Answer]]) -> Answer:
+        """An answer of one step waits for no other.  A longer one begins again in its turn."""
+        if self._under_way:
+            try:
+                next(begin())
+            except StopIteration as end:
+                answer: Answer = end.value
+                return answer
+        self._under_way += 1
+        try:
+            async with self._making:
+                return await self._step_runner.finish(self._weighed(begin()))
+        finally:
+            self._under_way -= 1
+
+    def _weighed(self, steps: Steps[Answer]) -> Steps[Answer]:
+        while True:
+            try:
+                next(steps)
+            except StopIteration as end:
+                answer: Answer = end.value
+                return answer
+            self._scale.note_output(PIECE_BYTES)
+            yield
