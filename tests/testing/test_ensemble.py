@@ -47,6 +47,14 @@ def test_isolated_leader_gives_up_and_another_one_takes_over(ensemble, path):
     assert witness.exists(path)
 
 
+def test_the_first_leader_can_be_isolated():
+    """Its lines, which name its own relays, are the ones that all members find in the log."""
+    with Ensemble(keeps_clients=True) as ensemble:
+        first = ensemble.leader
+        ensemble.isolate(first)
+        assert ensemble.leader is not first
+
+
 def test_without_a_majority_there_is_no_leader_until_healed(ensemble, path):
     client = ensemble.client()
     states = []

@@ -22,6 +22,8 @@ import sys
 import time
 from typing import TYPE_CHECKING, Any, Final
 
+import attrs
+
 from zkpy.embedded.process import parent_ended
 from zkpy.testing.control import DONE
 
@@ -120,12 +122,23 @@ class Control:
         await self._server.listen_anew(bind_clients(config, config.client))
 
 
+def keep_to_relays() -> None:
+    """Dial each member only at the address in this server's own file.
+
+    In an `Ensemble`, each file names other relays.  With `reconfigEnabled`, all members would take
+    over those of the first leader, and to isolate that server would then part the others, too."""
+    from zkpy.server.members import reconfig
+
+    reconfig.with_addresses = lambda spec, more: attrs.evolve(spec, addresses=more.addresses)
+
+
 def main() -> None:
     clock, line = Clock(), socket.socket(fileno=int(sys.argv[1]))
     clock.install()
     from zkpy.cli.serve import build_config, run_and_leave, run_server, serve
     from zkpy.server.startup_retry import retry_start
 
+    keep_to_relays()
     options = serve.make_context("serve", sys.argv[3:]).params
 
     def run() -> int:
