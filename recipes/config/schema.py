@@ -1,15 +1,20 @@
 """Typed values and their plain form, which JSON can hold (pure).
 
-A schema is an attrs class. Its fields are bool, int, float, str, an Enum (by its value), another
-attrs class, `list[X]`, `tuple[X, ...]`, `dict[str, X]` of these, or `X | None`. Reading is strict:
-no int for a str, no bool for an int (but an int for a float). Unknown keys are ignored, so that
-publishers may be newer than subscribers. Missing keys get the field's default, so that publishers
-may be older; a missing key without a default is an error.
+A schema is an attrs class or a dataclass. Its fields are bool, int, float, str, an Enum (by its
+value), another schema, `list[X]`, `tuple[X, ...]`, `dict[str, X]` of these, or `X | None`. Reading
+is strict: no int for a str, no bool for an int (but an int for a float). Unknown keys are ignored,
+so that publishers may be newer than subscribers. Missing keys get the field's default, so that
+publishers may be older; a missing key without a default is an error.
 
-attrs' own validators run as part of reading, and all errors are reported together.
+The class's own validators run as part of reading, and all errors are reported together.
+
+A schema may also be a model of pydantic 2, which reads and writes its JSON by its own rules. Such a
+model is recognised by its methods, so pydantic is never imported here.
 """
 
+import dataclasses
 import enum
+import json
 import math
 import types
 import typing
@@ -26,12 +31,12 @@ Reader = Callable[[Any, str], Any]
 
 
 class Schema(Generic[T]):
-    """Converts the values of the attrs class `kind` to and from JSON.  Raises TypeError for a field
-    of an unsupported type."""
+    """Converts the values of `kind` to and from JSON.  `kind` is an attrs class, a dataclass or a
+    model of pydantic 2.  Raises TypeError for a field of an unsupported type."""
 
     def __init__(self, kind: type[T]) -> None:
-        if not attrs.has(kind):
-            raise TypeError(f"{kind!r} is not an attrs class")
+        if not (is_record(kind) or is_model(kind)):
+            raise TypeError(f"{kind!r} is not an attrs class, a dataclass or a model of pydantic 2")
         self.kind = kind
         self._read = reader_of(kind)
 
@@ -45,7 +50,7 @@ class Schema(Generic[T]):
         would be read back as another value, as when an attribute does not match its annotation."""
         if not isinstance(value, self.kind):
             raise InvalidConfigError([f"not a {self.kind.__name__}"])
-        plain: dict[str, Any] = plain_of(value)
+        plain = read_mapping(plain_of(value), "")
         if self.read(plain) != value:
             raise InvalidConfigError(["a value does not match its type"])
         return plain
@@ -53,8 +58,13 @@ class Schema(Generic[T]):
 
 def plain_of(value: Any) -> Any:
     """The plain form. A value that JSON cannot hold stays as it is, and reading refuses it."""
-    if attrs.has(type(value)):
+    if is_record(type(value)):
         return {each.name: plain_of(getattr(value, each.name)) for each in fields_of(type(value))}
+    if is_model(type(value)):
+        try:
+            return json.loads(value.model_dump_json(by_alias=True, round_trip=True, warnings=False))
+        except ValueError as why:
+            _refuse("", str(why))
     if isinstance(value, enum.Enum):
         return value.value
     if isinstance(value, list | tuple):
@@ -64,8 +74,32 @@ def plain_of(value: Any) -> Any:
     return value
 
 
-def fields_of(kind: type) -> "list[attrs.Attribute[Any]]":
-    return [each for each in attrs.fields(kind) if each.init]
+def is_record(kind: object) -> bool:
+    return isinstance(kind, type) and (attrs.has(kind) or dataclasses.is_dataclass(kind))
+
+
+def is_model(kind: object) -> bool:
+    return isinstance(kind, type) and hasattr(kind, "model_validate_json")
+
+
+@attrs.frozen
+class Field:
+    """A field that the constructor of an attrs class or a dataclass takes."""
+
+    name: str
+    argument: str
+    is_needed: bool
+
+
+def fields_of(kind: type) -> list[Field]:
+    if attrs.has(kind):
+        given = [each for each in attrs.fields(kind) if each.init]
+        return [Field(each.name, each.alias, each.default is attrs.NOTHING) for each in given]
+    return [
+        Field(each.name, each.name, each.default is each.default_factory is dataclasses.MISSING)
+        for each in dataclasses.fields(kind)
+        if each.init
+    ]
 
 
 def reader_of(kind: Any) -> Reader:
@@ -77,8 +111,10 @@ def reader_of(kind: Any) -> Reader:
         return COMPOUNDS[origin](kind)
     if isinstance(kind, type) and issubclass(kind, enum.Enum):
         return enum_reader(kind)
-    if isinstance(kind, type) and attrs.has(kind):
+    if is_record(kind):
         return record_reader(kind)
+    if is_model(kind):
+        return model_reader(kind)
     raise TypeError(f"a schema cannot hold {kind!r}")
 
 
@@ -207,11 +243,11 @@ def record_reader(kind: type[Any]) -> Reader:
     def read(plain: Any, place: str) -> Any:
         given = read_mapping(plain, place)
         present = [name for name in fields if name in given]
-        needed = [name for name, (field, _) in fields.items() if field.default is attrs.NOTHING]
+        needed = [name for name, (field, _) in fields.items() if field.is_needed]
         missing = [name for name in needed if name not in given]
         items = [(join(place, name), given[name], fields[name][1]) for name in present]
         values = read_all(items, [f"{join(place, name)}: missing" for name in missing])
-        names = [str(fields[name][0].alias) for name in present]
+        names = [fields[name][0].argument for name in present]
         # Any error of the class's validators is an error in the values: the validators are the
         # user's.
         try:
@@ -219,6 +255,23 @@ def record_reader(kind: type[Any]) -> Reader:
         except Exception as why:
             text = str(why.args[0]) if why.args else repr(why)
             _refuse(place, text)
+
+    return read
+
+
+def model_reader(kind: type[Any]) -> Reader:
+    def describe(error: dict[str, Any], place: str) -> str:
+        for step in error["loc"]:
+            place = f"{place}[{step}]" if isinstance(step, int) else join(place, step)
+        return f"{place}: {error['msg']}" if place else str(error["msg"])
+
+    def read(plain: Any, place: str) -> Any:
+        try:
+            return kind.model_validate_json(json.dumps(plain, allow_nan=False))
+        except Exception as why:  # as above; pydantic collects only some errors of validators
+            if not hasattr(why, "errors"):
+                _refuse(place, str(why))
+            raise InvalidConfigError(describe(each, place) for each in why.errors()) from None
 
     return read
 

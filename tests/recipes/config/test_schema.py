@@ -1,10 +1,13 @@
 """Values in their plain form and back; each error names its place."""
 
 import contextlib
+import dataclasses
+import datetime
 import enum
 import json
 
 import attrs
+import pydantic
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -98,6 +101,90 @@ def test_unsupported_type_is_refused_at_once(kind):
         Schema(holder)
 
 
-def test_schema_needs_an_attrs_class():
-    with pytest.raises(TypeError, match="not an attrs class"):
-        Schema(int)
+@pytest.mark.parametrize("kind", [int, Settings()])
+def test_schema_needs_a_class_with_fields(kind):
+    with pytest.raises(TypeError, match="not an attrs class, a dataclass or a model"):
+        Schema(kind)
+
+
+@dataclasses.dataclass(frozen=True)
+class Shop:
+    name: str
+    pools: list[Pool] = dataclasses.field(default_factory=list)
+    rate: float = 1.0
+    derived: int = dataclasses.field(default=0, init=False)
+
+    def __post_init__(self):
+        if self.rate <= 0:
+            raise ValueError("the rate must be positive")
+
+
+class Depot(pydantic.BaseModel):
+    size: int = pydantic.Field(1, ge=1, alias="depotSize")
+    opens: datetime.time = datetime.time(8)
+
+
+class Chain(pydantic.BaseModel):
+    name: str
+    depots: list[Depot] = []
+    rate: float = 1.0
+    password: pydantic.SecretStr | None = None
+
+    @pydantic.field_validator("name")
+    @classmethod
+    def look_up(cls, name):
+        return {"a": "a"}[name]
+
+
+@dataclasses.dataclass
+class Mixed:
+    shop: Shop
+    chain: Chain
+
+
+def test_dataclasses_and_models_are_read_unchanged():
+    value = Mixed(Shop("a", [Pool("p")]), Chain(name="a", depots=[Depot(depotSize=2)]))
+    plain = Schema(Mixed).write(value)
+    assert plain["shop"] == {"name": "a", "pools": [{"name": "p", "size": 1}], "rate": 1.0}
+    assert plain["chain"]["depots"] == [{"depotSize": 2, "opens": "08:00:00"}]
+    assert Schema(Mixed).read(plain) == value
+
+
+@pytest.mark.parametrize("kind", [Shop, Chain])
+def test_dataclasses_and_models_can_grow(kind):
+    assert Schema(kind).read({"name": "a", "newer": 1}) == kind(name="a")
+
+
+@pytest.mark.parametrize(
+    ("shop", "chain", "problems"),
+    [
+        ({}, {}, ["shop.name: missing", "chain.name: Field required"]),
+        (
+            {"name": "a", "rate": 0},
+            {"name": "a", "depots": [{"depotSize": 0}]},
+            [
+                "shop: the rate must be positive",
+                "chain.depots[0].depotSize: Input should be greater than or equal to 1",
+            ],
+        ),
+        ({"name": "a"}, {"name": "b"}, ["chain: 'b'"]),
+    ],
+)
+def test_errors_of_dataclasses_and_models_name_their_place(shop, chain, problems):
+    with pytest.raises(InvalidConfigError) as caught:
+        Schema(Mixed).read({"shop": shop, "chain": chain})
+    assert caught.value.problems == problems
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {"rate": "x"},
+        {"rate": float("inf")},
+        {"rate": object()},
+        {"password": pydantic.SecretStr("a")},
+    ],
+)
+def test_model_that_would_be_read_as_another_is_not_written(changes):
+    with pytest.raises(InvalidConfigError):
+        Schema(Chain).write(Chain(name="a").model_copy(update=changes))
