@@ -22,9 +22,11 @@ from tests.faults.run import ROLLING_TIMEOUT_MS, SETTINGS
 from tests.faults.session import Session
 from tests.replica.lone_leader import ANN, BOB, CEM, DAN, JANE, SUPER, Preparing, create
 from tests.replica.test_lag import Requests
+from tests.server.authority import Authority, lines_of
 from tests.server.consul.test_catalog_ensemble import Port
 from tests.state.histories import history
 from zkpy.config.given import KEYS
+from zkpy.config.tls import MEMBERS
 from zkpy.simulator.workload import Mix
 from zkpy.simulator.world import MS
 from zkpy.state.apply import ReplicatedState
@@ -42,6 +44,15 @@ UNTAGGED = ("067abe6", "e8a4141", "05ba7302", "c056f484")
 RECONFIG = """
 reconfigEnabled=true
 DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU="""
+LOGINS = """
+quorum.auth.enableSasl=true
+quorum.auth.learnerRequireSasl=true
+quorum.auth.serverRequireSasl=true
+java.security.auth.login.config={jaas}"""
+MODULE = "org.apache.zookeeper.server.auth.DigestLoginModule required"
+JAAS = f"""
+QuorumServer {{ {MODULE} user_zk="a secret"; }};
+QuorumLearner {{ {MODULE} username="zk" password="a secret"; }};"""
 OPERATIONS = "set register create delete ephemeral sequential multi get children sync".split()
 
 
@@ -230,16 +241,27 @@ async def replace_leader(cluster, leader):
 
 @pytest.mark.slow
 @with_last_release
-def test_members_are_updated_and_taken_back_one_by_one(older, tmp_path, seed):
-    asyncio.run(update_and_take_back(older, tmp_path, seed))
+@pytest.mark.parametrize("protection", ["none", "TLS", "login"])
+def test_members_are_updated_and_taken_back_one_by_one(older, tmp_path, seed, protection):
+    asyncio.run(update_and_take_back(older, tmp_path, seed, protect(tmp_path, protection)))
 
 
-async def update_and_take_back(older, directory, seed):
+def protect(directory, protection):
+    """Lines of zoo.cfg.  Without `electionKeyFile`, the older release signs no vote under TLS."""
+    if protection == "TLS":
+        authority = Authority(directory)
+        stores = lines_of(authority, authority.issue(hosts=(HOST,)), MEMBERS)
+        return "\n".join(["", "sslQuorum=true", *stores])
+    (directory / "jaas.conf").write_text(JAAS)
+    return LOGINS.format(jaas=directory / "jaas.conf") if protection == "login" else ""
+
+
+async def update_and_take_back(older, directory, seed, protection):
     """The leader goes last both times, so each release follows a leader of the other one."""
     mix = Mix(
         dict.fromkeys(OPERATIONS, 1), think=10 * MS, timeout_ms=ROLLING_TIMEOUT_MS, move_chance=0.0
     )
-    cluster = Cluster(directory, 3, SETTINGS.format(tick=500) + RECONFIG)
+    cluster = Cluster(directory, 3, SETTINGS.format(tick=500) + RECONFIG + protection)
     for member in cluster.members.values():
         member.source = older
     try:
@@ -278,6 +300,30 @@ async def replace_all(cluster, session, source, other_than=0):
         if sid == emptied:
             await reconfigure(cluster, session, sid)
     return emptied
+
+
+@pytest.mark.slow
+@with_last_release
+@pytest.mark.parametrize("updated", [2, 3])
+def test_members_of_both_releases_replace_a_frozen_leader_under_tls(older, tmp_path, updated):
+    asyncio.run(replace_a_frozen_leader(older, tmp_path, updated))
+
+
+async def replace_a_frozen_leader(older, directory, updated):
+    """Both doubts and votes have to pass between the releases, long before syncLimit (100 s)."""
+    settings = "tickTime=2000\nsyncLimit=50\ninitLimit=50\n4lw.commands.whitelist=*"
+    cluster = Cluster(directory, 3, settings + protect(directory, "TLS"))
+    for sid, member in cluster.members.items():
+        member.source = None if sid == updated else older
+    try:
+        await cluster.start()
+        for _ in range(2):
+            await cluster.until_all_equal()
+            cluster.pause(await cluster.leader())
+            await until("another member leads", cluster.leader, SERVING_S)
+            cluster.resume_all()
+    finally:
+        await cluster.stop()
 
 
 async def reconfigure(cluster, session, sid):

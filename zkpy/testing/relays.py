@@ -23,6 +23,8 @@ class Proxy:
     def __init__(self, sids: list[int]) -> None:
         self._gates = {(a, b): _open_gate() for a in sids for b in sids if a != b}
         self.relays: dict[Direction, Relay] = {}
+        self.without_udp: set[Direction] = set()
+        """Directions in which a firewall drops all datagrams; `heal` does not change that."""
         self.held = 0
         """Pieces of streams that had to wait."""
         self.lost = 0
@@ -146,7 +148,7 @@ class _Datagrams(asyncio.DatagramProtocol):
 
     def datagram_received(self, data: bytes, sender: tuple[str | Any, int]) -> None:
         assert self._transport is not None
-        if self._proxy.is_open(self._way):
+        if self._proxy.is_open(self._way) and self._way not in self._proxy.without_udp:
             self._transport.sendto(data, (HOST, self._port))
         else:
             self._proxy.lost += 1
