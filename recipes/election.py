@@ -16,7 +16,6 @@ import contextlib
 import logging
 import threading
 from collections.abc import AsyncIterator, Callable
-from functools import partial
 from typing import Any, Self, TypeVar
 
 import attrs
@@ -67,7 +66,9 @@ class Leadership:
 
         A lost connection suspends the leadership: call `check` before you act.  If no connection
         comes in time, the leadership is lost, before another candidate can be elected."""
-        return self._over.wait(timeout)
+        self._over.wait(timeout)
+        self.guard._hold.check_clock()
+        return self._over.is_set()
 
     wait_async = awaitable(wait)
 
@@ -127,7 +128,7 @@ class Election:
     async def __aenter__(self) -> Leadership:
         async with contextlib.AsyncExitStack() as exits:
             term = contextlib.ExitStack()
-            exits.push_async_exit(partial(run, term.__exit__))
+            exits.push_async_exit(lambda *failure: run(term.__exit__, *failure))
             leadership = await run(self._stand, term)
             await exits.enter_async_context(leadership.guard._cancelling())
             # Only one task at a time gets here, since it holds the lock.

@@ -84,7 +84,7 @@ class Guard:
         """Begin a transaction, whose writes take effect together or not at all."""
         return GuardedTransaction(self._hold, self)
 
-    def create(self, path: str, value: bytes = b"", **options: Any) -> str:
+    def create(self, /, path: str, value: bytes = b"", **options: Any) -> str:
         """Create a znode and return its path.  `options` are those of kazoo's
         TransactionRequest.create."""
         with self.transaction() as writes:

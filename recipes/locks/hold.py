@@ -110,7 +110,11 @@ class Hold:
     def give_up_early(self) -> None:
         """From now on, the hold is lost *before* its session can expire."""
         self._gives_up_at = (State.AT_RISK, State.TIMED_OUT)
-        self._consider(self._session.state)
+        self.check_clock()
+
+    def check_clock(self) -> None:
+        """Give up if it is time.  After a pause of the process, the event may still be to come."""
+        self._consider(self._session.state_by_clock())
 
     def release(self) -> None:
         self.handle(Event.RELEASED)

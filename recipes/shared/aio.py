@@ -59,7 +59,8 @@ def awaitable(
 
     async def call(self: S, /, *args: P.args, **kwargs: P.kwargs) -> T:
         # By its name, since a subclass may override it.
-        return await run(getattr(self, name), *args, **kwargs)
+        bound: Callable[P, T] = getattr(self, name)
+        return await run(bound, *args, **kwargs)
 
     call.__name__, call.__qualname__ = f"{name}_async", f"{method.__qualname__}_async"
     call.__module__, call.__doc__ = method.__module__, f"Like `{name}`, for a task to await."

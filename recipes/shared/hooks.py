@@ -48,6 +48,8 @@ class Hooks(ABC):
 
     def __init__(self, client: KazooClient) -> None:
         self.client = client
+        self._is_urgent = False
+        """Whether the next request is a heartbeat, which needs no room."""
         connection = self._connection = client._connection
         self._kazoos_connect, connection._connect = connection._connect, self._connect
         self._kazoos_send, connection._send_request = connection._send_request, self._send

@@ -6,6 +6,7 @@ kazoo.  One thread keeps the time, since kazoo's own may be stuck in an attempt 
 """
 
 import contextlib
+import logging
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -18,6 +19,8 @@ from kazoo.protocol.states import KeeperState
 from zkpy.recipes.shared.hooks import Hooks, is_closed, is_forked, is_stopping, threads_of
 from zkpy.recipes.shared.listeners import tell
 from zkpy.recipes.shared.trust import State, Trust
+
+log = logging.getLogger(__name__)
 
 HEARTBEAT: Final = "/zookeeper/heartbeat"
 """The path of the heartbeats' syncs.  No such znode exists."""
@@ -63,7 +66,10 @@ class Session(Hooks):
         """Whether the session is certain to be alive now, and the connection follows the leader.
 
         This reads the clock, so it is right even before the listeners have heard of a pause."""
-        return self._trust.state(now()) is State.CONFIRMED and not is_forked(self.client)
+        return self.state_by_clock() is State.CONFIRMED and not is_forked(self.client)
+
+    def state_by_clock(self) -> State:
+        return self._trust.state(now())
 
     @property
     def is_read_only(self) -> bool:
@@ -110,6 +116,8 @@ class Session(Hooks):
             # The trust may have run out in a pause of this process, which listeners must hear.
             self._tell()
             self._heartbeat = None
+            if not heartbeat.successful():
+                log.warning("the server has refused a heartbeat: %r", heartbeat.exception)
             self._trust.answer(moment, confirms=heartbeat.successful())
             self._tell()
         elif self.is_read_only:
@@ -128,7 +136,7 @@ class Session(Hooks):
 
     def _tell(self, *, again: bool = False) -> None:
         with self._mutex:
-            state = self._trust.state(now())
+            state = self.state_by_clock()
             if state is not self.state or again:
                 self.state = state
                 for told in list(self._listeners):

@@ -69,6 +69,30 @@ def test_cancel_ends_a_candidacy(connect, root, spawn):
     led.result(LIMIT_S)
 
 
+def test_cancel_and_resign_reach_a_first_run_that_is_about_to_begin(client, root):
+    cancelled, resigned = Election(client, root), Election(client, root)
+    cancelled.cancel()
+    with pytest.raises(CancelledError):
+        cancelled.run(until_over)
+    resigned.resign()
+    assert resigned.run(lambda leadership: leadership.wait(0))
+    for each in (cancelled, resigned):
+        each.cancel()
+        each.resign()
+        assert not each.run(lambda leadership: leadership.wait(0))
+
+
+def test_close_ends_present_and_later_runs(client, root, spawn):
+    election = Election(client, root)
+    led = spawn(election.run, until_over)
+    until(lambda: election.leads)
+    election.close()
+    assert led.result(LIMIT_S)
+    with pytest.raises(CancelledError):
+        election.run(until_over)
+    assert election.candidates() == []
+
+
 def test_leader_is_told_of_its_loss_at_once(connect, proxy, root, spawn):
     client = connect(proxy.hosts)
     election = Election(client, root)

@@ -100,6 +100,22 @@ def test_acquire_returns_false_after_its_timeout(client, other, root, format):
     mine.release()
 
 
+@pytest.mark.parametrize("options", [{"timeout": 0.05}, {"timeout": 0}, {"blocking": False}])
+def test_block_raises_where_acquire_returns_false(client, root, options):
+    with Lock(client, root), pytest.raises(TimeoutError, match=root), Lock(client, root)(**options):
+        pytest.fail("two holders")
+    with Lock(client, root)(timeout=0) as guard:
+        guard.check()
+
+
+@pytest.mark.parametrize("make", [Lock, partial(Semaphore, leases=2)], ids=["lock", "semaphore"])
+def test_try_returns_without_a_server(make, connect, proxy, root):
+    client = connect(proxy.hosts)
+    proxy.refuse()
+    proxy.cut()
+    assert not make(client, root).acquire(blocking=False)
+
+
 def test_cancel_ends_a_waiting_acquire(client, other, root, spawn):
     with Lock(client, root):
         waiting = Lock(other, root)
@@ -182,6 +198,29 @@ def test_reentrant_lock_admits_only_its_own_thread(client, root, spawn):
     with lock:
         assert not spawn(lock.acquire, True, 0.05).result(LIMIT_S)
     assert spawn(lock.acquire).result(LIMIT_S)
+
+
+def test_reentrant_lock_is_released_only_by_its_own_thread(client, root, spawn):
+    lock = Lock(client, root, reentrant=True)
+    with lock:
+        assert isinstance(spawn(lock.release).exception(LIMIT_S), NotHeldError)
+        assert lock.held
+
+
+def test_threads_get_a_shared_object_in_order(client, root, spawn):
+    lock, order, calls = Lock(client, root), [], []
+
+    def hold(number):
+        with lock:
+            order.append(number)
+
+    with lock:
+        for number in range(5):
+            calls.append(spawn(hold, number))
+            until(lambda: len(lock._gate._waits) == len(calls))
+    for each in calls:
+        each.result(LIMIT_S)
+    assert order == [0, 1, 2, 3, 4]
 
 
 def test_lock_is_not_reentrant_by_default(client, root):
@@ -455,6 +494,25 @@ def test_path_with_two_formats_is_refused(client, root, format, name):
     client.delete(path)
     with lock:
         pass
+
+
+def test_numbered_child_is_a_contender_only_if_it_is_ephemeral(client, root):
+    client.create(f"{root}/1700000000", makepath=True)
+    client.create(f"{root}/order-", sequence=True)
+    with Lock(client, root):
+        pass
+    client.create(f"{root}/x-17-", sequence=True, ephemeral=True)
+    with pytest.raises(MixedContendersError, match="x-17-"):
+        Lock(client, root).acquire()
+
+
+@pytest.mark.parametrize("make", [Lock, partial(Semaphore, leases=2)], ids=["lock", "semaphore"])
+def test_cleanup_creates_the_path_as_containers(make, connect, proxy, root):
+    """The server deletes them once a minute, so this looks at the requests."""
+    with make(connect(proxy.hosts), f"{root}/order", cleanup=True):
+        pass
+    assert {root, f"{root}/order"} <= {each.path for each in proxy.seen if each.operation == "19"}
+    assert all("_" in each.path[len(root) :] for each in proxy.seen if each.operation == "create")
 
 
 # --- readers and writers ---------------------------------------------------------------------

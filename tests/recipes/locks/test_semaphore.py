@@ -3,7 +3,7 @@
 import pytest
 
 from tests.recipes.faults import until_children
-from zkpy.recipes.locks import Semaphore
+from zkpy.recipes.locks import MixedContendersError, Semaphore
 from zkpy.testing.proxy import LIMIT_S
 
 
@@ -58,6 +58,26 @@ def test_only_the_next_contender_watches_the_leases(connect, make_proxy, root, s
     assert waiting[1].result(LIMIT_S)
     proxies[1].expire()
     assert waiting[2].result(LIMIT_S)
+
+
+def test_tries_at_the_same_time_get_all_free_leases(client, root, spawn):
+    tries = [spawn(Semaphore(client, root, leases=10).acquire, False) for _ in range(14)]
+    assert sum(each.result(LIMIT_S) for each in tries) == 10
+
+
+def test_path_of_kazoos_semaphore_is_refused_and_left_as_it_is(client, root):
+    theirs, ours = client.Semaphore(root, max_leases=2), Semaphore(client, root, leases=2)
+    with theirs, pytest.raises(MixedContendersError, match="kazoo's Semaphore"):
+        ours.acquire()
+    with pytest.raises(MixedContendersError):
+        ours.acquire()
+    assert client.get_children(root) == []
+
+
+def test_path_that_an_earlier_release_took_over_from_kazoo_stays_in_use(client, root):
+    with client.Semaphore(root, max_leases=2):
+        client.create(f"{root}/leases")
+    assert Semaphore(client, root, leases=2).acquire(timeout=LIMIT_S)
 
 
 def test_writes_are_guarded_by_the_lease(connect, root):
