@@ -86,6 +86,9 @@ def test_members_on_one_host_need_ports_in_their_lines(zoo):
 def test_what_a_server_says():
     lines = ["Zookeeper version: 3.9.5", "Connections: 3", "Zxid: 0x10", "Mode: follower"]
     assert str(read("zk1:2181", lines)) == "follower     zxid 0x10, 2 clients"
+    lost = "server 3 at zk3:2888 (connection refused)"
+    found = read("zk1:2181", [*lines, f"Cannot reach: {lost}"])
+    assert found.serves and str(found).endswith(f"2 clients; it cannot reach {lost}")
     assert not read("zk1:2181", ["Mode: read-only"]).serves
     said = read("zk1:2181", ["This ZooKeeper instance is not currently serving requests", "why"])
     assert not said.serves and said.why.endswith("serving requests why")

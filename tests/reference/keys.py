@@ -68,9 +68,9 @@ TOPICS = {
 NUMBERED = {
     "server.N": """A member of the ensemble, as `HOST:PORT:ELECTION_PORT`, such as
         `server.1=zk1.example.org:2888:3888`. N is the number in that member's file `myid`, from 0
-        to 255. The first port is TCP and the election port is UDP. Add `:observer` for a member
-        without a vote, and `;2181` to name its client port. A file with a single such line needs
-        no `myid`. See docs/guides/operations/ensemble.md.""",
+        to 255. The first port is TCP. The election port is UDP, and may be blocked. Add
+        `:observer` for a member without a vote, and `;2181` to name its client port. A file with a
+        single such line needs no `myid`. See docs/guides/operations/ensemble.md.""",
     "group.N": """A group of voters for a hierarchical quorum, such as `group.1=1:2:3`. With groups,
         a quorum needs more than half of the weight in each of more than half of the groups.""",
     "weight.N": "The weight of member N within its group. The default is 1.",

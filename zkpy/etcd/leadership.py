@@ -29,7 +29,7 @@ def move_leader(api: EtcdService, call: Call, request: MoveLeaderRequest) -> Pro
             raise Refusal(
                 UNAVAILABLE,
                 f"zkpy: server {server_id(target)} has not taken over: check that it runs and has "
-                "caught up, and that no voter runs an earlier release",
+                "caught up",
             )
         yield Tick()
     return MoveLeaderResponse()
