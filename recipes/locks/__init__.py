@@ -1,5 +1,6 @@
 """Locks with fencing tokens, which tell a holder when it must not act any more."""
 
+from zkpy.recipes.locks.base import Queued
 from zkpy.recipes.locks.guard import (
     Guard,
     GuardedTransaction,
@@ -22,6 +23,7 @@ __all__ = [
     "LockSuspendedError",
     "MixedContendersError",
     "NotHeldError",
+    "Queued",
     "ReadLock",
     "Semaphore",
     "WriteLock",

@@ -221,4 +221,9 @@ def write_api(page):
     ]
     for name in others:
         blocks += [f"## The module {name}", *describe_module(importlib.import_module(name), page)]
+    if any("CancelledError" in (block or "") for block in blocks):
+        first_entry = next(n for n, block in enumerate(blocks) if block.startswith("## "))
+        blocks.insert(
+            first_entry, "`CancelledError` is that of `kazoo.exceptions`, not of asyncio."
+        )
     return join_blocks(blocks)

@@ -78,7 +78,7 @@ def read_entries(path: str) -> Iterator[Entry]:
 def _find_missing_section(name: str, top: dict[object, object]) -> str | None:
     """The section of which `name` may be a misspelling, unless the file has that section, too."""
     meant = meant_by(name, SECTIONS)
-    return None if meant in (str(key).lower() for key in top) else meant
+    return None if meant in [str(key).lower() for key in top] else meant
 
 
 def _to_entries(flag: str, value: object, section: str, key: str) -> Iterator[Entry]:
