@@ -5,6 +5,7 @@ import pytest
 from tests.simulator.single_server import Solo
 from zkpy.base.membership import parse_configuration
 from zkpy.replica.leader.prepare import Rules
+from zkpy.replica.status import status_of
 from zkpy.wire import records
 from zkpy.wire.codes import ErrorCode, OpCode
 from zkpy.wire.etcd import RangeRequest
@@ -219,3 +220,10 @@ def test_the_log_holds_a_joint_set_and_what_follows(world, client):
     assert [each.joint for each in sets] == [False, True, False]
     joint = [entry.zxid for entry in world.log if entry.kind == 1][1]
     assert [each.decided for each in sets] == [0, 0, joint]
+
+
+def test_the_size_of_the_quorum_leaves_out_voters_without_weight(world, client):
+    members = f"{ONE},{TWO.replace('observer', 'participant')},weight.2=0"
+    client.ask(OpCode.RECONFIG, records.ReconfigRequest("", "", members, -1))
+    assert world.replica.zab.member.voters.voters() == [1, 2]
+    assert status_of(world.replica).voters == 1

@@ -1,6 +1,9 @@
 """The status that members of an ensemble report about themselves and each other."""
 
+import pytest
+
 from tests.simulator.stages import begin, followers_of, leader_of, play, run
+from tests.simulator.test_failover import USUAL
 from tests.simulator.test_leader_serves import reconfig
 from tests.simulator.test_sessions import create, opened
 from tests.simulator.test_synchronisation import FOREVER
@@ -202,3 +205,38 @@ def test_the_leader_counts_expired_sessions():
     run(stage, 120 * SECOND)
     assert status(stage, leader).served.sessions_expired == 1
     assert status(stage, other).served.sessions_expired == 0
+
+
+def modes(stage):
+    return sorted(status(stage, each.sid).mode for each in stage.ensemble.alive)
+
+
+def test_a_leader_whose_followers_have_gone_says_at_once_that_it_does_not_serve():
+    stage = begin(**USUAL)
+    first, second = followers_of(stage)
+    play(stage, f"kill {first}", "run 10ms")
+    assert modes(stage) == ["follower", "leader"]
+    play(stage, f"kill {second}", "run 10ms")
+    assert modes(stage) == [""]
+    play(stage, f"boot {first}", "run 1s")
+    assert modes(stage) == ["follower", "leader"]
+
+
+@pytest.mark.parametrize("who", ["leader", "follower"])
+def test_a_member_that_is_cut_off_gives_up_its_mode_when_it_stops_answering(who):
+    stage = begin("run 1s", **USUAL)
+    victim = leader_of(stage).sid if who == "leader" else followers_of(stage)[0]
+    play(stage, f"isolate {victim}")
+    for _ in range(200):
+        run(stage, 10 * MS)
+        assert modes(stage).count("leader") <= 1
+    assert status(stage, victim).mode == "" and modes(stage) == ["", "follower", "leader"]
+
+
+def test_a_stopping_leader_makes_no_leader_of_a_member_that_would_be_alone():
+    stage = begin("kill 1", "run 1s", **USUAL)
+    assert play(stage, "hand-over leader") == ["refused"]
+    play(stage, "kill leader")
+    for _ in range(100):
+        run(stage, 10 * MS)
+        assert modes(stage) == [""]

@@ -63,7 +63,7 @@ disk_slow                      1 while the disk is much slower than the others'
 open_file_descriptor_count     open files
 max_file_descriptor_count      limit of open files
 uptime                         time since the start of the process
-quorum_size                    number of voters
+quorum_size                    number of voters, without those that have the weight 0
 current_epoch                  grows with each new leader
 looking_count                  elections with this server; 1 after an undisturbed start
 leader_changes_count           times that this server went on to serve under a new leader

@@ -83,6 +83,7 @@ class Status:
     server_id: int = 0
     standalone: bool = True
     voters: int = 1
+    """Without those that have no weight."""
     learners: int = 0
     """On a leader: how many members follow it."""
     synced_followers: int = 0
@@ -324,7 +325,7 @@ def status_of(replica: Replica) -> Status:
         connections=len(links),
         server_id=replica.options.server_id,
         standalone=replica.options.standalone,
-        voters=len(zab.member.voters.voters()),
+        voters=len(zab.member.voters.weighty()),
         learners=len(learners),
         synced_followers=sum(map(zab.member.voters.is_voter, learners)),
         synced_observers=len(observers),
@@ -376,6 +377,8 @@ def _membership_of(replica: Replica) -> str:
 def _mode_of(replica: Replica) -> str:
     if not replica.serving:
         return "read-only" if replica.clients.handshakes.read_only else ""
+    if not replica.zab.active.is_in_touch:
+        return ""
     return "standalone" if replica.options.standalone else _MODES[replica.zab.role]
 
 

@@ -161,6 +161,11 @@ class Leading(ActiveRole):
         ready = [sid for sid, p in self.progress.items() if p.counts and p.up_to_date]
         return sorted(filter(self.member.voters.is_voter, ready))
 
+    @property
+    def is_in_touch(self) -> bool:
+        linked = [self.member.me, *self.progress]
+        return not self._is_cut_off and self.member.voters.won(linked)
+
     def carries(self, sid: int) -> bool:
         progress = self.progress.get(sid)
         return progress is not None and progress.stage is Stage.STREAMING
@@ -266,9 +271,11 @@ class Leading(ActiveRole):
         self.member.back_at = now + self.member.options.init_ms
 
     def hand_over(self, successor: int | None, why: str, now: int) -> bool:
-        """Propose nothing more, and give up when the successor has all entries."""
+        """Propose nothing more, and give up when the successor has all entries.
+
+        A leader that names no successor is about to stop, so the others must be a quorum."""
         able = self.successors
-        is_possible = bool(able) if successor is None else successor in able
+        is_possible = self.member.voters.won(able) if successor is None else successor in able
         if self.serving and is_possible:
             self._hand_over = _HandOver(successor, why, now + self.member.options.hand_over_ms)
             self.serving = False

@@ -237,6 +237,10 @@ class Learning(ActiveRole):
         self._stalled_at = now
         self._is_stalled = self.paused = True
 
+    @property
+    def is_in_touch(self) -> bool:
+        return not (self.doubts or self._is_leader_cut_off)
+
     def _judge_leader(self) -> None:
         """Clients get no answer while another member may be taking over (C13)."""
         doubts = self._silence is not None and self._silence.is_long

@@ -50,6 +50,12 @@ class ActiveRole:
         return None
 
     @property
+    def is_in_touch(self) -> bool:
+        """False once a member that serves knows that it has no quorum, or has not heard one for
+        `failover_ms`.  It keeps its role for a while, but does not report it."""
+        return True
+
+    @property
     def is_over(self) -> bool:
         """Whether the member has to begin a new search for a leader."""
         return self.failed is not None
