@@ -10,6 +10,7 @@ from contextlib import suppress
 from kazoo.client import KazooClient
 from kazoo.exceptions import NodeExistsError
 
+from zkpy.recipes.shared.aio import awaitable
 from zkpy.recipes.shared.nodes import Removal, SessionNode
 from zkpy.recipes.shared.wait import TimeUp, Wait
 from zkpy.recipes.shared.watches import Change
@@ -43,6 +44,10 @@ class Barrier:
             except TimeUp:
                 return False
         return True
+
+    put_async = awaitable(put)
+    lift_async = awaitable(lift)
+    wait_async = awaitable(wait)
 
     def _await(self, wait: Wait) -> None:
         # A server that lags behind may not know yet that the barrier was closed.
@@ -83,19 +88,18 @@ class DoubleBarrier:
         """Wait until all members have entered.  Returns False if they have not within `timeout`
         seconds.
 
-        After a timeout, this member has left the barrier, or leaves it as soon as it has a
-        connection."""
-        entered = False
+        After a timeout or a cancellation, this member has left the barrier, or leaves it as soon as
+        it has a connection."""
         with Wait(self._client, timeout) as wait:
             try:
                 wait.persist(lambda: self._enter(wait))
-                entered = True
             except TimeUp:
-                pass
-            finally:
-                if not entered:
-                    self._withdraw()
-        return entered
+                self._withdraw()
+                return False
+            except BaseException:
+                self._node.delete()
+                raise
+        return True
 
     def _enter(self, wait: Wait) -> None:
         if not self._node.name:
@@ -136,6 +140,9 @@ class DoubleBarrier:
             except TimeUp:
                 return False
         return True
+
+    enter_async = awaitable(enter)
+    leave_async = awaitable(leave)
 
     def _await_end(self, wait: Wait) -> None:
         """Wait until all members of the last round have left."""

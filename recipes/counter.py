@@ -14,16 +14,20 @@ outcome remains unknown, and `add` raises UnknownOutcomeError.
 from kazoo.client import KazooClient
 from kazoo.exceptions import BadVersionError
 
+from zkpy.recipes.shared.aio import awaitable
+from zkpy.recipes.shared.gate import ThreadGate
 from zkpy.recipes.shared.once import Once
 from zkpy.recipes.shared.wait import UnknownOutcomeError, Wait, raise_first
 
 
 class Counter:
-    """An integer at one path, which begins at `start`.  Threads may share an object."""
+    """An integer at one path, which begins at `start`.  Threads and tasks may share an object."""
 
     def __init__(self, client: KazooClient, path: str, start: int = 0) -> None:
         self._client, self._path, self._start = client, path.rstrip("/"), start
         self._once = Once(client, self._path)
+        self._gate = ThreadGate(reentrant=False)
+        """Of the callers that read at once, all but one would have to start again."""
 
     def value(self) -> int:
         """Return the current value, which is `start` if nothing has been added yet.
@@ -39,16 +43,24 @@ class Counter:
         if not isinstance(number, int):
             raise TypeError(f"{number!r} is not a whole number")
         with Wait(self._client) as wait:
-            while True:
-                value, version = wait.persist(lambda: self._read(wait))
-                if self._try(wait, value + number, version):
-                    return value + number
+            self._gate.wait(wait)
+            try:
+                while True:
+                    value, version = wait.persist(lambda: self._read(wait))
+                    if self._try(wait, value + number, version):
+                        return value + number
+            finally:
+                self._gate.leave()
 
     def close(self) -> None:
         """Delete the znode by which this object recognises its own additions, after any addition in
         progress.  Without this call, a later object of the client takes the znode over or deletes
         it.  You may use the object again afterwards."""
         self._once.close()
+
+    value_async = awaitable(value)
+    add_async = awaitable(add)
+    close_async = awaitable(close)
 
     def _read(self, wait: Wait) -> tuple[int, int]:
         """Value and version."""

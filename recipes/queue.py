@@ -25,6 +25,7 @@ without a condition, even if they belong to another taker by then (`tests/recipe
 shows two of these).
 """
 
+import asyncio
 import heapq
 import logging
 import re
@@ -32,7 +33,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import islice
-from typing import Final
+from typing import Final, Self
 
 from kazoo.client import KazooClient, TransactionRequest
 from kazoo.exceptions import NodeExistsError, NoNodeError
@@ -40,10 +41,15 @@ from kazoo.exceptions import NodeExistsError, NoNodeError
 from zkpy.formats.contenders import NUMBER, distance
 from zkpy.recipes.locks.hold import Event, Hold, HoldState, OnChange
 from zkpy.recipes.locks.lock import Lock
+from zkpy.recipes.shared.aio import awaitable, nothing
+from zkpy.recipes.shared.callbacks import awaited, scheduled
 from zkpy.recipes.shared.claims import NOT_MINE, Claim, GiveBack
+from zkpy.recipes.shared.gate import ThreadGate
 from zkpy.recipes.shared.listeners import tell
 from zkpy.recipes.shared.once import Fill, Once, is_too_large
+from zkpy.recipes.shared.running import Running
 from zkpy.recipes.shared.wait import TimeUp, UnknownOutcomeError, Wait, raise_first, session_of
+from zkpy.recipes.shared.watches import Change
 
 log = logging.getLogger(__name__)
 
@@ -109,15 +115,11 @@ def check_put(values: Sequence[bytes], priority: int, path: str) -> None:
         raise ValueError(f"the values are too large for one request of {MOST_BYTES} bytes")
 
 
-def nothing(*ignored: object) -> None:
-    """Do nothing."""
-
-
 # --- the loop ----------------------------------------------------------------------------------
 
 
 class Queue:
-    """A queue at one path.  All threads of a process may share one object.
+    """A queue at one path.  All threads and tasks of a process may share one object.
 
     Do not call a queue from kazoo's own threads."""
 
@@ -131,8 +133,8 @@ class Queue:
         self._attempts = attempts
         self._once = Once(client, f"{self.path}/notes")
         self._waits: dict[Wait, None] = {}
-        self._changes = 0
-        """How often the watches on the queue have fired."""
+        self._gate = ThreadGate(reentrant=False)
+        """Only one taker of this object stands in the server's line, which each newcomer lists."""
         self._too_large: set[str] = set()
         """Entries for which the log has the warning that they are too large."""
 
@@ -177,14 +179,15 @@ class Queue:
 
     def take(self, timeout: float | None = None, *, on_change: OnChange = nothing) -> "Item":
         """Claim the first free item and return it.  The call waits up to `timeout` seconds for an
-        item.  With a timeout of 0, it waits only for the server's answers.
+        item.  With a timeout of 0, it waits only for the server's answers, and up to a second for a
+        connection.
 
         `on_change` is called with each new HoldState of the item, and must not block.  It gets HELD
         in this thread before `take` returns, RELEASED in the thread that calls `done` or `release`,
         and the other states in kazoo's threads.  Raises TimeUp, and CancelledError after
         `cancel`."""
-        blocking = timeout != 0
-        with Wait(self.client, timeout if blocking else None) as wait:
+        blocking, on_change = timeout != 0, scheduled(on_change)
+        with Wait(self.client, timeout) if blocking else Wait.trying(self.client) as wait:
             self._waits[wait] = None
             try:
                 tries = 1 if blocking else None
@@ -213,52 +216,58 @@ class Queue:
         or deletes it.  You may use the object again afterwards."""
         self._once.close()
 
+    put_async = awaitable(put)
+    put_all_async = awaitable(put_all)
+    take_async = awaitable(take)
+    size_async = awaitable(size)
+    close_async = awaitable(close)
+
     def _take_in_line(self, wait: Wait, on_change: OnChange) -> "Item":
         """Wait in line for an item.  Only the first taker in line watches the queue; each other one
         waits for the taker before it."""
+        wait.session.refuse_own_threads(watches=True)
         line = Lock(self.client, f"{self.path}/takers")
         line.add_listener(wait.wake)
         item: Item | None = None
-        while item is None:
-            with line.holding(wait) as turn:
-                assert turn is not None
-                item = wait.persist(partial(self._await_free, wait, on_change, turn))
+        self._gate.wait(wait)
+        try:
+            while item is None:
+                with line.holding(wait) as turn:
+                    assert turn is not None
+                    item = wait.persist(partial(self._await_free, wait, on_change, turn))
+        finally:
+            self._gate.leave()
         return item
 
     def _await_free(self, wait: Wait, on_change: OnChange, turn: Hold) -> "Item | None":
         """Wait for a free item; None if this taker's node in the line has gone."""
         while not turn.is_final():
-            seen = self._changes
-            item = self._take_free(wait, on_change, None, watch=True)
+            change = Change(wait)
+            item = self._take_free(wait, on_change, None, change)
             if item is not None:
                 return item
-            wait.until(lambda: self._changes != seen or turn.is_final())  # noqa: B023
+            wait.until(lambda: change.has_come() or turn.is_final())  # noqa: B023
         return None
 
-    def _on_watch(self, event: object) -> None:
-        """This object's only watch.  kazoo keeps it once, however often it is set, so takers that
-        time out leave no watches behind.  It also fires when the connection breaks."""
-        self._changes += 1
-        for wait in list(self._waits):
-            wait.wake()
-
     def _take_free(
-        self, wait: Wait, on_change: OnChange, most: int | None, watch: bool = False
+        self, wait: Wait, on_change: OnChange, most: int | None, change: Change | None = None
     ) -> "Item | None":
         """Take a free item; None if there is none, or if other takers got the first `most`."""
-        for name in islice(self._free(wait, watch), most):
+        for name in islice(self._free(wait, change), most):
             item = self._take(wait, name, on_change)
             if item is not None:
                 return item
         return None
 
-    def _free(self, wait: Wait, watch: bool) -> Iterator[str]:
-        """The free entries.  Both lists are requested at once; with `watch`, a later change of
-        either one calls `_on_watch`."""
-        told = self._on_watch if watch else None
+    def _free(self, wait: Wait, change: Change | None) -> Iterator[str]:
+        """The free entries.  Both lists are requested at once; `change` comes with a later
+        change of either one."""
         places = [f"{self.path}/{each}" for each in ("entries", "taken")]
         while True:
-            asked = [self.client.get_children_async(each, watch=told) for each in places]
+            asked = [
+                self.client.get_children_async(each, watch=change and change.of(each))
+                for each in places
+            ]
             try:
                 return in_turn(*map(wait.result, asked))
             except NoNodeError:
@@ -317,7 +326,7 @@ class Queue:
         return request
 
 
-class Item:
+class Item(Running):
     """An item that one taker holds.
 
     As a context manager, it calls `done` at the end of the block, or `release` if the block
@@ -369,7 +378,7 @@ class Item:
             raise ItemLostError(f"{self.claim.entry} is {self.state.value}: it cannot be done here")
         self._ending = True
         try:
-            self._finish(also)
+            self._finish(awaited(also))
             self._is_done, self.claim.may_exist = True, False
         finally:
             # The mutex keeps the order: a change of the connection is reported before this, or
@@ -418,22 +427,32 @@ class Item:
         with Wait(self._client) as wait:
             wait.done(giving)
 
-    def __enter__(self) -> "Item":
+    done_async = awaitable(done)
+    release_async = awaitable(release)
+
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, kind: type[BaseException] | None, *failure: object) -> None:
         if kind is not None:
-            self.release()
+            self._release_after(kind)
         elif self.state is not HoldState.RELEASED:
             try:
                 self.done()
-            except BaseException:
-                self.release()
+            except BaseException as why:
+                self._release_after(type(why))
                 raise
+
+    def _release_after(self, kind: type[BaseException]) -> None:
+        """A task that is cancelled has to end soon, even on a silent network."""
+        if kind is asyncio.CancelledError:
+            self._give_back()
+        else:
+            self.release()
 
     def _hold_on(self, wait: Wait, on_change: OnChange) -> bool:
         """Start to follow the claim's state; False if the claim has gone already."""
-        hold = self._hold = Hold(self._client, self.claim.path, wait.wake)
+        hold = self._hold = Hold(self._client, self.claim.path, wait.wake, self.claim.give_back)
         self._on_change = on_change
         hold.begin()
         while not hold.announce(self._report):

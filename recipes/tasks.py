@@ -16,22 +16,27 @@ session has ended, and its task was handed out again, the server refuses the fir
 however late it comes.
 """
 
+import asyncio
+import contextlib
 import json
 import logging
 import uuid
 import zlib
 from collections.abc import Callable, Iterable
-from typing import Any, Final
+from typing import Any, Final, Self
 
 import attrs
 from kazoo.client import KazooClient, TransactionRequest
 
 from zkpy.formats.contenders import NUMBER
+from zkpy.recipes.shared.aio import awaitable, in_task, running_loop
+from zkpy.recipes.shared.callbacks import awaited, is_async
 from zkpy.recipes.shared.claims import NOT_MINE, Claim
 from zkpy.recipes.shared.listeners import CALLBACK_ERRORS
 from zkpy.recipes.shared.loop import Loop
-from zkpy.recipes.shared.nodes import find_own, name_of
+from zkpy.recipes.shared.nodes import Removal, find_own, name_of
 from zkpy.recipes.shared.once import is_too_large
+from zkpy.recipes.shared.running import Running
 from zkpy.recipes.shared.wait import TimeUp, Wait
 from zkpy.recipes.shared.watches import Change
 
@@ -147,12 +152,21 @@ class TaskBoard:
 
     def take(self, task: str, *, timeout: float | None = None) -> Outcome:
         """Wait for the result, delete it and return it.  Only one caller may take a task's result.
-        Raises TimeUp."""
+        Raises TimeUp.  After a timeout or a cancellation, the result can still be taken."""
         path = f"{self.path}/results/{task}"
         with Wait(self.client, timeout) as wait:
             data = wait.persist(lambda: self._await(wait, path))
-            wait.persist(lambda: wait.delete(path))
+            # From here on the result must reach the caller: a task, which could be cancelled, does
+            # not wait for the deletion.
+            if not in_task():
+                with contextlib.suppress(TimeUp):
+                    wait.persist(lambda: wait.delete(path))
+                    return decode_outcome(data)[0]
+        Removal(self.client, f"{self.path}/results", task)
         return decode_outcome(data)[0]
+
+    submit_async = awaitable(submit)
+    take_async = awaitable(take)
 
     def _await(self, wait: Wait, path: str) -> bytes:
         while True:
@@ -163,8 +177,9 @@ class TaskBoard:
             wait.until(change.has_come)
 
 
-class TaskWorker:
-    """Works on one task at a time, in its own thread, from `start` to `stop`."""
+class TaskWorker(Running):
+    """Works on one task at a time, in its own thread, from `start` to `stop` or for the length of a
+    `with` block."""
 
     def __init__(
         self,
@@ -181,7 +196,9 @@ class TaskWorker:
         its result says so."""
         if attempts < 1:
             raise ValueError(f"attempts must be 1 or more, not {attempts}")
-        self.client, self.path, self.name, self._work = client, path.rstrip("/"), name, work
+        self.client, self.path, self.name = client, path.rstrip("/"), name
+        self._work = awaited(work)
+        self._event_loop = running_loop() if is_async(work) else None
         self._attempts = attempts
         self.refused = 0
         """How many reports the server refused because they came too late."""
@@ -201,7 +218,19 @@ class TaskWorker:
         task, and ends after this one, or when the client is stopped."""
         return self._loop.stop(timeout)
 
+    stop_async = awaitable(stop)
+
+    def __enter__(self) -> Self:
+        self.start()
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, *failure: object) -> None:
+        self.stop(0 if kind is asyncio.CancelledError else None)
+
     def _step(self, wait: Wait) -> None:
+        if self._event_loop is not None and not self._event_loop.is_running():
+            # Each task would fail, and be given up in the end.
+            raise RuntimeError("the event loop of the work is not running")
         self._loop.sync(wait, self.path)
         claims = self._children(wait, "claims")
         tasks = self._children(wait, "tasks")

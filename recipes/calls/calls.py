@@ -19,6 +19,7 @@ from zkpy.recipes.calls.options import current
 from zkpy.recipes.calls.strategy import FailOver, Strategy
 from zkpy.recipes.calls.target import PORTS
 from zkpy.recipes.registry import ServiceConsumer
+from zkpy.recipes.shared.callbacks import refuse_async
 
 FAILURES: Final = (502, 503, 504)
 """The statuses by which an instance, or a proxy in front of it, says that it cannot do its work.
@@ -45,6 +46,8 @@ class Calls:
         failures.  The budget for retries is one a second, plus the share `retry_share` of all
         calls.  With `tls_by_address`, a certificate must carry the instance's address instead of
         the service's name."""
+        for each in observers:
+            refuse_async(each.on_call, each.on_attempt, each.on_attempt_end, each.on_call_end)
         self._services: dict[str, Service] = {}
         for name, consumer in [*((each.name, each) for each in services), *(hosts or {}).items()]:
             host = host_of(name)

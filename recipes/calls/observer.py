@@ -13,8 +13,8 @@ log = logging.getLogger(__name__)
 
 class Observer:
     """The base class for observers of calls: override the methods that you need.  They run in the
-    caller's thread or task, so they must not block.  An error in one of them is logged, and does
-    not reach the caller."""
+    caller's thread or task, so they must not block, and cannot be `async def`.  An error in one of
+    them is logged, and does not reach the caller."""
 
     def on_call(self, call: "Call") -> None:
         """Called when a call begins."""

@@ -12,7 +12,7 @@ force; it adds a copy to history; and it deletes the oldest copies.
 import logging
 import time
 import uuid
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Any, Generic, TypeVar
 
 import attrs
@@ -37,6 +37,8 @@ from zkpy.recipes.config.errors import (
     OutcomeUnknownError,
 )
 from zkpy.recipes.config.schema import Schema
+from zkpy.recipes.shared.aio import awaitable
+from zkpy.recipes.shared.callbacks import awaited
 from zkpy.recipes.shared.listeners import CALLBACK_ERRORS
 from zkpy.recipes.shared.wait import Wait
 
@@ -81,7 +83,7 @@ class ConfigPublisher(Generic[T]):
         by: str = "",
         timeout: float | None = None,
     ) -> None:
-        """`kind` is the attrs class of the values (see Schema).
+        """`kind` is the class of the values (see Schema).
 
         `check` is called before each publish; if it raises, the values are refused.  `keep` is the
         number of revisions in the history, including the one in force.  `by` names the publisher in
@@ -89,7 +91,8 @@ class ConfigPublisher(Generic[T]):
         if keep < 1:
             raise ValueError("keep must be at least 1")
         self.client, self.path, self.schema = client, path.rstrip("/"), Schema(kind)
-        self._check, self._keep, self._by, self._timeout = check, keep, by, timeout
+        self._check = None if check is None else awaited(check)
+        self._keep, self._by, self._timeout = keep, by, timeout
         self._history = f"{self.path}/{HISTORY}"
 
     # --- reading --------------------------------------------------------------------------
@@ -125,7 +128,7 @@ class ConfigPublisher(Generic[T]):
         draft = Draft(self._accept(value), self._by, note, expected)
         return self._call(lambda wait: self._attempt(wait, draft))
 
-    def change(self, edit: Callable[[T], T], *, note: str = "") -> int:
+    def change(self, edit: Callable[[T], T | Awaitable[T]], *, note: str = "") -> int:
         """Call `edit` with the value in force, and publish the value that it returns.  If another
         client publishes in the meantime, `edit` is called again with the newer value.  Raises the
         errors of `publish`, and NotPublishedError."""
@@ -134,7 +137,7 @@ class ConfigPublisher(Generic[T]):
             if now is None:
                 raise NotPublishedError(f"{self.path} has no value to change: publish one first")
             try:
-                return self.publish(edit(now.value), expected=now.revision, note=note)
+                return self.publish(awaited(edit)(now.value), expected=now.revision, note=note)
             except ConflictError as why:
                 log.debug("%s: edit is repeated: %s", self.path, why)
 
@@ -142,6 +145,13 @@ class ConfigPublisher(Generic[T]):
         """Publish the values of an earlier revision again, as a new revision.  They must pass this
         publisher's schema and `check`.  Raises the errors of `at` and `publish`."""
         return self.publish(self.at(revision).value, note=note or f"rollback to {revision}")
+
+    current_async = awaitable(current)
+    at_async = awaitable(at)
+    history_async = awaitable(history)
+    publish_async = awaitable(publish)
+    change_async = awaitable(change)
+    rollback_async = awaitable(rollback)
 
     def _accept(self, value: T) -> dict[str, Any]:
         values = self.schema.write(value)

@@ -14,9 +14,9 @@ import enum
 import logging
 import math
 import threading
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
 from pathlib import Path
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, Self, TypeVar
 
 import attrs
 from kazoo.client import KazooClient
@@ -34,8 +34,11 @@ from zkpy.recipes.config.errors import ConfigError, InvalidConfigError, NotPubli
 from zkpy.recipes.config.publisher import check_value
 from zkpy.recipes.config.schema import Schema
 from zkpy.recipes.config.store import load, save
+from zkpy.recipes.shared.aio import NOTHING, awaitable
+from zkpy.recipes.shared.callbacks import awaited, scheduled
 from zkpy.recipes.shared.listeners import tell
 from zkpy.recipes.shared.loop import Loop
+from zkpy.recipes.shared.running import Running
 from zkpy.recipes.shared.wait import Found, Wait
 from zkpy.recipes.shared.watches import Watch
 
@@ -63,11 +66,14 @@ class Refused:
     problem: str
 
 
-class ConfigSubscriber(Generic[T]):
+class ConfigSubscriber(Running, Generic[T]):
     """Keeps the current value of one configuration in this process.
 
     Listeners and `accept` run in the subscriber's own thread.  They may block and may use the
-    client: only the next revision of this configuration waits for them."""
+    client: only the next revision of this configuration waits for them.
+
+    `async for` yields the present revision, and then the latest one after each change, until
+    `stop`."""
 
     def __init__(
         self,
@@ -87,7 +93,8 @@ class ConfigSubscriber(Generic[T]):
         With `plain`, the znode holds the values as a JSON object, which another tool writes.  The
         revision is then the znode's version plus 1."""
         self.client, self.path, self.schema = client, path.rstrip("/"), Schema(kind)
-        self._file, self._accept = None if file is None else Path(file), accept
+        self._file = None if file is None else Path(file)
+        self._accept = None if accept is None else awaited(accept)
         self._plain = plain
         self._listeners: list[Callable[[Published[T]], object]] = []
         self._telling = threading.RLock()
@@ -154,10 +161,15 @@ class ConfigSubscriber(Generic[T]):
         without a configuration.  Raises the errors of `wait`."""
         self._loop.wait(lambda: self.was_read, timeout)
 
+    def __aiter__(self) -> AsyncIterator[Published[T]]:
+        return self._loop.changes(lambda: NOTHING if self._good is None else self._good.published)
+
     def add_listener(self, told: Callable[[Published[T]], object]) -> None:
         """Call `told` with each new revision, in order, and at once with the present one, if any.
         If revisions follow each other quickly, only the last is reported.  This method waits while
         another listener is being called."""
+        # Not `awaited`: a task that adds a listener would wait for a thread that waits for a task.
+        told = scheduled(told)
         with self._telling:
             self._listeners.append(told)
             good = self._good
@@ -181,11 +193,16 @@ class ConfigSubscriber(Generic[T]):
         self._loop.stop()
         self._watch.close()
 
-    def __enter__(self) -> "ConfigSubscriber[T]":
+    wait_async = awaitable(wait)
+    wait_read_async = awaitable(wait_read)
+    start_async = awaitable(start)
+    stop_async = awaitable(stop)
+
+    def __enter__(self) -> Self:
         self.start()
         return self
 
-    def __exit__(self, *failure: object) -> None:
+    def __exit__(self, kind: type[BaseException] | None, *failure: object) -> None:
         self.stop()
 
     def reconsider(self) -> None:

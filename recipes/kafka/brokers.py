@@ -7,23 +7,27 @@
 The broker epoch grows with each registration of an id, so that a request for an earlier
 registration can be told from one for the present registration (KIP-380).  After an expired session,
 the broker is registered again, with a new epoch.  While the connection is SUSPENDED, the broker may
-be registered or not; `epoch` stays, since a controller cannot know either.  When it is LOST,
-`epoch` is None at once.
+be registered or not; `epoch` stays, since a controller cannot know either.  When the session has
+ended or timed out, `epoch` is None at once.  If that session turns out to be alive, the same epoch
+returns: an outage of the ensemble must not make all brokers register anew.
 """
 
+import asyncio
 import logging
 import time
 from collections.abc import Callable
 
 import attrs
 from kazoo.client import KazooClient
-from kazoo.protocol.states import KazooState
 
 from zkpy.recipes.kafka import paths
 from zkpy.recipes.kafka.fields import FormatError, is_number
 from zkpy.recipes.kafka.formats import Broker, decode_broker, encode_broker
-from zkpy.recipes.kafka.worker import LEAVE_S, Worker
+from zkpy.recipes.kafka.worker import Worker
 from zkpy.recipes.kafka.znodes import SomebodyElse, Znode, Znodes
+from zkpy.recipes.shared.aio import awaitable, nothing, start
+from zkpy.recipes.shared.callbacks import scheduled
+from zkpy.recipes.shared.running import LEAVE_S
 
 log = logging.getLogger(__name__)
 
@@ -35,8 +39,8 @@ class BrokerRegistration(Worker):
         self,
         client: KazooClient,
         broker: Broker,
-        on_epoch: Callable[[int | None], None] | None = None,
-        on_rival: Callable[[int | None], None] | None = None,
+        on_epoch: Callable[[int | None], object] | None = None,
+        on_rival: Callable[[int | None], object] | None = None,
     ) -> None:
         """`on_epoch` is called with each new epoch, and with None when the epoch ends.  `on_rival`
         is called with the session of another broker that has the same id, and with None when that
@@ -48,7 +52,10 @@ class BrokerRegistration(Worker):
         """The epoch of the registration, or None while the broker is not registered."""
         self.rival: int | None = None
         """The session of another broker that is registered with this id."""
-        self._on_epoch, self._on_rival = on_epoch, on_rival
+        self._on_epoch, self._on_rival = (
+            scheduled(on_epoch or nothing),
+            scheduled(on_rival or nothing),
+        )
         self._sessions: dict[int, None] = {}
         """This broker's sessions, the present one last."""
 
@@ -60,10 +67,20 @@ class BrokerRegistration(Worker):
         """Register the broker, and keep it registered.
 
         Raises SomebodyElse, and starts nothing, if another broker has the id."""
+        rival: int | None = None
+
+        def is_decided() -> bool:
+            nonlocal rival
+            rival = self.rival
+            return self.epoch is not None or rival is not None
+
         self._set_rival(None)
         super().start()
-        self.wait_until(lambda: self.epoch or self.rival is not None)
-        rival = self.rival
+        try:
+            self.wait_until(is_decided)
+        except asyncio.CancelledError:
+            start(self.stop)
+            raise
         if rival is not None:
             super().stop()
             raise SomebodyElse(self.path, rival)
@@ -89,6 +106,8 @@ class BrokerRegistration(Worker):
         """Wait until the broker is registered with an epoch above `after`.  Returns False after the
         timeout or a stop."""
         return self.wait_until(lambda: (self.epoch or -1) > after, timeout_s)
+
+    wait_async = awaitable(wait)
 
     def note_session(self, session: int) -> None:
         """Name an earlier session of this broker, for example of an earlier process.  If its
@@ -120,17 +139,15 @@ class BrokerRegistration(Worker):
         else:
             self._set_epoch(found.czxid, losses)
 
-    def on_state(self, state: str) -> None:
-        if state == KazooState.LOST:
-            self._set_epoch(None, self.losses)
+    def _on_loss(self) -> None:
+        self._set_epoch(None, self.losses)
 
     def _set_rival(self, session: int | None) -> None:
         with self._loop.change():
             if session == self.rival:
                 return
             self.rival = session
-            if self._on_rival is not None:
-                self._on_rival(session)
+            self._on_rival(session)
 
     def _set_epoch(self, epoch: int | None, losses: int) -> None:
         """Set the epoch, unless its session has ended meanwhile, or this is stopping."""
@@ -139,8 +156,7 @@ class BrokerRegistration(Worker):
             if late or epoch == self.epoch:
                 return
             self.epoch = epoch
-            if self._on_epoch is not None:
-                self._on_epoch(epoch)
+            self._on_epoch(epoch)
 
 
 def list_brokers(zk: Znodes, watch: Callable[..., None] | None = None) -> dict[int, Broker]:

@@ -15,9 +15,10 @@ Kafka's consumer releases everything at each rebalance, and waits two seconds be
 claim.  This one releases only partitions that go to other members, and a watch reports theirs.
 
 Claims and commits are transactions that check the member's own ids znode, so late requests of an
-ended session claim and commit nothing.  While the connection is SUSPENDED, `active` is false: stop
-consuming, since the session may already have ended on the server.  After LOST the consumer owns
-nothing, `on_lost` gets the lost partitions, and it registers again.
+ended session claim and commit nothing.  `active` is false before the session can have expired:
+stop consuming then.  When the session has ended or timed out, the consumer owns nothing, and
+`on_lost` gets the lost partitions.  If that session turns out to be alive, the next step takes its
+claims up again, or deletes them.
 """
 
 import socket
@@ -31,7 +32,6 @@ from typing import Any, Final
 import attrs
 from kazoo.client import KazooClient
 from kazoo.exceptions import NodeExistsError, NoNodeError, SessionExpiredError
-from kazoo.protocol.states import KazooState
 
 from zkpy.recipes.kafka import paths
 from zkpy.recipes.kafka.assign import STRATEGIES, Owners
@@ -39,12 +39,16 @@ from zkpy.recipes.kafka.fields import dump_number
 from zkpy.recipes.kafka.formats import Subscription, ThreadId, decode_offset, encode_subscription
 from zkpy.recipes.kafka.group import GroupReader, plan_change, wanted_by
 from zkpy.recipes.kafka.paths import TopicPartition
-from zkpy.recipes.kafka.worker import LEAVE_S, Worker
+from zkpy.recipes.kafka.worker import Worker
 from zkpy.recipes.kafka.znodes import MOST_OPERATIONS, UNKNOWN_OUTCOME, Znodes, chunks
+from zkpy.recipes.shared.aio import awaitable, nothing
+from zkpy.recipes.shared.callbacks import POLL_S, awaited, scheduled
 from zkpy.recipes.shared.listeners import tell
-from zkpy.recipes.shared.wait import first_error, raise_first
+from zkpy.recipes.shared.running import LEAVE_S
+from zkpy.recipes.shared.session import State
+from zkpy.recipes.shared.wait import Wait, first_error, is_closed, raise_first
 
-Told = Callable[[Sequence[TopicPartition]], None]
+Told = Callable[[Sequence[TopicPartition]], object]
 KEPT: Final = 100
 """The number of rebalances in `Consumer.rebalances`."""
 
@@ -93,8 +97,8 @@ class Consumer(Worker):
 
         `on_revoked` is called before partitions are released, also by `stop`, so that the program
         can commit its offsets.  It runs in a thread of this consumer, and only with a connection;
-        if it raises, the error is logged and the partitions are released.  `on_lost` is called in
-        kazoo's thread after the partitions are lost, when a commit is not possible any more.
+        if it raises, the error is logged and the partitions are released.  `on_lost` is called
+        after the partitions are lost, when a commit is not possible any more, and must not block.
         """
         if any(streams < 1 for streams in subscription.streams.values()):
             raise ValueError("each subscribed topic needs at least one stream")
@@ -107,7 +111,11 @@ class Consumer(Worker):
         self.rebalances: deque[Rebalance] = deque(maxlen=KEPT)
         self.calm_s = calm_s
         self._strategy = STRATEGIES[strategy]
-        self._assigned, self._revoked, self._lost = on_assigned, on_revoked, on_lost
+        self._assigned, self._revoked = (
+            awaited(on_assigned or nothing),
+            awaited(on_revoked or nothing),
+        )
+        self._lost = scheduled(on_lost or nothing)
         self._lock = threading.Lock()
         self._owned: Owners = {}
         self._reader = GroupReader(client, group, self.wake)
@@ -133,8 +141,9 @@ class Consumer(Worker):
 
     @property
     def active(self) -> bool:
-        """Whether the program may consume its partitions.  It is false without a connection."""
-        return bool(self.client.connected)
+        """Whether the program may consume its partitions.  It is false without a connection, with a
+        read-only one, and before the session can have expired."""
+        return self._loop.session.confirms
 
     def stop(self, timeout_s: float | None = LEAVE_S) -> None:
         """Release all partitions, and leave the group, in at most `timeout_s` seconds; None sets no
@@ -166,18 +175,33 @@ class Consumer(Worker):
     def commit(self, where: TopicPartition, offset: int) -> None:
         """Commit the next offset to read.  Raises NotOwner if this consumer has lost the partition,
         which another consumer may be reading already."""
-        exists = True
+        path, exists, is_unsure = paths.offset(self.group, where), True, False
         while True:
-            with self._lock:
-                if where not in self._owned:
-                    raise NotOwner(f"{where} is not owned by {self.consumer_id}")
+            self._await_session(where)
             try:
-                why = self._try_commit(paths.offset(self.group, where), offset, exists)
+                if is_unsure:
+                    # The lost request must not be carried out after a later commit.
+                    self.zk.sync(path)
+                    self._await_session(where)
+                why = self._try_commit(path, offset, exists)
             except SessionExpiredError as ended:
                 raise NotOwner(f"{where}: {ended!r}") from ended
+            except UNKNOWN_OUTCOME:
+                is_unsure = True
+                continue
             if why is None:
                 return
             exists = not isinstance(why, NoNodeError)
+
+    def _await_session(self, where: TopicPartition) -> None:
+        """Wait until a commit can be sent.  Raises NotOwner."""
+        with Wait(self.client) as wait:
+            wait.session.refuse_own_threads()
+            wait.until(
+                lambda: self.active or where not in self._owned or is_closed(self.client), POLL_S
+            )
+        if where not in self._owned:
+            raise NotOwner(f"{where} is not owned by {self.consumer_id}")
 
     def _try_commit(self, path: str, offset: int, exists: bool) -> Exception | None:
         """Return None if the offset is written, or the reason for a retry.
@@ -191,11 +215,7 @@ class Consumer(Worker):
         else:
             self.zk.ensure(path.rpartition("/")[0])
             transaction.create(path, dump_number(offset))
-        try:
-            results = self.zk.commit(transaction)
-        except UNKNOWN_OUTCOME as lost:
-            self.zk.sync(path)
-            return lost
+        results = self.zk.commit(transaction)
         why = first_error(results)
         if isinstance(why, NoNodeError) and results[0] is why:
             raise NotOwner(f"{self.path} is gone: the consumer's session has ended")
@@ -207,17 +227,20 @@ class Consumer(Worker):
         found = Znodes(self.client).read(paths.offset(self.group, where))  # also after a stop
         return decode_offset(found.data) if found is not None and found.data else None
 
+    commit_async = awaitable(commit)
+    offset_async = awaitable(offset)
+
     # The loop.
 
-    def forget(self) -> None:
+    def _forget(self) -> None:
         self._reader.forget()
 
-    def on_state(self, state: str) -> None:
-        if state != KazooState.LOST:
-            return
+    def _on_loss(self) -> None:
+        has_ended = self._loop.session.state is State.ENDED
         with self._lock:
             lost, self._owned = list(self._owned), {}
-            self._sent = {}
+            if has_ended:
+                self._sent = {}
         self._tell(self._lost, lost)
 
     def step(self) -> None:
@@ -260,9 +283,9 @@ class Consumer(Worker):
         self._tell(self._revoked, release)
         self._release(release)
 
-    def _tell(self, told: Told | None, partitions: Sequence[TopicPartition]) -> None:
+    def _tell(self, told: Told, partitions: Sequence[TopicPartition]) -> None:
         """Call a callback.  Its errors are logged, and do not affect the group."""
-        if partitions and told is not None:
+        if partitions:
             tell(told, partitions, self.name)
 
     def _release(self, release: Sequence[TopicPartition]) -> None:
@@ -372,10 +395,14 @@ class Consumer(Worker):
             elif node.owner == session and node.data == bytes(thread):
                 self._note_owned({where: thread}, losses)
                 continue
+            elif node.owner == session and where in self._sent:
+                # Another of our streams may have had it before the session timed out.
+                self.zk.remove_own(names[where], self._mark)
             self._sent.pop(where, None)
 
     def _note_owned(self, claimed: Mapping[TopicPartition, ThreadId], losses: int) -> None:
         """Add claims to `owned`, unless their session has ended since."""
+        self._sent |= dict.fromkeys(claimed)
         with self._lock:
             if losses == self.losses:
                 self._owned |= claimed

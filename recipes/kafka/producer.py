@@ -14,7 +14,7 @@ While the connection is SUSPENDED, the last view stays, and may be outdated: a b
 its leadership refuses the record.  After an expired session everything is read again.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import AsyncIterator, Iterable, Mapping
 from typing import Final
 
 import attrs
@@ -28,6 +28,7 @@ from zkpy.recipes.kafka.paths import TopicPartition
 from zkpy.recipes.kafka.topics import partitions_of
 from zkpy.recipes.kafka.worker import Worker
 from zkpy.recipes.kafka.znodes import log
+from zkpy.recipes.shared.aio import NOTHING, awaitable
 from zkpy.recipes.shared.children import Followed
 
 _SEED: Final = 0x9747B28C
@@ -46,6 +47,9 @@ class Metadata:
     brokers: Mapping[int, Broker] = attrs.field(factory=dict)
     leaders: Mapping[str, Mapping[int, int | None]] = attrs.field(factory=dict)
     """The leaders by topic and partition; None if there is no live leader."""
+
+
+_UNREAD: Final = Metadata()
 
 
 @attrs.frozen
@@ -88,12 +92,14 @@ def murmur2(data: bytes) -> int:
 
 
 class ClusterView(Worker):
-    """Follows the brokers, and the partitions of the given topics."""
+    """Follows the brokers, and the partitions of the given topics.
+
+    `async for` yields `metadata` once it is known, and again after each change, until `stop`."""
 
     def __init__(self, client: KazooClient, topics: Iterable[str]) -> None:
         super().__init__(client, "producer's view")
         self.topics = tuple(dict.fromkeys(topics))
-        self.metadata = Metadata()
+        self.metadata = _UNREAD
         """The live brokers and the leader of each partition, which `choose` takes."""
         self._brokers = Followed(client, self.wake, paths.broker, broker_at)
         self._topics = Followed(client, self.wake, paths.topic, places_of, awaits=True)
@@ -108,6 +114,11 @@ class ClusterView(Worker):
             return sum(each is not None for each in leaders.values()) >= partitions
 
         return self.wait_until(is_led, timeout_s)
+
+    wait_until_led_async = awaitable(wait_until_led)
+
+    def __aiter__(self) -> AsyncIterator[Metadata]:
+        return self._loop.changes(lambda: NOTHING if self.metadata is _UNREAD else self.metadata)
 
     def step(self) -> None:
         """Read the brokers, topics and partitions that have changed."""
@@ -124,7 +135,7 @@ class ClusterView(Worker):
         with self._loop.change():
             self.metadata = Metadata(brokers, leaders)
 
-    def forget(self) -> None:
+    def _forget(self) -> None:
         self._brokers.forget()
         self._topics.forget()
         self._leaders.forget()

@@ -61,10 +61,10 @@ def prepare(zk: Znodes) -> None:
     for path in paths.PERSISTENT:
         zk.ensure(path)
     # Replace the empty data that zkpy 0.1.0 wrote with null: Kafka's brokers parse it, and exit.
-    data, stat = zk.client.get(paths.PRODUCER_ID_BLOCK)
+    data, stat = zk.call(zk.client.get_async, paths.PRODUCER_ID_BLOCK)
     if data == b"":
         with suppress(BadVersionError):
-            zk.client.set(paths.PRODUCER_ID_BLOCK, None, stat.version)
+            zk.call(zk.client.set_async, paths.PRODUCER_ID_BLOCK, None, stat.version)
 
 
 # --- topics ------------------------------------------------------------------------------
@@ -213,7 +213,7 @@ def update_topic(zk: Znodes, name: str, change: Callable[[Topic], Topic]) -> Top
 def _set(zk: Znodes, path: str, data: bytes, version: int) -> bool:
     """Whether the data is certainly written."""
     try:
-        zk.client.set(path, data, version)
+        zk.call(zk.client.set_async, path, data, version)
     except BadVersionError:
         return False
     except UNKNOWN_OUTCOME:
@@ -247,7 +247,7 @@ def request_preferred(zk: Znodes, partitions: Iterable[TopicPartition]) -> None:
 def _request(zk: Znodes, path: str, data: bytes) -> None:
     zk.ensure(path.rpartition("/")[0])
     try:
-        zk.client.create(path, data)
+        zk.call(zk.client.create_async, path, data)
     except UNKNOWN_OUTCOME:
         zk.sync(path)
         found = zk.read(path)

@@ -4,36 +4,35 @@ A step reads the present state, whatever woke it, so an unnecessary step does no
 worker stops, it deletes its own ephemeral znodes: the session may outlive it.
 """
 
+import asyncio
 import logging
 import threading
 import weakref
 from abc import abstractmethod
 from collections.abc import Callable
 from concurrent.futures import Future
-from concurrent.futures import wait as wait_for_futures
-from typing import Final
+from typing import Final, Self
 
 from kazoo.client import KazooClient
 from kazoo.exceptions import CancelledError, ConnectionClosedError
-from kazoo.protocol.states import KazooState
 
 from zkpy.recipes.kafka.znodes import Znodes
-from zkpy.recipes.shared.aio import start
+from zkpy.recipes.shared.aio import awaitable, start
+from zkpy.recipes.shared.callbacks import POLL_S, waits_for_caller
 from zkpy.recipes.shared.loop import RETRY_S, Loop
+from zkpy.recipes.shared.running import LEAVE_S, Running
+from zkpy.recipes.shared.session import State
 from zkpy.recipes.shared.wait import TimeUp, Wait
 
 log = logging.getLogger(__name__)
-
-LEAVE_S: Final = 5.0
-"""How long `stop` waits for a connection, to delete the worker's own znodes."""
 
 _LEFT: Final = weakref.WeakKeyDictionary[KazooClient, dict[str, dict[str, bytes]]]()
 """Znodes that a `stop` could not delete in time, with their data, by the worker's name.  Their
 session continues, so without this the next worker of that name would take them for another's."""
 
 
-class Worker:
-    """Runs `step` from `start` to `stop`; it may be started again.
+class Worker(Running):
+    """Runs `step` from `start` to `stop`, or in a `with` block; it may be started again.
 
     A program that does not want a thread may call `step` itself, one call at a time."""
 
@@ -45,14 +44,14 @@ class Worker:
     def __init__(self, client: KazooClient, name: str) -> None:
         self.client, self.name = client, name
         self.losses = 0
-        """How many sessions have ended since the start."""
+        """How often a session has ended or timed out since the start."""
         self._leaving: Future[None] | None = None
         """The removal of the worker's own znodes, after the end of its thread."""
         self._leaver: threading.Thread | None = None
         self._begin_anew()
 
     def _begin_anew(self) -> None:
-        self._loop = Loop(self.client, self.name, self._step, self.forget)
+        self._loop = Loop(self.client, self.name, self._step, self._forget)
         self.zk = Znodes(self.client, self.is_stopping)
 
     # --- for subclasses -----------------------------------------------------------------------
@@ -64,12 +63,13 @@ class Worker:
         """The worker's ephemeral znodes, with their data, for the next worker of its name."""
         return {}
 
-    def forget(self) -> None:
+    def _forget(self) -> None:
         """Forget the znodes that were read, with their watches.  Called between two steps after a
         lost connection, and after the last step."""
 
-    def on_state(self, state: str) -> None:
-        """Called with each change of the connection, in kazoo's thread: it must not block."""
+    def _on_loss(self) -> None:
+        """Called when the session has ended, or has timed out and may yet be alive.  This method
+        must not block."""
 
     def on_stop(self) -> None:
         """Called when the worker is stopped, in the thread that stops it."""
@@ -96,23 +96,30 @@ class Worker:
             raise RuntimeError(f"{self.name} runs already, or has not ended yet")
         if self._loop.stopping:
             self._begin_anew()
-        self.client.add_listener(self._listen)
+        self._loop.session.add_listener(self._listen)
         self._loop.start()
 
-    def stop(self) -> None:
-        """Stop, and wait for the thread's end.  The znodes that it wrote remain."""
-        self._end(None)
+    def stop(self, timeout_s: float | None = LEAVE_S) -> None:
+        """Stop, and wait for the thread's end for at most `timeout_s` seconds."""
+        self._loop.session.remove_listener(self._listen)
+        self._end(timeout_s)
+
+    start_async = awaitable(start)
+    stop_async = awaitable(stop)
+
+    def __enter__(self) -> Self:
+        self.start()
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, *failure: object) -> None:
+        self.stop()
 
     def _end(self, timeout_s: float | None) -> bool:
-        """Stop the thread.  False if it has not ended in time: without a connection, a request may
-        wait."""
-        self.client.remove_listener(self._listen)
+        """Stop the thread.  False if it has not ended in time."""
         self.on_stop()
         has_ended = self._loop.stop(timeout_s)
         if not self._loop.is_running:
-            self.forget()
-        if self._leaving is not None and self._leaver is not threading.current_thread():
-            has_ended &= not wait_for_futures([self._leaving], timeout_s).not_done
+            self._forget()
         return has_ended
 
     def leave(self, give_back: Callable[[Znodes], None], timeout_s: float | None) -> None:
@@ -122,8 +129,8 @@ class Worker:
         This takes at most `timeout_s` seconds, whatever the connection does.  Znodes that remain
         after that, or if the client is stopped, are deleted with the session.
 
-        `give_back` runs in its own thread, since without a connection a request waits for its
-        answer.  If the answer comes later, no further requests follow it."""
+        `give_back` runs in its own thread, since it may call a callback that blocks.  It sends no
+        request after the timeout."""
         zk, its_wait = Znodes(self.client), Wait(self.client)
 
         def run() -> None:
@@ -135,15 +142,31 @@ class Worker:
             with Wait(self.client, timeout_s) as wait:
                 if not self._end(timeout_s):
                     raise TimeUp
+                self._await_leaver(wait)
                 self._leaving = given = start(run)
-                given.add_done_callback(wait.wake)
-                wait.until(given.done)
-                given.result()
+                self._await_leaver(wait)
+                if given.done():
+                    given.result()
         except (TimeUp, ConnectionClosedError) as why:
             zk.close()
             its_wait.cancel()
             _LEFT.setdefault(self.client, {}).setdefault(self.name, {}).update(self.own())
             log.info("%s: its znodes remain until its session ends: %r", self.name, why)
+        except asyncio.CancelledError:
+            start(lambda: self.stop(timeout_s))
+            raise
+        self._loop.session.remove_listener(self._listen)
+
+    def _await_leaver(self, wait: Wait) -> None:
+        """Wait until the znodes are removed, unless that thread waits for the caller."""
+        if (given := self._leaving) is None:
+            return
+
+        def is_over() -> bool:
+            return given.done() or (self._leaver is not None and waits_for_caller(self._leaver))
+
+        given.add_done_callback(wait.wake)
+        wait.until(is_over, POLL_S)
 
     def wake(self, *_: object) -> None:
         """Ask for a step.  Also serves as a watch, so kazoo's thread may call it."""
@@ -152,9 +175,10 @@ class Worker:
     def is_stopping(self) -> bool:
         return self._loop.stopping
 
-    def _listen(self, state: str) -> None:
-        self.losses += state == KazooState.LOST
-        self.on_state(state)
+    def _listen(self, state: State) -> None:
+        if state in (State.TIMED_OUT, State.ENDED):
+            self.losses += 1
+            self._on_loss()
 
     # --- the thread ---------------------------------------------------------------------------
 

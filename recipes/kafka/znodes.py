@@ -12,17 +12,18 @@ from typing import Any, Final
 
 import attrs
 from kazoo.client import KazooClient, TransactionRequest
-from kazoo.exceptions import ConnectionLoss, NodeExistsError, NoNodeError, OperationTimeoutError
-from kazoo.retry import InterruptedError, KazooRetry
+from kazoo.exceptions import ConnectionLoss, NodeExistsError, OperationTimeoutError
+from kazoo.retry import InterruptedError
 
+from zkpy.recipes.shared.callbacks import POLL_S, refuse_async
 from zkpy.recipes.shared.children import Followed, K, T
-from zkpy.recipes.shared.wait import Wait, raise_first, refuse_forked
+from zkpy.recipes.shared.wait import Found, Wait, raise_first, refuse_forked, session_of
 
 log = logging.getLogger(__name__)
 
 Watch = Callable[..., None]
 MOST_IN_FLIGHT: Final = 500
-"""The number of requests that are sent before the first answer is awaited."""
+"""The number of writes that a controller sends before it awaits the first answer."""
 MOST_OPERATIONS: Final = 200
 """The limit for one transaction, which keeps it far below a server's limit of a megabyte."""
 UNKNOWN_OUTCOME: Final[tuple[type[Exception], ...]] = (ConnectionLoss, OperationTimeoutError)
@@ -49,6 +50,17 @@ class Znode:
     """The session of an ephemeral znode; 0 for others."""
 
 
+class CheckedWait(Wait):
+    """A wait that ends when `check` raises an error."""
+
+    def __init__(self, client: KazooClient, check: Callable[[], None]) -> None:
+        super().__init__(client)
+        self._check = check
+
+    def until(self, condition: Callable[[], object], poll: float | None = None) -> None:
+        super().until(lambda: condition() or self._check(), POLL_S)
+
+
 class Znodes:
     """Reads and writes Kafka's znodes through one client, until `close` is called."""
 
@@ -58,32 +70,38 @@ class Znodes:
         self._closed = False
 
     def close(self) -> None:
-        """Send no further requests.  A call in progress raises InterruptedError at its next
-        request."""
+        """Send no further requests.  A call in progress raises InterruptedError."""
         self._closed = True
 
     def _check_open(self) -> None:
         if self._closed:
             raise InterruptedError("closed: no further requests are sent")
-        refuse_forked(self.client)
+        if self._stopping() and self.session is None:
+            raise InterruptedError("stopped without a connection")
 
-    def _again(self, call: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
-        """Call with retries.  InterruptedError if this is stopping, and there is no connection."""
+    def _once(self, step: Callable[[Wait], T]) -> T:
+        """Take a step.  Raises InterruptedError if this is stopping, and there is no connection."""
         self._check_open()
-        retry = KazooRetry(
-            max_tries=-1,
-            delay=0.02,
-            max_delay=0.5,
-            ignore_expire=False,
-            interrupt=lambda: self._closed or self._stopping(),
-        )
-        return retry(call, *args, **kwargs)
+        refuse_forked(self.client)
+        with CheckedWait(self.client, self._check_open) as wait:
+            wait.session.refuse_own_threads()
+            return step(wait)
+
+    def _again(self, step: Callable[[Wait], T]) -> T:
+        """Repeat a step until its answer comes.  kazoo keeps requests for the next connection."""
+        while True:
+            with suppress(*UNKNOWN_OUTCOME):
+                return self._once(step)
+
+    def call(self, ask: Callable[..., Any], *args: object) -> Any:
+        """Send one request with an `_async` method of kazoo, and return its result.  After
+        ConnectionLoss it may have been carried out or not."""
+        return self._once(lambda wait: wait.result(ask(*args)))
 
     @property
     def session(self) -> int | None:
         """The id of the current session, or None without a connection."""
-        identity = self.client.client_id
-        return int(identity[0]) if identity and self.client.connected else None
+        return session_of(self.client)
 
     # Reads.
 
@@ -94,42 +112,33 @@ class Znodes:
     def read_all(self, names: Iterable[str], watch: Watch | None = None) -> dict[str, Znode | None]:
         """Read many znodes at once.  The watch is set on the znodes that exist.  If there is only
         one name, the watch is set even if that znode is missing."""
+        refuse_async(watch)
         wanted = list(dict.fromkeys(names))
-        found: dict[str, Znode | None] = {}
-        for part in chunks(wanted, MOST_IN_FLIGHT):
-            found |= self._again(self._read_part, part, watch)
-        if watch is not None and len(wanted) == 1 and found[wanted[0]] is None:
-            return self._watch_absent(wanted[0], watch)
-        return found
+
+        def read(wait: Wait) -> list[Found | None]:
+            if watch is not None and len(wanted) == 1:
+                return [wait.follow(wait.read, wanted[0], watch)]
+            asked = [self.client.get_async(name, watch=watch) for name in wanted]
+            return [wait.found(each) for each in asked]
+
+        found = zip(wanted, self._again(read), strict=True)
+        return {name: node and znode_of(*node) for name, node in found}
 
     def follow(self, nodes: Followed[K, T], keys: Iterable[K]) -> dict[K, T]:
         """Read those of the znodes that have changed since the last call, and return all."""
         wanted = list(keys)
-
-        def read() -> dict[K, T]:
-            with Wait(self.client) as wait:
-                return nodes.read(wait, wanted)
-
-        found: dict[K, T] = self._again(read)
-        return found
-
-    def _read_part(self, names: Sequence[str], watch: Watch | None) -> dict[str, Znode | None]:
-        asked = [self.client.get_async(name, watch=watch) for name in names]
-        return {name: _znode(each) for name, each in zip(names, asked, strict=True)}
-
-    def _watch_absent(self, path: str, watch: Watch) -> dict[str, Znode | None]:
-        appeared = self._again(self.client.exists, path, watch=watch) is not None
-        return {path: self.read(path, watch) if appeared else None}
+        return self._again(lambda wait: nodes.read(wait, wanted))
 
     def children(self, path: str, watch: Watch | None = None) -> list[str]:
         """Return the sorted children of a znode, or an empty list if the znode is missing.  The
         watch then waits for its creation."""
-        while True:
-            try:
-                return sorted(self._again(self.client.get_children, path, watch=watch))
-            except NoNodeError:
-                if watch is None or self._again(self.client.exists, path, watch=watch) is None:
-                    return []
+        refuse_async(watch)
+
+        def read(wait: Wait) -> list[str] | None:
+            return wait.children(path) if watch is None else wait.follow(wait.children, path, watch)
+
+        names = self._again(read)
+        return sorted(names or ())
 
     # Writes.
 
@@ -140,23 +149,22 @@ class Znodes:
     def commit(self, transaction: TransactionRequest) -> list[Any]:
         """Send a transaction and return its results, which include exceptions if it was refused.
         After ConnectionLoss it may have been carried out or not."""
-        self._check_open()
-        return list(transaction.commit())
+        return list(self.call(transaction.commit_async))
 
     def ensure(self, path: str) -> None:
         """Create a persistent znode and its parents, unless they exist.
 
         Its data is null, not empty: Kafka parses all data that is not null."""
-        self._again(self._create_missing, path)
+        self._again(lambda wait: self._create_missing(wait, path))
 
-    def _create_missing(self, path: str) -> None:
-        if self.client.exists(path) is None:
+    def _create_missing(self, wait: Wait, path: str) -> None:
+        if wait.result(self.client.exists_async(path)) is None:
             with suppress(NodeExistsError):
-                self.client.create(path, None, makepath=True)
+                wait.result(self.client.create_async(path, None, makepath=True))
 
     def sync(self, path: str) -> None:
         """Wait until the server has all earlier writes, including those of broken connections."""
-        self._again(self.client.sync, path)
+        self._again(lambda wait: wait.sync(path))
 
     def create_ephemeral(self, path: str, data: bytes, earlier: Iterable[int] = ()) -> Znode:
         """Create an ephemeral znode of the present session, like Kafka: one transaction creates and
@@ -208,24 +216,13 @@ class Znodes:
     def delete_once(self, path: str) -> None:
         """Delete a znode, and never repeat the request: the second one could delete a znode that
         another client has created meanwhile."""
-        self._check_open()
         try:
-            self.client.delete(path)
-        except NoNodeError:
-            return
+            self._once(lambda wait: wait.delete(path))
         except UNKNOWN_OUTCOME:
             self.sync(path)
 
 
-def _znode(asked: Any) -> Znode | None:
-    try:
-        data, stat = asked.get()
-    except NoNodeError:
-        return None
-    return znode_of(None, data or b"", stat)
-
-
-def znode_of(key: object, data: bytes, stat: Any) -> Znode:
+def znode_of(data: bytes, stat: Any) -> Znode:
     return Znode(data, stat.version, stat.czxid, stat.ephemeralOwner)
 
 

@@ -1,24 +1,27 @@
 """`ClusterMember`: keeps one process a member through broken connections and sessions."""
 
+import asyncio
 import logging
 import uuid
 from collections.abc import Mapping
 from contextlib import suppress
-from typing import Any
+from typing import Any, Self
 
 from kazoo.client import KazooClient
 from kazoo.exceptions import ConnectionClosedError, NoNodeError
 
 from zkpy.recipes.membership.departures import Departures
 from zkpy.recipes.membership.node import DEPARTED, MEMBERS, check_name, encode_member
+from zkpy.recipes.shared.aio import awaitable
 from zkpy.recipes.shared.loop import Loop
 from zkpy.recipes.shared.nodes import SequentialNode
+from zkpy.recipes.shared.running import LEAVE_S, Running, patience
 from zkpy.recipes.shared.wait import TimeUp, Wait
 
 log = logging.getLogger(__name__)
 
 
-class ClusterMember:
+class ClusterMember(Running):
     """Announces one member of a cluster, from `join` to `leave` or for the length of a `with`
     block.  An object can join only once."""
 
@@ -32,7 +35,7 @@ class ClusterMember:
         self._wanted = encode_member(name, self.incarnation, metadata or {})
         self._there: bytes | None = None
         """The data of this session's znode; None if it is not known to exist."""
-        self._breaks = 0
+        self._breaks, self._has_left = 0, False
         self._node = self._new_node()
         self._departures = Departures(client, f"{self.path}/{DEPARTED}")
         self._loop = Loop(client, f"member {name}", self._step)
@@ -45,9 +48,13 @@ class ClusterMember:
 
     def join(self, timeout: float | None = None) -> None:
         """Join, and wait until this member is present.  After `timeout` seconds the call raises
-        TimeUp, but the object keeps trying until `leave`."""
+        TimeUp, but the object keeps trying until `leave`.  If its task is cancelled, it leaves."""
         self._loop.start()
-        self.wait(timeout)
+        try:
+            self.wait(timeout)
+        except asyncio.CancelledError:
+            self.leave(0)
+            raise
 
     def update(self, metadata: Mapping[str, Any]) -> None:
         """Replace the metadata.  Call `wait` to wait until observers can see the change."""
@@ -58,26 +65,30 @@ class ClusterMember:
         """Wait until this member is present. Raises TimeUp, and CancelledError after `leave`."""
         self._loop.wait(lambda: self.present, timeout)
 
-    def leave(self, timeout: float | None = 5.0) -> None:
+    def leave(self, timeout: float | None = LEAVE_S) -> None:
         """Leave, and record the departure, so that observers do not suspect this member.  If that
         takes more than `timeout` seconds, no departure is recorded, and the znode is deleted with
         the next connection or when its session ends."""
-        self._loop.stop()
         try:
+            self._loop.stop()
             with Wait(self.client, timeout) as wait:
                 wait.persist(lambda: self._say_goodbye(wait))
         except (TimeUp, ConnectionClosedError) as why:
             log.info("%s: cannot record the departure of %s: %r", self.path, self.name, why)
         finally:
-            self._there = None
+            self._there, self._has_left = None, True
             self._node.delete()
 
-    def __enter__(self) -> "ClusterMember":
+    join_async = awaitable(join)
+    wait_async = awaitable(wait)
+    leave_async = awaitable(leave)
+
+    def __enter__(self) -> Self:
         self.join()
         return self
 
-    def __exit__(self, *failure: object) -> None:
-        self.leave()
+    def __exit__(self, kind: type[BaseException] | None, *failure: object) -> None:
+        self.leave(patience(kind))
 
     # --- the loop -----------------------------------------------------------------------------
 
@@ -89,8 +100,13 @@ class ClusterMember:
 
     def _step(self, wait: Wait) -> None:
         wanted, breaks = self._wanted, self._loop.breaks
-        while self._node.session_has_ended or not self._node.create(wait):
-            self._replace_node()
+        try:
+            while self._node.session_has_ended or not self._node.create(wait):
+                self._replace_node()
+        finally:
+            if self._has_left:
+                # A `leave` that was cancelled has not waited for this step.
+                self._node.delete()
         if self._put(wait, wanted):
             with self._loop.change():
                 self._there, self._breaks = wanted, breaks

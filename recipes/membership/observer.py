@@ -14,7 +14,9 @@ GRACE_S: Final = 10.0
 
 
 class ClusterObserver(LiveView[Event, Member | None, Presence]):
-    """One process's view of one cluster. Listeners run in its own thread, and may block."""
+    """One process's view of one cluster. Listeners run in its own thread, and may block.
+
+    `async for` yields `members` once they are known, and again after each change, until `stop`."""
 
     def __init__(
         self, client: KazooClient, path: str, *, grace: float = GRACE_S, share: float = SHARE

@@ -11,8 +11,8 @@ failed too often. The balancer chooses among these.
 import contextlib
 import math
 import time
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from typing import Final, TypeVar
+from collections.abc import Callable, Collection, Coroutine, Iterator, Mapping, Sequence
+from typing import Any, Final, Self, TypeVar
 
 import attrs
 from kazoo.client import KazooClient
@@ -36,6 +36,9 @@ from zkpy.recipes.registry.ejection import Ejection
 from zkpy.recipes.registry.instance import ServiceInstance
 from zkpy.recipes.registry.rules import ServiceRules, attributes_of
 from zkpy.recipes.registry.view import Event
+from zkpy.recipes.shared.aio import awaitable, run
+from zkpy.recipes.shared.callbacks import awaited
+from zkpy.recipes.shared.running import Running
 
 T = TypeVar("T")
 RULES: Final = "/zkpy/rules"
@@ -68,7 +71,7 @@ class _Admitted:
     """The wall clock's time until which the weights hold: new instances warm up."""
 
 
-class ServiceConsumer:
+class ServiceConsumer(Running):
     """Chooses an instance of one service for each call, by the service's rules and a balancer.  Any
     number of threads may share a consumer."""
 
@@ -143,16 +146,22 @@ class ServiceConsumer:
 
     def stop(self) -> None:
         """Stop following the service."""
-        self.view.stop()
-        if self._dubbo is not None:
-            self._dubbo.stop()
-        self.config.stop()
+        # A task may be cancelled while it waits for any of them.
+        with contextlib.ExitStack() as stops:
+            stops.callback(self.config.stop)
+            if self._dubbo is not None:
+                stops.callback(self._dubbo.stop)
+            self.view.stop()
 
-    def __enter__(self) -> "ServiceConsumer":
+    wait_async = awaitable(wait)
+    start_async = awaitable(start)
+    stop_async = awaitable(stop)
+
+    def __enter__(self) -> Self:
         self.start()
         return self
 
-    def __exit__(self, *failure: object) -> None:
+    def __exit__(self, kind: type[BaseException] | None, *failure: object) -> None:
         self.stop()
 
     # --- calls --------------------------------------------------------------------------------
@@ -169,7 +178,9 @@ class ServiceConsumer:
 
         After a failure, it is called with another instance, up to `retries` times; use this for
         calls that may be repeated.  If all attempts fail, the call raises the last failure.  It
-        also raises any other error of `function`, NoInstanceError and NotAdmittedError."""
+        also raises any other error of `function`, NoInstanceError and NotAdmittedError.  For a
+        function that returns a coroutine, use `call_async`."""
+        function = awaited(function)
         tried: list[str] = []
         failure: Exception | None = None
         while True:
@@ -185,6 +196,18 @@ class ServiceConsumer:
                 if len(tried) > retries:
                     raise
                 failure = why
+
+    async def call_async(
+        self,
+        function: Callable[[ServiceInstance], Coroutine[Any, Any, T]],
+        *,
+        retries: int = 0,
+        key: str = "",
+        **attributes: str,
+    ) -> T:
+        """Like `call`, for a function whose result is awaited."""
+        blocking: Callable[[ServiceInstance], T] = awaited(function)
+        return await run(lambda: self.call(blocking, retries=retries, key=key, **attributes))
 
     @contextlib.contextmanager
     def use(self, *, key: str = "", **attributes: str) -> Iterator[ServiceInstance]:

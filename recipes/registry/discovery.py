@@ -51,7 +51,10 @@ Read = Callable[[str, bytes, Any], Node]
 
 
 class ServiceView(LiveView[Event, Node, ServiceInstance]):
-    """One process's view of one service. Listeners run in its own thread, and may block."""
+    """One process's view of one service. Listeners run in its own thread, and may block.
+
+    `async for` yields `instances` once they are known, and again after each change, until
+    `stop`."""
 
     def __init__(
         self,

@@ -10,10 +10,11 @@ is the present session, or an earlier one of this object, whose znode is replace
 program's, whose znode is left alone.
 """
 
+import asyncio
 import logging
 import time
 from collections.abc import Callable
-from typing import Any, Final
+from typing import Any, Final, Self
 
 import attrs
 from kazoo.client import KazooClient, TransactionRequest
@@ -36,7 +37,10 @@ from zkpy.recipes.registry.instance import (
     encode,
 )
 from zkpy.recipes.registry.payload import form_of, like
+from zkpy.recipes.shared.aio import awaitable
+from zkpy.recipes.shared.callbacks import awaited
 from zkpy.recipes.shared.loop import Loop
+from zkpy.recipes.shared.running import LEAVE_S, Running, patience
 from zkpy.recipes.shared.wait import Found, TimeUp, Wait, is_closed, session_of
 from zkpy.recipes.shared.watches import Watch
 
@@ -56,7 +60,7 @@ class SomebodyElseError(Exception):
         super().__init__(f"{path} belongs to session 0x{session & (1 << 64) - 1:x}")
 
 
-class ServiceRegistration:
+class ServiceRegistration(Running):
     """Keeps one instance registered, from `register` to `deregister` or for the length of a `with`
     block.  An object can register only once."""
 
@@ -74,7 +78,8 @@ class ServiceRegistration:
         check_kind(instance)
         self.client = client
         self.path = f"{base.rstrip('/')}/{instance.name}/{instance.id}"
-        self._health, self._every, self._is_healthy = health, every, True
+        self._health = None if health is None else awaited(health)
+        self._every, self._is_healthy = every, True
         self._others: set[str] = set()
         """The forms of payload that other programs use in the service."""
         self._instance = stamp(instance)
@@ -124,11 +129,22 @@ class ServiceRegistration:
 
         With `patient`, it waits until the other registration has ended.  This is for a program with
         a fixed id that was restarted before its last session has expired.  After `timeout` seconds
-        the call raises TimeUp, but the object keeps trying until `deregister`."""
+        the call raises TimeUp, but the object keeps trying until `deregister`.  If its task is
+        cancelled, it deregisters."""
+        rival: int | None = None
+
+        def is_decided() -> bool:
+            nonlocal rival
+            rival = self.rival
+            return self.present or (rival is not None and not patient)
+
         self._started = True
         self._loop.start()
-        self._loop.wait(lambda: self.present or self._gives_up(patient), timeout)
-        rival = self.rival
+        try:
+            self._loop.wait(is_decided, timeout)
+        except asyncio.CancelledError:
+            self.deregister(0)
+            raise
         if rival is not None and not patient:
             # The other registration may have gone in the meantime, and ours may be there.
             self.deregister()
@@ -149,7 +165,7 @@ class ServiceRegistration:
         with self._loop.change():
             self.update(self._instance.put_in_service(flag))
 
-    def deregister(self, timeout: float | None = 5.0) -> bool:
+    def deregister(self, timeout: float | None = LEAVE_S) -> bool:
         """Remove the instance, and return whether the server has confirmed that within `timeout`
         seconds.  If not, the znode is deleted with the next connection or when its session ends.
         `health` must not call this."""
@@ -168,15 +184,16 @@ class ServiceRegistration:
             self._end(timeout)
         return True
 
-    def __enter__(self) -> "ServiceRegistration":
+    wait_async = awaitable(wait)
+    register_async = awaitable(register)
+    deregister_async = awaitable(deregister)
+
+    def __enter__(self) -> Self:
         self.register()
         return self
 
-    def __exit__(self, *failure: object) -> None:
-        self.deregister()
-
-    def _gives_up(self, patient: bool) -> bool:
-        return self.rival is not None and not patient
+    def __exit__(self, kind: type[BaseException] | None, *failure: object) -> None:
+        self.deregister(patience(kind))
 
     def _show(self, instance: ServiceInstance) -> None:
         shown = instance if self._is_healthy else instance.put_in_service(False)

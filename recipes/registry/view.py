@@ -86,7 +86,7 @@ class Instances:
             found = found or last
             if found is last and before.member.joined == czxid:
                 return before.member
-        return found and member_of(found, czxid)
+        return None if found is None else member_of(found, czxid)
 
     def _replaced(self, members: Mapping[str, Member]) -> frozenset[str]:
         """Czxids of missing instances whose address and port are registered again.

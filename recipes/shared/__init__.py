@@ -12,8 +12,9 @@ claims      claims on the items of a queue, or on tasks
 gate        lets one thread or task at a time use an object
 aio         lets a task of asyncio run the code that waits
 callbacks   a program's callbacks, which may be `async def`
+running     the base of objects for `with` and `async with`
 loop        `Loop`: a thread that reads again after each change on the server
-children    the decoded children of a path, read by a loop
+children    decoded znodes, which a loop reads again when they change
 listeners   calls a program's listeners, in order
 liveview    the last three as one: a view of znodes, with listeners
 """

@@ -51,6 +51,13 @@ def is_async(function: object) -> bool:
     return any(map(inspect.iscoroutinefunction, (function, type(function).__call__)))
 
 
+def refuse_async(*functions: object) -> None:
+    """Raise TypeError for an `async def`, where nothing can await it."""
+    for each in filter(is_async, functions):
+        name = getattr(each, "__name__", each)
+        raise TypeError(f"{name} cannot be awaited here: make it a plain function")
+
+
 class Callback:
     """It is equal to its function, so that a program can remove a listener by that."""
 

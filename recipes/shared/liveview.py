@@ -7,14 +7,17 @@ view outlives its connection: the last state remains readable, marked as stale.
 import threading
 import time
 from abc import abstractmethod
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
 from typing import Any, Generic, Protocol, Self, TypeVar
 
 from kazoo.client import KazooClient
 
+from zkpy.recipes.shared.aio import NOTHING, awaitable
+from zkpy.recipes.shared.callbacks import refuse_async
 from zkpy.recipes.shared.children import Children
 from zkpy.recipes.shared.listeners import Listeners
 from zkpy.recipes.shared.loop import Loop
+from zkpy.recipes.shared.running import Running
 from zkpy.recipes.shared.wait import Wait
 
 E = TypeVar("E")
@@ -36,7 +39,7 @@ class Model(Protocol[E]):
         """The latest time of the next step, in ms of `now_ms`."""
 
 
-class LiveView(Generic[E, T, V]):
+class LiveView(Running, Generic[E, T, V]):
     """A view of znodes, which are decoded as T and shown as V, with events E.
 
     Listeners run in the view's own thread, and may block."""
@@ -56,7 +59,7 @@ class LiveView(Generic[E, T, V]):
         self.client, self.path = client, path
         self._model = model
         self._shown: dict[str, V] = {}
-        self._stale = True
+        self._stale, self._was_read = True, False
         self._listeners = Listeners[E](path)
         self._mutex = threading.RLock()
         self._loop = Loop(client, name, self._step, self._on_broken)
@@ -73,7 +76,11 @@ class LiveView(Generic[E, T, V]):
     def wait(self, condition: Callable[[dict[str, V]], object], timeout: float | None) -> None:
         """Wait until `condition` is true for the present members or instances.  Raises TimeUp, and
         CancelledError after `stop`."""
+        refuse_async(condition)
         self._loop.wait(lambda: bool(condition(self._shown)), timeout)
+
+    def __aiter__(self) -> AsyncIterator[dict[str, V]]:
+        return self._loop.changes(lambda: self._shown if self._was_read else NOTHING)
 
     def add_listener(self, told: Callable[[E], object]) -> None:
         """Call `told` with each event from now on, in order."""
@@ -96,11 +103,15 @@ class LiveView(Generic[E, T, V]):
         self._nodes.close()
         self._stale = True
 
+    wait_async = awaitable(wait)
+    start_async = awaitable(start)
+    stop_async = awaitable(stop)
+
     def __enter__(self) -> Self:
         self.start()
         return self
 
-    def __exit__(self, *failure: object) -> None:
+    def __exit__(self, kind: type[BaseException] | None, *failure: object) -> None:
         self.stop()
 
     # --- the loop -----------------------------------------------------------------------------
@@ -134,6 +145,7 @@ class LiveView(Generic[E, T, V]):
             with self._loop.change():
                 self._shown = self._show()
                 self._stale = self._model.is_stale
+                self._was_read |= not self._stale
 
 
 def now_ms() -> int:

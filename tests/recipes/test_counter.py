@@ -8,7 +8,7 @@ from kazoo.exceptions import ConnectionLoss
 
 from tests.recipes.faults import until
 from zkpy.recipes.counter import Counter, UnknownOutcomeError
-from zkpy.recipes.shared.once import Once
+from zkpy.recipes.shared.once import MOST_SPARES, Once
 from zkpy.recipes.shared.wait import Wait
 from zkpy.testing.proxy import LIMIT_S, Fault, Link, When
 
@@ -140,10 +140,11 @@ def retried(call):
 
 def test_objects_that_are_garbage_leave_few_znodes(connect, root):
     client = connect()
-    for number in range(1, 21):
+    for number in range(1, 31):
         assert Counter(client, f"{root}/same").add(1) == number
-        gc.collect()  # the traceback of a NoNodeError keeps the first object in a cycle
-    assert len(client.get_children(f"{root}/same")) == 1
-    for number in range(20):
+    assert len(client.get_children(f"{root}/same")) <= MOST_SPARES
+    for number in range(30):
         Counter(client, f"{root}/{number}").add(1)
-    until(lambda: sum(len(client.get_children(f"{root}/{each}")) for each in range(20)) < 10)
+    gc.collect()
+    Counter(client, f"{root}/same").add(1)
+    assert sum(len(client.get_children(f"{root}/{each}")) for each in range(30)) <= MOST_SPARES + 2

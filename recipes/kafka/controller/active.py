@@ -48,7 +48,7 @@ from zkpy.recipes.shared.wait import first_error
 
 log = logging.getLogger(__name__)
 
-Tell = Callable[[Sequence[Order]], None]
+Tell = Callable[[Sequence[Order]], object]
 CHECKS: Final = 2
 """The number of checks at the head of each transaction."""
 UNCLEAN: Final = "unclean.leader.election.enable"
@@ -351,7 +351,7 @@ class ActiveController:
     def _is_written(self, answer: Any) -> bool:
         """Whether the transaction was committed.  ControllerMoved if the fence refused it."""
         try:
-            results = list(answer.get())
+            results = list(self.zk.call(lambda: answer))
         except UNKNOWN_OUTCOME:
             return False
         if any(isinstance(each, BadVersionError | NoNodeError) for each in results[:CHECKS]):

@@ -46,9 +46,11 @@ from zkpy.recipes.kafka.fields import dump_number
 from zkpy.recipes.kafka.formats import decode_controller, decode_epoch, encode_controller
 from zkpy.recipes.kafka.paths import TopicPartition
 from zkpy.recipes.kafka.topics import prepare
-from zkpy.recipes.kafka.worker import LEAVE_S, Worker
+from zkpy.recipes.kafka.worker import Worker
 from zkpy.recipes.kafka.znodes import Znode, Znodes
+from zkpy.recipes.shared.callbacks import awaited
 from zkpy.recipes.shared.children import Followed
+from zkpy.recipes.shared.running import LEAVE_S
 from zkpy.recipes.shared.wait import first_error
 
 log = logging.getLogger(__name__)
@@ -76,7 +78,7 @@ class Controller(Worker):
         super().__init__(client, f"controller {broker_id}")
         self.broker_id = broker_id
         self.active: ActiveController | None = None
-        self._tell, self._unclean = tell, unclean
+        self._tell, self._unclean = None if tell is None else awaited(tell), unclean
         self._prepared = False
         self._brokers = Followed(client, self.wake, paths.broker, is_kafkas)
         """For each registration, whether one of Kafka's own brokers wrote it."""
@@ -93,9 +95,12 @@ class Controller(Worker):
 
     @property
     def epoch(self) -> int | None:
-        """The epoch of this controller while it is elected, and otherwise None."""
+        """The epoch of this controller while it is elected, and otherwise None.  It is also None
+        while no connection confirms the session, so it ends before the session can expire."""
         active = self.active
-        return None if active is None else active.term.epoch
+        if active is None or not self._loop.session.confirms:
+            return None
+        return active.term.epoch if active.term.session == self.zk.session else None
 
     # Requests to the controller.  Each returns a Future, which fails with NotController.  Without a
     # connection it waits for one, since only the server knows the controller.
@@ -128,6 +133,8 @@ class Controller(Worker):
 
     def _ask(self, what: Callable[[ActiveController], Any]) -> Future[Any]:
         answer: Future[Any] = Future()
+        # A task that awaits it may be cancelled, but the answer must still find a place.
+        answer.set_running_or_notify_cancel()
         with self._lock:
             self._asked.append((what, answer))
         self.wake()
@@ -138,7 +145,7 @@ class Controller(Worker):
     def own(self) -> dict[str, bytes]:
         return {paths.CONTROLLER: self._node} if self._node else {}
 
-    def forget(self) -> None:
+    def _forget(self) -> None:
         self._brokers.forget()
 
     def on_stop(self) -> None:

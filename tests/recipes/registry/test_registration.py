@@ -187,14 +187,11 @@ def test_failed_registration_leaves_no_znode(connect, root, monkeypatch):
     other.create(f"{root}/orders/a", b"theirs", ephemeral=True)
     registration = ServiceRegistration(client, root, ORDERS)
 
-    def wait(*ignored):
+    def wait(holds, timeout):
         monkeypatch.undo()
-        registration._loop.wait(lambda: registration.rival is not None, LIMIT_S)
-        # The state that `register` has seen.
-        seen, registration.rival = registration.rival, None
+        registration._loop.wait(holds, timeout)
         other.delete(f"{root}/orders/a")
         registration._loop.wait(lambda: registration.present, LIMIT_S)
-        registration.rival = seen
 
     monkeypatch.setattr(registration._loop, "wait", wait)
     with pytest.raises(SomebodyElseError):
