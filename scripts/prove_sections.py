@@ -365,10 +365,8 @@ def run_beside(task: Task) -> list[Row]:
     return [_run_tests(task, f"with {each.stem}", str(each)) for each in files]
 
 
-def run_slow_tests(task: Task) -> list[Row]:
-    """The tests with several real servers that scripts/test has no time for."""
-    chosen = "-m", "slow and served", "tests/server", "tests/testing"
-    return [_run_tests(task, "slow tests with real servers", *chosen)]
+def run_sweeps(task: Task) -> list[Row]:
+    return [_run_tests(task, "the recipes in long series of faults", "--part", "sweeps")]
 
 
 def _run_tests(task: Task, name: str, *chosen: str) -> Row:
@@ -420,7 +418,7 @@ SECTIONS: Final[dict[str, tuple[Section, float, str]]] = {
     "failover": (measure_failover, 0.05, "kill -9 of leaders, first sessions; beside ZooKeeper"),
     "rolling": (restart_rolling, 0.03, "members restarted one by one, under load"),
     "calm": (keep_calm, 0.05, "full load on a busy machine: no election"),
-    "slow": (run_slow_tests, 0.0, "tests of failovers and changes of members, too slow for CI"),
+    "slow": (run_sweeps, 0.0, "the tests with the marker `sweep`, which are too slow for CI"),
     "kubernetes": (run_kubernetes, 0.0, "its control plane moves from etcd; leaders freeze"),
     "beside": (run_beside, 0.0, "Kafka, Solr and other Java programs, with recipes; needs mvn"),
 }

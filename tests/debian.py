@@ -2,22 +2,21 @@
 
 import fcntl
 import os
-import shutil
 import subprocess
 import tempfile
 from pathlib import Path
-from typing import TypeVar
 
-T = TypeVar("T")
+ASKED = "ZKPY_TESTS_INSTALL"
+"""`scripts/test --install` sets this variable.  Without it, no test installs a package."""
 STARTERS = ("invoke-rc.d", "deb-systemd-invoke")
 """Packages start their services with these."""
 
 
 def install(package, find):
-    """Return what `find` finds.  If that is None, install the package first, where this is root on
-    a system with apt-get.  Its services are not started."""
+    """Return what `find` finds.  If that is None, and the caller has asked for it, install the
+    package first.  Its services are not started."""
     found = find()
-    if found is not None or os.geteuid() != 0 or not shutil.which("apt-get"):
+    if found is not None or not os.environ.get(ASKED):
         return found
     # Environments of tox run side by side, and apt-get refuses to run twice.
     with (Path(tempfile.gettempdir()) / "zkpy-apt-get.lock").open("w") as lock:

@@ -69,7 +69,7 @@ class System:
 @pytest.mark.served
 def test_the_steps_of_the_containerfile_make_a_server(tmp_path):
     if os.geteuid() != 0 or not debian.install("mmdebstrap", lambda: shutil.which("mmdebstrap")):
-        pytest.skip("mmdebstrap and root are needed to make a plain Debian")
+        pytest.skip("making a plain Debian needs root, and apt-get install mmdebstrap")
     steps = read_steps()
     image = next(arguments.split()[0] for name, arguments in steps if name == "FROM")
     system = System(tmp_path / "system", image.removeprefix("debian:").removesuffix("-slim"))

@@ -1,11 +1,18 @@
-"""The part of the suite that a test belongs to, by its path and its markers.
+"""Which tests run when.
 
-`pytest --part NAME` runs one part.  Each test is in exactly one, and tests/test_tiers.py checks
-that an environment of tox runs each part.
+Each test is in one *part* of the suite, by its path and its markers.  `pytest --part NAME` runs a
+part, and tests/test_tiers.py checks that an environment of tox runs each.  The *quick tier*,
+`scripts/test` without arguments, is a selection from the parts.
 """
 
+COMPUTING = tuple(
+    f"tests/{name}/"
+    for name in "base config consul etcd offline replica simulator state storage wire zab".split()
+)
+"""The tests in these folders use no real timer, so they may wait for a processor."""
+
 PARTS = (
-    # The first row that fits decides: (part, beginnings of paths, marker).
+    # (part, beginnings of paths, marker).  The first row that fits decides.
     ("sweeps", "", "sweep"),
     ("install", ("tests/test_packaging.py", "tests/test_containers.py"), None),
     ("programs", "tests/programs/", None),
@@ -14,9 +21,12 @@ PARTS = (
     ("ensembles", "", "ensemble"),
     ("recipes", "tests/recipes/", None),
     ("servers", "", "served"),
-    ("core", "", None),
+    ("core", COMPUTING, "patches"),
+    ("simulator", "tests/simulator/", None),
+    ("core", COMPUTING, None),
+    ("servers", "", None),
 )
-NAMES = [row[0] for row in PARTS]
+NAMES = sorted({row[0] for row in PARTS})
 
 
 def part_of(test_id, markers):
@@ -25,3 +35,31 @@ def part_of(test_id, markers):
         for part, paths, marker in PARTS
         if test_id.startswith(paths) and (marker is None or marker in markers)
     )
+
+
+def below_tests(names):
+    return [f"tests/{name}" for name in names.split()]
+
+
+QUICK = {
+    # A job -> its paths.  The long jobs come first, so that none runs alone at the end.
+    "simulator": below_tests(
+        "simulator/test_seeds.py simulator/test_scripts.py simulator/test_failover.py "
+        "simulator/test_kept_clients.py simulator/test_kept_clients_in_trouble.py"
+    ),
+    "replica": below_tests("replica zab"),
+    "recipes": below_tests(
+        "recipes/locks/test_lock.py recipes/config/test_publisher.py recipes/test_barriers.py "
+        "recipes/test_counter.py recipes/test_election.py"
+    ),
+    "storage": below_tests("storage state offline"),
+    "protocols": below_tests("base config consul etcd wire"),
+    "server": below_tests("server/test_basics.py server/consul/test_catalog_keys.py"),
+    "structure": below_tests("test_architecture.py test_import_cycles.py test_tiers.py"),
+}
+NOT_QUICK = "not slow and not ensemble and not sweep"
+"""The markers that the quick tier leaves out of these paths."""
+LEFT_OUT = """\
+The quick tier leaves out real ensembles, the compiled core, other versions of Python, installation,
+the manual's examples, comparisons with ZooKeeper, etcd and Consul, and most tests of the server's
+ports, the commands, the recipes and the simulator.  `scripts/test --all` runs them too."""

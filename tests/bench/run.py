@@ -2,9 +2,9 @@
 
 `scripts/bench` runs this with the Python of an installed zkpy.  Both servers run all the time,
 and one of them is idle while the other one gets a load; the order changes from pair to pair.
-ZooKeeper is Debian's package, which this program installs as root with apt-get, or a directory
-of jars.  Without either, it measures zkpy alone.  Tables go to standard output, progress to
-standard error, and every measured figure into a JSON file.
+ZooKeeper is Debian's package (`apt-get install zookeeper`), or a directory of jars.  Without
+either, it measures zkpy alone.  Tables go to standard output, progress to standard error,
+and every measured figure into a JSON file.
 """
 
 import argparse
@@ -346,7 +346,7 @@ def find_kinds(options: argparse.Namespace) -> list[Kind]:
     if classes is not None and shutil.which("java"):
         kinds.append(peers.zookeeper(classes, options.heap))
     else:
-        say("SKIPPED: Apache ZooKeeper; install Debian's package zookeeper, or use --jars")
+        say("SKIPPED: Apache ZooKeeper; `apt-get install zookeeper`, or use --jars")
     if not kinds:
         raise DoesNotServe("there is no server to measure")
     return kinds

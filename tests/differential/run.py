@@ -8,8 +8,8 @@ with the shortest trace found that shows it.  Half of the requests meet servers 
 types and enforced quotas, whose data zkpy then imports and exports (`zkpy import`, `zkpy export`)
 to compare the trees once more; the other half meet the default configuration.
 
-ZooKeeper comes from Debian's package `zookeeper` (installed with apt-get where this runs as
-root), or from a directory of jars; without either, one line says that the test was skipped.
+ZooKeeper comes from Debian's package `zookeeper` (which `scripts/test --install` installs),
+or from a directory of jars; without either, one line says that the test was skipped.
 """
 
 import argparse
@@ -41,7 +41,7 @@ def main():
     options = parse()
     classes = servers.classpath(options.jars) or install()
     if classes is None or shutil.which("java") is None:
-        print("SKIPPED: the differential test needs Debian's package zookeeper (or --jars)")
+        print("SKIPPED: the differential test needs `apt-get install zookeeper`, or --jars")
         write_junit(options.out, "skipped", "no Apache ZooKeeper")
         return 0
     with tempfile.TemporaryDirectory(prefix="zkpy-differential-") as scratch:
@@ -71,7 +71,7 @@ def parse():
 
 
 def install():
-    """Install Debian's package, if that is possible here."""
+    """Install Debian's package, if the caller has asked for that."""
     return debian.install("zookeeper", lambda: servers.classpath(None))
 
 

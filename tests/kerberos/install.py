@@ -1,4 +1,4 @@
-"""Install what the tests need, as root on a system with apt-get.  Elsewhere they are skipped.
+"""Install what the tests need.  Debian's packages come only with `scripts/test --install`.
 
 `python -m tests.kerberos.install`: pip compiles gssapi and kerberos with MIT's library."""
 
@@ -7,7 +7,7 @@ import subprocess
 import sys
 
 from tests import debian
-from tests.kerberos.kdc import install
+from tests.kerberos.kdc import PACKAGES, install
 from tests.pages import commands
 
 
@@ -23,4 +23,5 @@ if __name__ == "__main__":
     if install() and (all(map(has_package, apt[2:])) or shutil.which("krb5-config")):
         subprocess.run([sys.executable, "-m", "pip", *pip[1:], "-q", "kerberos>=1.3.1"], check=True)
     else:
-        sys.stdout.write("no Kerberos, and no way to install it here: its tests are skipped\n")
+        needed = " ".join([*PACKAGES, *apt[2:]])
+        sys.stdout.write(f"Kerberos's tests are skipped without `apt-get install {needed}`\n")

@@ -125,7 +125,7 @@ def test_a_clock_that_is_off_is_named_in_the_log(kdc, serve):
 def test_zookeepers_client_for_java(kdc, serve, tmp_path):
     classes = debian.install("zookeeper", lambda: servers.classpath(None))
     if classes is None:
-        pytest.skip("needs Debian's package zookeeper")
+        pytest.skip("Apache ZooKeeper is missing: apt-get install zookeeper")
     server = serve()
     assert run(kdc, server, ANN, "own", ANN) == "read"
     jaas = tmp_path / "client.conf"

@@ -50,7 +50,7 @@ def etcdctl(server):
     """The one in PATH, or Debian's.  Version 3 of the API is the default from 3.4 on."""
     program = debian.install("etcd-client", lambda: shutil.which("etcdctl"))
     if program is None:
-        pytest.skip("etcdctl is missing: it is Debian's package etcd-client")
+        pytest.skip("etcdctl is missing: apt-get install etcd-client")
 
     def ask(*arguments, at=server.etcd, **options):
         env = {**os.environ, **PATIENT_ETCDCTL, "ETCDCTL_ENDPOINTS": at}
@@ -91,7 +91,7 @@ def test_random_requests_are_answered_as_by_etcd(tmp_path):
 def test_make_mirror_copies_keys_and_changes_from_etcd(etcdctl, tmp_path):
     program = debian.install("etcd-server", lambda: shutil.which("etcd"))
     if program is None:
-        pytest.skip("etcd is missing: it is Debian's package etcd-server")
+        pytest.skip("etcd is missing: apt-get install etcd-server")
     with ExitStack() as stack:
         old = start_etcd(stack, tmp_path, 1, program).endpoints
         new = stack.enter_context(Server()).etcd

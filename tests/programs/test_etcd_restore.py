@@ -23,7 +23,7 @@ LEASE = 0x77
 def find_program(name):
     if name == "debian":
         program = debian.install("etcd-server", lambda: shutil.which("etcd"))
-        return program or pytest.skip("etcd is missing: it is Debian's package etcd-server")
+        return program or pytest.skip("etcd is missing: apt-get install etcd-server")
     return build() / "server" if shutil.which("go") else pytest.skip("Go is missing")
 
 

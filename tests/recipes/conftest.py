@@ -32,7 +32,7 @@ def server(request, tmp_path_factory):
     """One server for all tests; each test leaves it running."""
     name = request.config.getoption("server")
     if command_of(name) is None:
-        pytest.skip("SKIPPED: recipes on Apache ZooKeeper need Debian's package zookeeper")
+        pytest.skip("Apache ZooKeeper is missing: apt-get install zookeeper")
     with make_server(name, tmp_path_factory.mktemp(name)) as running:
         yield running
 
