@@ -32,11 +32,18 @@ def main() -> None:
     with (
         tempfile.TemporaryDirectory(prefix="zkpy-pictures-", dir=MEMORY) as scratch,
         Consoles(Path(scratch)) as ensemble,
+    ):
+        ensemble.start()
+        take_all(ensemble)
+
+
+def take_all(ensemble: Consoles) -> None:
+    with (
         shop(ensemble.leader.hosts) as clients,
         busy(clients),
         Browser() as browser,
     ):
-        url = ensemble.url(ensemble.leader)
+        url = ensemble.leader.url
         page = browser.open(url, *SIZE)
         time.sleep(CHARTED_S)
         take(page, "console")

@@ -11,6 +11,7 @@ import pytest
 
 from tests import debian
 from tests.pages import example
+from tests.server.processes import ZKPY, Process, serves
 from tests.waiting import LIMIT_S, PATIENT_ETCDCTL
 from zkpy.testing.realserver import free_ports
 
@@ -25,7 +26,7 @@ curl -s zk3.example.org:8500/v1/kv/colour?raw
 """
 
 
-@pytest.mark.served
+@pytest.mark.ensemble
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux has 127.0.0.2 by default")
 def test_three_machines_serve_all_protocols(tmp_path):
     if not debian.install("etcd-client", lambda: shutil.which("etcdctl")):
@@ -44,6 +45,7 @@ def test_three_machines_serve_all_protocols(tmp_path):
         command = ["bash", "-ec", move(commands)]
         return subprocess.check_output(command, env=variables, text=True, timeout=2 * LIMIT_S)
 
+    servers = []
     with ExitStack() as stack:
         for number in (1, 2, 3):
             data, host = tmp_path / str(number), f"127.0.0.{number}"
@@ -52,8 +54,11 @@ def test_three_machines_serve_all_protocols(tmp_path):
             settings = move(SETTINGS).replace("0.0.0.0", host).replace("/var/lib/zkpy", str(data))
             file = tmp_path / f"zoo-{number}.cfg"
             file.write_text(f"{settings}clientPortAddress={host}\nadmin.enableServer=false\n")
-            server = stack.enter_context(subprocess.Popen([sys.executable, "-m", "zkpy", file]))
-            stack.callback(server.terminate)
+            servers.append(Process(tmp_path / f"log-{number}"))
+            servers[-1].spawn([*ZKPY, file])
+            stack.callback(servers[-1].end)
+        for server in servers:
+            server.until(serves)
         assert "leader" in run(STATUS)
         run(WRITES)
         assert run(READS).split()[-3:] == ["blue"] * 3

@@ -21,7 +21,7 @@ from zkpy.recipes.locks import HoldState, Lock
 from zkpy.state.keys.keyspaces import ETCD
 from zkpy.testing.realserver import HOST, free_ports
 
-SETTINGS = """tickTime=500
+SETTINGS = """
 DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU=
 """
 

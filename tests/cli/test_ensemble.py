@@ -98,6 +98,7 @@ def run(directory, ports, *more):
     )
 
 
+@pytest.mark.ensemble
 def test_ensemble_runs_until_it_is_interrupted(tmp_path):
     """With a voter and an observer; the next run continues with their data."""
     ports = free_ports(4)

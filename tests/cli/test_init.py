@@ -7,7 +7,7 @@ from kazoo.client import KazooClient
 from tests.server.processes import LIMIT_S, Members, is_told
 from zkpy.cli.main import zkpy
 
-FORBIDDEN = "db.autocreate=false\ntickTime=500"
+FORBIDDEN = "db.autocreate=false"
 
 
 @pytest.fixture

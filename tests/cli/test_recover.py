@@ -84,8 +84,7 @@ def test_a_lost_identity_file_is_rebuilt_from_the_log(tmp_path, damaged):
         server.end()
         identity.write_bytes(b"x") if damaged else identity.unlink()
         server.start()
-        server.until(lambda lines: lines and not lines[-1])
-        assert server.end() == 1
+        assert server.until_ended() == 1
         assert f"`zkpy recover {server.config}` rebuilds it" in "".join(server.lines)
         looked = recover(server)
         assert looked.exit_code == 1 and "Nothing was changed" in looked.output
@@ -98,8 +97,7 @@ def test_a_lost_identity_file_is_rebuilt_from_the_log(tmp_path, damaged):
         with connected(server) as client:
             assert client.get("/kept")[0] == b"v"
     finally:
-        if server.child is not None:
-            server.end()
+        server.end()
 
 
 def images(server):
@@ -130,8 +128,7 @@ def test_a_spoiled_end_of_the_log_is_cut_off_only_if_the_operator_accepts_the_lo
             file.write(b"\xff" * (len(written) - start))
         spoiled, mode = log.read_bytes(), log.stat().st_mode
         server.start()
-        server.until(lambda lines: lines and not lines[-1])
-        assert server.end() == 1
+        assert server.until_ended() == 1
         assert f"end of the log by `zkpy recover {server.config}`" in "".join(server.lines)
         looked = recover(server)
         assert looked.exit_code == 1 and "may have been acknowledged" in looked.output
@@ -146,8 +143,7 @@ def test_a_spoiled_end_of_the_log_is_cut_off_only_if_the_operator_accepts_the_lo
             assert set(client.get_children("/")) == {"kept", "zookeeper", *saved}
             client.create("/new")
     finally:
-        if server.child is not None:
-            server.end()
+        server.end()
 
 
 def test_recover_takes_a_data_directory_instead_of_zoo_cfg(tmp_path):

@@ -19,7 +19,7 @@ SOON = ("--timeout", "0.3")
 
 @pytest.fixture
 def pair(tmp_path):
-    members = Members(tmp_path, 2, 0, "tickTime=500\nreadonlymode.enabled=true")
+    members = Members(tmp_path, 2, 0, "readonlymode.enabled=true")
     try:
         yield members
     finally:

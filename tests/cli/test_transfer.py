@@ -30,7 +30,7 @@ EPHEMERALS = [path for path, (_, stat, _) in TREE.items() if stat[7] == SESSION]
 
 @pytest.fixture
 def members(tmp_path):
-    members = Members(tmp_path, 3, more="db.autocreate=false\ntickTime=500")
+    members = Members(tmp_path, 3, more="db.autocreate=false")
     try:
         yield members
     finally:
@@ -198,9 +198,8 @@ def test_a_server_does_not_start_after_an_unfinished_import(members):
     member = members.all[0]
     (member.data / "importing").touch()
     member.start()
-    member.until(lambda lines: lines and not lines[-1])
-    assert any("`zkpy restore` did not finish" in line for line in member.lines)
-    assert member.end() == 1
+    assert member.until_ended() == 1
+    assert "`zkpy restore` did not finish" in member.text
     assert run("import", member, "--from", str(TESTDATA)).exit_code == 0
     assert not (member.data / "importing").exists()
     member.start()

@@ -1,50 +1,32 @@
-"""Three servers, each with a console."""
+"""Servers that each have a console."""
 
-import attrs
-
-from tests.server.processes import STEADY_LEADER
-from zkpy.testing.realserver import HOST, RealEnsemble, RealServer, free_ports
+from tests.server.processes import ALL_WORDS, Group, Member
+from zkpy.testing.realserver import HOST, free_ports
 
 
-@attrs.define
-class ConsoleServer(RealServer):
-    console_port: int = attrs.field(factory=lambda: free_ports(1)[0])
-
-    @property
-    def url(self):
-        return f"http://{HOST}:{self.console_port}/"
-
-    def _write_config(self):
-        config = super()._write_config()
-        off, on = "admin.enableServer=false", f"admin.serverPort={self.console_port}"
-        config.write_text(config.read_text().replace(off, on))
-        return config
+class ConsoleServer(Member):
+    def __init__(self, number, directory, ports):
+        super().__init__(number, directory, ports)
+        (self.console_port,) = free_ports(1)
+        self.admin = f"admin.serverPort={self.console_port}"
+        self.url = f"http://{HOST}:{self.console_port}/"
 
 
-class Consoles(RealEnsemble):
-    def __init__(self, directory, size=3):
-        super().__init__(directory, size, tick_ms=500, keeps_clients=True)
-        lines = zip(self.servers[0].more.split(), self.servers, strict=True)
-        more = "".join(f"{line};{server.hosts}\n" for line, server in lines)
-        more += f"{STEADY_LEADER}\n"
-        self.servers = [
-            ConsoleServer(
-                each.directory, number=each.number, tick_ms=500, more=more, port=each.port
-            )
-            for each in self.servers
-        ]
+class Consoles(Group):
+    kind = ConsoleServer
 
-    def url(self, server):
-        assert isinstance(server, ConsoleServer)
-        return server.url
+    def __init__(self, directory):
+        super().__init__(directory, 3)
+        lines = [ALL_WORDS, *(each.line() for each in self.members), ""]
+        for each in self.members:
+            each.write_files("\n".join(lines))
+        self.hosts = ",".join(each.hosts for each in self.members)
 
     @property
     def leader(self):
-        leader = self.find_leader()
-        assert leader is not None, "an ensemble that serves has a leader"
-        return leader
+        return self.find_leader()
 
     @property
     def follower(self):
         leader = self.leader
-        return next(server for server in self.servers if server is not leader)
+        return next(each for each in self.members if each is not leader)

@@ -14,7 +14,7 @@ pytestmark = [
     pytest.mark.served,
     pytest.mark.skipif(
         find_browser() is None,
-        reason="there is no Chromium: apt-get install chromium, or scripts/test -e console as root",
+        reason="there is no Chromium: apt-get install chromium",
     ),
 ]
 ROW = "[role=treeitem]"
@@ -25,6 +25,7 @@ TURNED = "invoice\u202efdp.exe"
 @pytest.fixture(scope="module")
 def ensemble(tmp_path_factory):
     with Consoles(tmp_path_factory.mktemp("console")) as ensemble:
+        ensemble.start()
         yield ensemble
 
 
@@ -44,7 +45,7 @@ def browser():
 
 @pytest.fixture
 def page(browser, ensemble, client):
-    page = browser.open(ensemble.url(ensemble.follower))
+    page = browser.open(ensemble.follower.url)
     page.see("live")
     yield page
     page.close()
@@ -85,7 +86,7 @@ def test_what_znodes_are_used_for_is_shown(page):
 
 def test_changes_appear_as_they_happen(browser, ensemble, client):
     client.create("/live", b"first")
-    page = browser.open(f"{ensemble.url(ensemble.follower)}#/tree/live")
+    page = browser.open(f"{ensemble.follower.url}#/tree/live")
     page.see("first")
     client.set("/live", b"second")
     page.see("second", "changed 1 time")
@@ -180,10 +181,10 @@ def test_json_is_compared_value_by_value(page):
 
 def test_a_follower_that_is_killed_and_returns_is_shown(browser, ensemble, client):
     victim = ensemble.follower
-    page, its = browser.open(ensemble.url(ensemble.leader)), browser.open(ensemble.url(victim))
+    page, its = browser.open(ensemble.leader.url), browser.open(victim.url)
     page.see(f"Server {victim.number}\tfollower\t✔ serving")
     its.see("live")
-    victim.kill()
+    victim.end()
     page.see(f"Server {victim.number} does not answer", "One more failure stops all writes")
     its.see("This server has not answered since")
     victim.start()
@@ -194,9 +195,10 @@ def test_a_follower_that_is_killed_and_returns_is_shown(browser, ensemble, clien
 
 
 def test_why_the_last_leader_lost_its_role_is_shown(browser, ensemble, client):
-    page, old = browser.open(ensemble.url(ensemble.follower)), ensemble.leader
+    page, old = browser.open(ensemble.follower.url), ensemble.leader
     page.see("live")
-    old.kill()
+    old.end()
     page.see(f"followed server {old.number} until", "the link to the leader was closed")
     old.start()
+    old.until_serving()
     page.close()

@@ -9,7 +9,7 @@ from tests.console.browser import Browser
 from tests.console.ensemble import ConsoleServer
 from tests.console.test_browser import HOSTILE, ROW, log_in, pytestmark
 from tests.server.all_ports import send
-from zkpy.testing.realserver import free_ports
+from zkpy.testing.realserver import free_ports, opens_session
 
 __all__ = ["pytestmark"]
 
@@ -17,9 +17,14 @@ __all__ = ["pytestmark"]
 @pytest.fixture(scope="module")
 def server(tmp_path_factory):
     etcd, consul = free_ports(2)
-    more = f"etcdPort={etcd}\ncatalogPort={consul}\n"
-    with ConsoleServer(tmp_path_factory.mktemp("stores"), more=more) as server:
+    server = ConsoleServer(1, tmp_path_factory.mktemp("stores"), free_ports(3))
+    server.write_files(f"etcdPort={etcd}\ncatalogPort={consul}\n")
+    server.start()
+    try:
+        server.until(lambda _: opens_session(server.client_port))
         yield server.url, partial(call, etcd, "POST", "/v3/"), partial(call, consul, "PUT", "/v1/")
+    finally:
+        server.end()
 
 
 def call(port, method, prefix, route, body):

@@ -5,17 +5,15 @@ import signal
 from concurrent.futures import ThreadPoolExecutor, wait
 from functools import partial
 
-import pytest
 from kazoo.client import KazooClient
 from kazoo.security import make_digest_acl
 
 from tests.console.ensemble import Consoles
 from tests.programs.processes import read
-from tests.programs.processes import wait as until
 from tests.server.all_ports import send
+from tests.waiting import until
 from zkpy.testing.realserver import free_ports
 
-pytestmark = [pytest.mark.slow, pytest.mark.served]
 JSON = {"Content-Type": "application/json"}
 REQUESTS = [
     (f"{store}{verb}", {"path": path, "below": top, "text": "e", "size": 9, "data": ""})
@@ -49,18 +47,21 @@ def ask_if_served(port, name, body):
 
 def test_a_stranger_gets_nothing_from_a_member_that_is_catching_up(tmp_path):
     ensemble, ports = Consoles(tmp_path), [free_ports(2) for _ in range(3)]
-    for server, (etcd, consul) in zip(ensemble.servers, ports, strict=True):
-        server.more += f"etcdPort={etcd}\ncatalogPort={consul}\n"
+    for server, (etcd, consul) in zip(ensemble.members, ports, strict=True):
+        server.add_settings(f"etcdPort={etcd}\ncatalogPort={consul}")
     with ensemble, ThreadPoolExecutor(len(REQUESTS)) as pool:
+        ensemble.start()
         protect(ensemble, *ports[0])
         empty = ensemble.follower
-        others = [server.process for server in ensemble.servers if server is not empty]
-        empty.kill()
-        shutil.rmtree(tmp_path / f"data-{empty.number}")
+        others = [server.process for server in ensemble.members if server is not empty]
+        empty.end()
+        shutil.rmtree(empty.data)
+        empty.data.mkdir()
+        (empty.data / "myid").write_text(f"{empty.number}\n")
         try:
             for process in others:
                 process.send_signal(signal.SIGSTOP)
-            empty.start(wait=False)
+            empty.start()
             until(lambda: read(empty.console_port, "/"))
             asked = [
                 pool.submit(send, empty.console_port, "POST", f"/console/api/{name}", body, JSON)
@@ -74,7 +75,7 @@ def test_a_stranger_gets_nothing_from_a_member_that_is_catching_up(tmp_path):
             status, said = answer.result()
             has_no_leader = status >= 500  # on a busy machine, the election may take too long
             assert status in (401, 403) or has_no_leader, (name, said)
-        empty.wait()
+        empty.until_serving()
         for name, body in REQUESTS:
             status, said = until(partial(ask_if_served, empty.console_port, name, body))
             assert status in (401, 403), (name, said)

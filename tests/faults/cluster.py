@@ -29,7 +29,7 @@ def release_command(source):
     return ["env", f"PYTHONPATH={source}", "PYTHONSAFEPATH=1", sys.executable]
 
 
-class Process(Member):
+class ReleaseMember(Member):
     """A member that may run another release of zkpy than the tests."""
 
     source: Path | None = None
@@ -47,7 +47,9 @@ class Cluster:
 
     def __init__(self, directory, size, settings):
         ports = member_ports(size)
-        self.members = {sid: Process(sid, directory, ports[sid - 1]) for sid in range(1, size + 1)}
+        self.members = {
+            sid: ReleaseMember(sid, directory, ports[sid - 1]) for sid in range(1, size + 1)
+        }
         self.proxy = Proxy(list(self.members))
         self.paused = {}
         self._settings = settings
@@ -81,9 +83,8 @@ class Cluster:
 
     def kill(self, sid):
         """Kill a member's process, even if it is paused."""
-        if self.members[sid].child is not None:
-            self.paused.pop(sid, None)
-            self.members[sid].end(signal.SIGKILL)
+        self.paused.pop(sid, None)
+        self.members[sid].end()
 
     async def end(self, sid):
         """Stop it with SIGTERM, as an operator does."""
@@ -99,13 +100,12 @@ class Cluster:
             del self.paused[sid]
 
     def _signal(self, sid, number):
-        child = self.members[sid].child
-        child.send_signal(number)
+        self.members[sid].process.send_signal(number)
 
     def restart(self):
         """Start all members that are down."""
         for member in self.members.values():
-            if member.child is None:
+            if member.process is None:
                 member.start()
 
     def repair(self):
@@ -116,13 +116,12 @@ class Cluster:
     async def stop(self):
         self.resume_all()
         for member in self.members.values():
-            if member.child is not None:
-                member.end(signal.SIGKILL)
+            member.end()
         await self.proxy.stop()
 
     def died(self):
         """Members that ended without having been stopped."""
-        children = {sid: member.child for sid, member in self.members.items()}
+        children = {sid: member.process for sid, member in self.members.items()}
         return [sid for sid, child in children.items() if child and child.poll() is not None]
 
     # --- asking
@@ -141,7 +140,7 @@ class Cluster:
 
     async def leader(self):
         for sid, member in self.members.items():
-            running = member.child is not None and sid not in self.paused
+            running = member.process is not None and sid not in self.paused
             if running and "Mode: leader\n" in await self.ask(sid, "srvr"):
                 return sid
         return None

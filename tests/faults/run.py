@@ -41,13 +41,13 @@ from zkpy.simulator.world import MS, Violation
 
 SETTINGS = """\
 tickTime={tick}
-initLimit=10
-syncLimit=5
 snapCount=500
 autopurge.purgeInterval=0
 4lw.commands.whitelist=*"""
 """Snapshots are written often. The log stays whole, since clients' records are checked against
 it."""
+ROUND_LIMITS = "\ninitLimit=20\nsyncLimit=10"
+"""syncLimit is 2 s: above failoverTimeout, as by default, and below the longest fault."""
 SESSION_TICKS = 4
 ROLLING_TIMEOUT_MS = 10_000
 Figures = dict[str, Any]
@@ -60,7 +60,7 @@ def settings(options, tick_ms):
 async def run_rounds(options, directory):
     """Cause fault after fault. After each, repair everything; the ensemble must recover in time."""
     planned = draw_rounds(options.seed, options.rounds, options.members)
-    cluster = Cluster(directory, options.members, settings(options, TICK_MS))
+    cluster = Cluster(directory, options.members, settings(options, TICK_MS) + ROUND_LIMITS)
     written, served = [], []
     try:
         await cluster.start()

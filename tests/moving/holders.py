@@ -14,6 +14,8 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import KazooException
 from kazoo.recipe.lock import Lock
 
+from tests.waiting import until
+
 WRITE_EVERY_S = 0.02
 BACK_S = 120
 """How long a client may need to write again."""
@@ -143,8 +145,4 @@ class Curators:
 
 
 def wait_for(condition, what):
-    deadline = time.monotonic() + BACK_S
-    while not condition():
-        if time.monotonic() > deadline:
-            raise TimeoutError(f"{what} did not come back within {BACK_S} s")
-        time.sleep(0.02)
+    until(condition, BACK_S, explain=lambda: f"{what} did not come back")

@@ -21,9 +21,10 @@ sys.path.append(str(Path(__file__).resolve().parents[2]))  # behind the installe
 
 from tests.differential import servers
 from tests.differential.run import install, write_junit
-from tests.moving.holders import Curators, Holder
+from tests.moving.holders import BACK_S, Curators, Holder
 from tests.pages import commands
 from tests.recipes.beside.programs import LOGGING, classpath
+from tests.waiting import until
 from zkpy.offline.zookeeper_files.records import StoredStat
 from zkpy.offline.zookeeper_files.snapshot import write_snapshot
 from zkpy.offline.zookeeper_files.tree import Node, Tree
@@ -41,7 +42,7 @@ def main():
     options = parse()
     classes = servers.classpath(options.jars) or install()
     if classes is None or shutil.which("java") is None:
-        print("SKIPPED: this test needs Debian's package zookeeper (or --jars)")
+        print("SKIPPED: this test needs `apt-get install zookeeper`, or --jars")
         write_junit(options.out, "skipped", "no Apache ZooKeeper", "moving", "there_and_back")
         return 0
     with tempfile.TemporaryDirectory(prefix="zkpy-moving-") as scratch:
@@ -176,11 +177,12 @@ def fill(data, znodes):
 
 
 def wait_for_line(server, text):
-    assert server.process is not None
-    while text not in server.log.read_text(errors="replace"):
-        if server.process.poll() is not None:
-            sys.exit(server.log.read_text(errors="replace"))
-        time.sleep(0.05)
+    def is_told():
+        said = server.log.read_text(errors="replace")
+        assert text in said or server.process.poll() is None, said
+        return text in said
+
+    until(is_told, BACK_S)
 
 
 if __name__ == "__main__":

@@ -23,6 +23,7 @@ from tests.pages import commands
 from tests.programs.control_plane import MAPS, ControlPlane, Load
 from tests.server.etcd.members import ZKPY, Cluster
 from tests.waiting import until
+from zkpy.embedded.process import end
 
 OBJECT_BYTES = 500_000
 NEWER_FLAGS = ("--feature-gates", "--watch-progress-notify-interval")
@@ -120,8 +121,7 @@ def _move(cluster):
         until(lambda: "Address already in use" in first.log.read_text())
     finally:
         for process in old:
-            process.kill()
-            process.wait()
+            end(process, signal.SIGKILL)
     first.wait()
     others = cluster.members[1:]
     urls = {f"https://10.0.0.{n}:2380": each.peer_url for n, each in enumerate(others, 2)}

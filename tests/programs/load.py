@@ -4,7 +4,8 @@ import threading
 import time
 from typing import NamedTuple
 
-from tests.programs.processes import read, wait
+from tests.programs.processes import read
+from tests.waiting import until
 
 CLIENTS = 4
 
@@ -43,7 +44,7 @@ class Load:
         before, began = self.names(time.monotonic() - 1), time.monotonic()
         act()
         done = time.monotonic()
-        wait(lambda: self.names(time.monotonic() - 1) == names)
+        until(lambda: self.names(time.monotonic() - 1) == names)
         asked = [each for each in self.answers if each.ended > began]
         if new := names - before:
             followed = min(each.ended for each in asked if each.name in new)

@@ -4,21 +4,17 @@ import os
 import shutil
 import subprocess
 import sys
-import time
 import urllib.request
 from contextlib import contextmanager
 from http.client import HTTPException
 from pathlib import Path
-from typing import TypeVar
 
 import pytest
 
 from tests.debian import install
+from tests.waiting import LIMIT_S, until
 from zkpy.testing.realserver import HOST, free_ports
 
-T = TypeVar("T")
-LIMIT_S = 30
-POLL_S = 0.05
 # Programs from PyPI are beside Python.
 PATH = os.pathsep.join([str(Path(sys.executable).parent), os.environ["PATH"], "/usr/sbin"])
 
@@ -65,7 +61,7 @@ def site(directory, name, port=0, host=HOST):
     (home / "metrics").write_text(f'who{{name="{name}"}} 1\n')
     command = (sys.executable, "-m", "http.server", port, "--bind", host)
     with running(home, *command, out=subprocess.DEVNULL):
-        wait(lambda: read(port, "/who", host))
+        until(lambda: read(port, "/who", host))
         yield port
 
 
@@ -76,12 +72,3 @@ def read(port, path, host=HOST):
             return str(answer.read(), "utf-8")
     except (OSError, HTTPException):
         return None
-
-
-def wait(find):
-    """Return the first true value of `find`."""
-    deadline = time.monotonic() + LIMIT_S
-    while not (found := find()):
-        assert time.monotonic() < deadline, f"nothing found within {LIMIT_S} s"
-        time.sleep(POLL_S)
-    return found

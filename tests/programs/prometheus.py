@@ -4,7 +4,8 @@ import json
 from contextlib import contextmanager
 from urllib.parse import quote
 
-from tests.programs.processes import find, read, running, wait
+from tests.programs.processes import find, read, running
+from tests.waiting import until
 from zkpy.testing.realserver import HOST, free_ports
 
 GLOBAL = "global: {scrape_interval: 500ms, scrape_timeout: 500ms}\n"
@@ -35,5 +36,5 @@ def prometheus(directory, scrape_configs):
         f"--web.listen-address={HOST}:{server.port}",
         "--log.level=warn",
     ):
-        wait(lambda: read(server.port, "/-/ready"))
+        until(lambda: read(server.port, "/-/ready"))
         yield server

@@ -15,9 +15,10 @@ import yaml
 from kazoo.client import KazooClient
 
 from tests.pages import commands
-from tests.programs.processes import find, read, running, wait
+from tests.programs.processes import find, read, running
 from tests.programs.prometheus import prometheus
 from tests.recipes.calls.sites import sites
+from tests.waiting import until
 from zkpy.recipes.registry import ServiceInstance, ServiceRegistration
 from zkpy.testing.realserver import HOST, RealServer, free_ports
 
@@ -93,7 +94,7 @@ def chain(tmp_path_factory):
             stack.enter_context(running(directory, *command, server.hosts, port, *hop))
         found = Chain(traces, failing, ports[-1], metrics)
         for port in ports:
-            wait(lambda port=port: is_open(port))
+            until(lambda port=port: is_open(port))
         while not failing.requests:
             found.call()
         yield found
@@ -113,10 +114,10 @@ def watched(chain, tmp_path_factory):
     targets = [f"{HOST}:{port}" for port in chain.metrics]
     with prometheus(directory, PROMETHEUS.format(rules=rules, targets=targets)) as server:
         # A rate needs values from before and after.
-        wait(lambda: requests_of(server) == expected_of(chain))
+        until(lambda: requests_of(server) == expected_of(chain))
         for _ in range(12):
             chain.call()
-        wait(lambda: requests_of(server) == expected_of(chain))
+        until(lambda: requests_of(server) == expected_of(chain))
         yield server
 
 
@@ -138,8 +139,10 @@ def expected_of(chain):
 def test_call_through_three_processes_is_one_trace(chain):
     """With the failed attempt, and the one that followed."""
     spans = chain.collector.spans
-    failed = wait(lambda: [each for each in spans if each.attributes.get("error.type") == "503"])[0]
-    trace = wait(lambda: len(one := [s for s in spans if s.trace == failed.trace]) == 6 and one)
+    failed = until(lambda: [each for each in spans if each.attributes.get("error.type") == "503"])[
+        0
+    ]
+    trace = until(lambda: len(one := [s for s in spans if s.trace == failed.trace]) == 6 and one)
     by_id = {each.id: each for each in trace}
 
     def path(span):

@@ -5,7 +5,8 @@ import shutil
 import pytest
 
 from tests.pages import commands, example
-from tests.programs.processes import running, wait
+from tests.programs.processes import running
+from tests.waiting import until
 from zkpy.testing.realserver import HOST
 
 INSTALL = "go install github.com/hashicorp/consul-template@v0.41.1"
@@ -26,6 +27,6 @@ def test_the_upstream_follows_the_instances(tmp_path, catalog, client):
     reloaded = tmp_path / "reloaded.conf"
     reloaded.touch()
     with running(tmp_path, *command, "-kill-signal=SIGTERM"):
-        wait(lambda: "server 127.0.0.1:65535;" in reloaded.read_text())
+        until(lambda: "server 127.0.0.1:65535;" in reloaded.read_text())
         client.agent.service.register("orders", "orders-1", HOST, 8000)
-        wait(lambda: reloaded.read_text() == f"upstream orders {{\n  server {HOST}:8000;\n}}\n")
+        until(lambda: reloaded.read_text() == f"upstream orders {{\n  server {HOST}:8000;\n}}\n")

@@ -5,8 +5,9 @@ import pytest
 
 from tests.etcd.client import calls_of
 from tests.pages import example
-from tests.programs.processes import find, running, wait
+from tests.programs.processes import find, running
 from tests.server.etcd.members import HOST, Cluster, ask
+from tests.waiting import until
 from zkpy.testing.realserver import free_ports
 from zkpy.wire.etcd import RangeRequest
 
@@ -35,7 +36,7 @@ def test_all_kinds_of_requests_pass(tmp_path, member, offered):
     (tmp_path / "cfg").write_text(f"{DEFAULTS}{lines.rpartition('alpn')[0]}alpn {offered}\n")
     tls, trusted = authority.client(), grpc.ssl_channel_credentials(authority.path.read_bytes())
     with running(tmp_path, find("haproxy"), "-db", "-f", "cfg"):
-        wait(lambda: ask(port, "/health", tls=tls)[0] == 200)
+        until(lambda: ask(port, "/health", tls=tls)[0] == 200)
         put = {"key": "YQ==", "value": "Yg=="}
         assert ask(port, "/v3/kv/put", put, tls, Host="etcd.example.org")[0] == 200
         with grpc.secure_channel(f"{HOST}:{port}", trusted) as channel:

@@ -3,7 +3,8 @@
 import pytest
 
 from tests.pages import example
-from tests.programs.processes import find, read, running, site, wait
+from tests.programs.processes import find, read, running, site
+from tests.waiting import until
 from zkpy.testing.realserver import HOST, free_ports
 
 pytestmark = [pytest.mark.slow, pytest.mark.served]
@@ -34,6 +35,6 @@ def test_haproxy_balances_over_the_instances_that_dns_names(tmp_path, catalog, c
     ):
         client.agent.service.register("orders", "one", HOST, one)
         client.agent.service.register("orders", "two", HOST, two)
-        wait(lambda: answers() == {"one", "two"})
+        until(lambda: answers() == {"one", "two"})
         client.agent.service.maintenance("one", "true")
-        wait(lambda: answers() == {"two"})
+        until(lambda: answers() == {"two"})

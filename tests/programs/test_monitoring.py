@@ -10,10 +10,11 @@ import pytest
 import yaml
 
 from tests.pages import example
-from tests.programs.processes import find, wait
+from tests.programs.processes import find
 from tests.programs.prometheus import prometheus
 from tests.server.all_ports import send
 from tests.server.authority import Authority, lines_of
+from tests.waiting import until
 from zkpy.testing.realserver import HOST, RealServer, free_ports
 
 MONITORING = Path(__file__).parents[2] / "docs" / "monitoring"
@@ -100,7 +101,7 @@ def test_a_server_has_all_that_the_dashboard_and_the_alerts_ask_for(tmp_path):
         page = send(metrics, "GET", "/metrics")[1]
         for name in {text.split()[0] for each in WELL_AND_ILL.values() for text in each} - {"up"}:
             assert re.search(rf"^{name}[ {{]", page, re.MULTILINE), name
-        wait(lambda: server.ask("rate(zkpy_consul_requests_total[1m])"))
+        until(lambda: server.ask("rate(zkpy_consul_requests_total[1m])"))
         for panel in json.loads((MONITORING / "dashboard.json").read_text())["panels"]:
             for target in panel["targets"]:
                 query = re.sub(r"\$(job|instance)", ".+", target["expr"])

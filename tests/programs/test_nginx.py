@@ -11,7 +11,8 @@ import pytest
 
 from tests.pages import example
 from tests.programs.load import CLIENTS, Load
-from tests.programs.processes import find, read, running, site, wait
+from tests.programs.processes import find, read, running, site
+from tests.waiting import until
 from zkpy.testing.realserver import HOST, free_ports
 
 pytestmark = [pytest.mark.slow, pytest.mark.served]
@@ -36,9 +37,9 @@ def test_nginx_loses_no_request_when_instances_come_and_go(
     hosts = (f"127.0.0.{number}" for number in range(2, 9))
     with ExitStack() as sites, ExitStack() as killed:
 
-        def add(id, until=sites):
+        def add(id, stack=sites):
             host = next(hosts)
-            until.enter_context(site(tmp_path, id, each, host))
+            stack.enter_context(site(tmp_path, id, each, host))
             client.agent.service.register("orders", id, host, each)
 
         add("one", killed)
@@ -46,9 +47,9 @@ def test_nginx_loses_no_request_when_instances_come_and_go(
         add("three")
         command = (program, "-p", tmp_path, "-c", "nginx.conf", "-e", "error.log")
         sites.enter_context(running(tmp_path, *command))
-        wait(lambda: read(port, "/who"))
+        until(lambda: read(port, "/who"))
         with Load(port) as load:
-            wait(lambda: load.names(0) >= {"one", "two", "three"})
+            until(lambda: load.names(0) >= {"one", "two", "three"})
             # The catalog still names it: nginx has to find out by itself.
             dead = load.change("one is killed", killed.close, {"two", "three"})
             load.change(

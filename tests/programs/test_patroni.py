@@ -14,7 +14,8 @@ import yaml
 
 from tests.debian import install
 from tests.pages import example
-from tests.programs.processes import LIMIT_S, find, read, wait
+from tests.programs.processes import LIMIT_S, find, read
+from tests.waiting import until
 from zkpy.testing import Server
 from zkpy.testing.realserver import HOST, free_ports
 
@@ -135,13 +136,13 @@ def test_the_replica_takes_over_when_the_leader_is_killed(programs, home):
     with Server() as server, ExitStack() as stack:
         members = [Member(name, server.etcd, programs, home) for name in ("one", "two")]
         started = {each: stack.enter_context(each.running()) for each in members}
-        leader = wait(lambda: next((each for each in members if each.plays("primary")), None))
+        leader = until(lambda: next((each for each in members if each.plays("primary")), None))
         (replica,) = {*members} - {leader}
-        wait(lambda: leader.ask("CREATE TABLE orders AS SELECT 1 AS number") is not None)
-        wait(lambda: replica.plays("replica"))
-        wait(lambda: replica.ask("SELECT number FROM orders") == "1")
+        until(lambda: leader.ask("CREATE TABLE orders AS SELECT 1 AS number") is not None)
+        until(lambda: replica.plays("replica"))
+        until(lambda: replica.ask("SELECT number FROM orders") == "1")
         assert replica.ask("INSERT INTO orders VALUES (2)") is None
         leader.kill(started[leader])
-        wait(lambda: replica.plays("primary"))
-        wait(lambda: replica.ask("INSERT INTO orders VALUES (2)") is not None)
+        until(lambda: replica.plays("primary"))
+        until(lambda: replica.ask("INSERT INTO orders VALUES (2)") is not None)
         assert replica.ask("SELECT number FROM orders ORDER BY number") == "1\n2"

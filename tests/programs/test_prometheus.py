@@ -3,8 +3,9 @@
 import pytest
 
 from tests.pages import example
-from tests.programs.processes import site, wait
+from tests.programs.processes import site
 from tests.programs.prometheus import prometheus
+from tests.waiting import until
 from zkpy.testing.realserver import HOST
 
 pytestmark = [pytest.mark.slow, pytest.mark.served]
@@ -24,8 +25,8 @@ def test_prometheus_scrapes_services_until_they_deregister(tmp_path, catalog, cl
         prometheus(tmp_path, lines + QUICKLY) as server,
     ):
         client.agent.service.register("orders", "one", HOST, instance)
-        (found,) = wait(lambda: server.ask("who"))
+        (found,) = until(lambda: server.ask("who"))
         assert found["metric"]["instance"] == f"{HOST}:{instance}"
         assert found["metric"]["service"] == "orders"
         client.agent.service.deregister("one")
-        wait(lambda: not server.ask("who"))
+        until(lambda: not server.ask("who"))

@@ -3,7 +3,8 @@
 import pytest
 
 from tests.pages import example
-from tests.programs.processes import find, read, running, site, wait
+from tests.programs.processes import find, read, running, site
+from tests.waiting import until
 from zkpy.testing.realserver import HOST, free_ports
 
 pytestmark = [pytest.mark.slow, pytest.mark.served]
@@ -35,10 +36,10 @@ def test_traefik_routes_to_the_instances_that_are_registered(tmp_path, catalog, 
         running(tmp_path, program, f"--configFile={config}"),
     ):
         client.agent.service.register("orders", "one", HOST, one, tags=TAGS)
-        wait(lambda: answers() == {"one"})
+        until(lambda: answers() == {"one"})
         client.agent.service.register("orders", "two", HOST, two, tags=TAGS)
-        wait(lambda: answers() == {"one", "two"})
+        until(lambda: answers() == {"one", "two"})
         client.agent.service.deregister("one")
-        wait(lambda: answers() == {"two"})
+        until(lambda: answers() == {"two"})
         client.agent.service.deregister("two")
-        wait(lambda: answers() == {None})
+        until(lambda: answers() == {None})

@@ -49,7 +49,7 @@ def three(request, tmp_path_factory):
     command = command_of(request.config.getoption("server"))
     assert command is not None
     directory = tmp_path_factory.mktemp("three")
-    with RealEnsemble(directory, command=command, tick_ms=TICK_MS) as ensemble:
+    with RealEnsemble(directory, command=command, tick_ms=TICK_MS, keeps_clients=True) as ensemble:
         yield Stage(ensemble.servers, ensemble.hosts)
 
 
@@ -84,10 +84,8 @@ TURMOILS = {
 }
 
 
-LONGEST = "three restart in turn"
-PARAMS = [
-    pytest.param(each, marks=[pytest.mark.sweep] if each == LONGEST else []) for each in TURMOILS
-]
+MARKS = {"the leader dies": pytest.mark.ensemble, "three restart in turn": pytest.mark.sweep}
+PARAMS = [pytest.param(each, marks=MARKS.get(each, ())) for each in TURMOILS]
 
 
 @pytest.fixture(scope="module", params=PARAMS)
@@ -95,7 +93,7 @@ def played(request):
     """All finished scenarios, with their clients still connected."""
     name = request.config.getoption("server")
     if command_of(name) is None:
-        pytest.skip("SKIPPED: recipes on Apache ZooKeeper need Debian's package zookeeper")
+        pytest.skip("Apache ZooKeeper is missing: apt-get install zookeeper")
     fixture, turmoil = TURMOILS[request.param]
     stage = request.getfixturevalue(fixture)
     with contextlib.ExitStack() as stack:

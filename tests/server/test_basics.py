@@ -20,8 +20,8 @@ def test_serves_kazoo_and_stops_at_once(start, connect, tmp_path):
     client.create("/a", b"one", ephemeral=False)
     assert client.get("/a")[0] == b"one"
     assert server.end() == 0
-    assert server.log.count("\n") == len(server.lines)
-    assert "stopping: SIGTERM" in server.log
+    assert server.text.count("\n") == len(server.lines)
+    assert "stopping: SIGTERM" in server.text
 
 
 def test_all_three_protocols_keep_their_keys_over_a_restart(start, connect, tmp_path):
@@ -51,12 +51,12 @@ def test_all_three_protocols_keep_their_keys_over_a_restart(start, connect, tmp_
 def test_signals_of_administrators_do_not_end_the_server(start, connect, tmp_path):
     server = serve(start, tmp_path)
     client = connect(server.hosts)
-    server.child.send_signal(signal.SIGQUIT)
+    server.process.send_signal(signal.SIGQUIT)
     server.find("(thread MainThread)")
     server.find("(thread zkpy-snapshot)")
     server.find("(Stack for <Task)")
     for number in (signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2, signal.SIGPIPE):
-        server.child.send_signal(number)
+        server.process.send_signal(number)
     server.find("(SIGUSR2 has no effect)")
     client.create("/a")
     assert server.end() == 0

@@ -17,83 +17,43 @@ from kazoo.exceptions import KazooException
 from kazoo.security import make_digest_acl
 
 from tests.server.figures import keys_of
+from tests.server.processes import ZKPY, Process
 from tests.simulator.malformed_input import CONNECT, cases, packet
-from tests.waiting import until
+from tests.waiting import LIMIT_S, until
 from zkpy.wire.client import encode_frame
 from zkpy.wire.codes import OpCode
 from zkpy.wire.records import ConnectRequest, GetDataRequest
 
 pytestmark = pytest.mark.served
-LIMIT_S = 30
 SECRETS = ("open-sesame", "top-secret-data")
 
 
-class Process:
-    """A process `python -m zkpy ...`, whose log is read as it comes."""
+class Command(Process):
+    """A process `python -m zkpy ...`."""
 
-    command = (sys.executable, "-m", "zkpy")
+    command = ZKPY
 
-    def __init__(self, *arguments):
-        self.child = subprocess.Popen(
-            [*self.command, *arguments],
-            stderr=subprocess.PIPE,
-            text=True,
-            bufsize=1,
-        )
-        self.lines = []
-        self._banner = threading.Event()
-        self._news = threading.Condition()
-        self._reader = threading.Thread(target=self._read)
-        self._reader.start()
-
-    def _read(self):
-        assert self.child.stderr is not None
-        with self.child.stderr as stderr:
-            for line in stderr:
-                with self._news:
-                    self.lines.append(line)
-                    self._news.notify_all()
-                if "connect with kazoo" in line:
-                    self._banner.set()
-        self._banner.set()
+    def __init__(self, log, *arguments):
+        super().__init__(log)
+        self.spawn([*self.command, *arguments])
 
     @property
     def hosts(self):
         """The hosts that the first log line names."""
-        assert self._banner.wait(LIMIT_S)
-        found = re.search(r'KazooClient\("([^"]+)"', self.log)
-        assert found is not None, self.log
-        return found[1]
-
-    @property
-    def log(self):
-        return "".join(self.lines)
-
-    def find(self, pattern):
-        """The pattern's first group, once the log has a match."""
-        with self._news:
-            assert self._news.wait_for(lambda: re.search(pattern, self.log), LIMIT_S), self.log
-        found = re.search(pattern, self.log)
-        return found[1]
+        return self.find(r'KazooClient\("([^"]+)"')
 
     def end(self, number=signal.SIGTERM):
-        self.child.send_signal(number)
-        return self.wait()
-
-    def wait(self):
-        code = self.child.wait(LIMIT_S)
-        self._reader.join(LIMIT_S)
-        return code
+        return super().end(number)
 
 
 @pytest.fixture
-def start():
+def start(tmp_path_factory):
     """Starts processes, and ends them after the test."""
     started = []
 
-    class Started(Process):
+    class Started(Command):
         def __init__(self, *arguments):
-            super().__init__(*arguments)
+            super().__init__(tmp_path_factory.mktemp("process") / "log", *arguments)
             started.append(self)
 
     yield Started
@@ -107,7 +67,7 @@ def connect():
 
     class Connected(KazooClient):
         def __init__(self, hosts):
-            super().__init__(hosts, timeout=LIMIT_S)
+            super().__init__(hosts, timeout=30)
             self.start(LIMIT_S)
             clients.append(self)
 
@@ -135,7 +95,7 @@ def test_the_audit_log_names_each_change_and_no_data(start, connect, tmp_path):
     assert first[1:] == ["operation=serverStart", "result=success"]
     assert create[2:5] == ["ip=127.0.0.1", "operation=create", "znode=/a"]
     assert last[1:] == ["operation=serverStop", "result=invoked"]
-    assert "top-secret-data" not in server.log
+    assert "top-secret-data" not in server.text
 
 
 def test_every_acknowledged_create_survives_kill_9(start, connect, tmp_path):
@@ -157,7 +117,7 @@ def test_every_acknowledged_create_survives_kill_9(start, connect, tmp_path):
             return
         acknowledged.append(path)
         if len(acknowledged) == 5_000:
-            server.child.kill()
+            server.process.kill()
             killed.set()
 
     # Requests are sent as answers arrive, until the server dies.  A fixed number of requests could
@@ -167,7 +127,7 @@ def test_every_acknowledged_create_survives_kill_9(start, connect, tmp_path):
         assert under_way.acquire(timeout=LIMIT_S)
         client.create_async(f"/many/{index}", b"v").rawlink(lambda r, i=index: note(i, r))
         index += 1
-    assert server.wait() == -signal.SIGKILL
+    assert server.until_ended() == -signal.SIGKILL
     client.stop()
     settled = list(acknowledged)
     assert len(settled) >= 5_000
@@ -263,7 +223,7 @@ def test_a_server_takes_over_when_the_one_before_has_ended(start, connect, tmp_p
     first = serve(start, tmp_path / "data")
     connect(first.hosts).create("/a")
     second = serve(start, tmp_path / "data")
-    second.find(rf"({tmp_path}/data is in use by another server \(process {first.child.pid}\))")
+    second.find(rf"({tmp_path}/data is in use by another server \(process {first.process.pid}\))")
     assert first.end() == 0
     assert connect(second.hosts).exists("/a")
 
@@ -271,7 +231,7 @@ def test_a_server_takes_over_when_the_one_before_has_ended(start, connect, tmp_p
 def test_a_data_directory_of_zookeeper_is_refused(start, tmp_path):
     (tmp_path / "version-2").mkdir()
     server = serve(start, tmp_path)
-    assert server.wait() == 1
+    assert server.until_ended() == 1
     (line,) = server.lines
     assert "version-2" in line
 
@@ -289,7 +249,7 @@ def test_a_zoo_cfg_with_one_server_line_serves_alone(start, connect, tmp_path):
     (tmp_path / "myid").write_text("8\n")
     config.write_text(config.read_text().replace("server.7", "server.8"))
     again = start(str(config))
-    assert again.wait() == 1
+    assert again.until_ended() == 1
     assert "it says 8, but the data belongs to server 7" in again.lines[-1]
 
 
@@ -306,7 +266,7 @@ def test_log_holds_no_secrets(start, connect, tmp_path):
         hostile.recv(10)
     assert server.end() == 0
     for secret in (*SECRETS, "D/InIHSb7yEE", password.hex(), repr(password)):
-        assert secret not in server.log
+        assert secret not in server.text
 
 
 def test_without_autocreate_no_database_is_created(start, tmp_path):
@@ -321,7 +281,7 @@ def test_damaged_log_is_refused(start, tmp_path):
     (log,) = (tmp_path / "data").glob("gen-*/log.*")
     log.write_bytes(b"x" * 4096 + log.read_bytes()[4096:])
     server = serve(start, tmp_path / "data")
-    assert server.wait() == 1
+    assert server.until_ended() == 1
     (line,) = server.lines
     assert line.startswith(f"zkpy: {tmp_path / 'data'}: ")
     assert "acknowledged writes may be missing" in line
@@ -367,7 +327,7 @@ def throw(hosts, case):
 
 
 def memory_of(server):
-    status = Path(f"/proc/{server.child.pid}/status").read_text()
+    status = Path(f"/proc/{server.process.pid}/status").read_text()
     found = re.search(r"VmRSS:\s+(\d+) kB", status)
     return int(found[1]) * 1024
 
@@ -388,7 +348,7 @@ def test_malformed_input_does_not_disturb_the_others(start, connect, tmp_path):
             client.set("/h/a", value)
             assert client.get("/h/a")[0] == value
     assert client.state == "CONNECTED"
-    assert "CRITICAL" not in server.log and "Traceback" not in server.log
+    assert "CRITICAL" not in server.text and "Traceback" not in server.text
     assert memory_of(server) - before < 32 * 1024 * 1024
     assert server.end() == 0
 
@@ -404,7 +364,7 @@ def test_a_client_that_never_reads_costs_little_and_ends_with_its_session(start,
         greedy.sendall(encode_frame(ConnectRequest(0, 0, 1000, 0, bytes(16), False).encode()))
         greedy.recv(100)
         greedy.sendall(read * 900)
-        while "expiring session" not in server.log:
+        while "expiring session" not in server.text:
             client.set("/small", b"x")
             assert len(client.get("/big")[0]) == 1_000_000
         assert memory_of(server) - before < 32 * 1024 * 1024
@@ -422,7 +382,7 @@ def test_a_client_that_reads_gets_all_that_it_asked_for_at_once(start, connect, 
         left = 150 * (20 + 4 + 1_000_000 + 68)  # header, length, data, Stat
         while left:
             left -= len(busy.recv(min(left, 1 << 20)))
-    assert "dropping" not in server.log
+    assert "dropping" not in server.text
 
 
 def test_repairs_at_the_start_are_logged(start, connect, tmp_path):

@@ -10,13 +10,12 @@ from zkpy.recipes.locks import HoldState, Lock
 from zkpy.testing.proxy import LIMIT_S
 from zkpy.testing.realserver import RealEnsemble
 
-pytestmark = pytest.mark.slow
 TIMEOUT_S = 20.0
 
 
-@pytest.fixture(scope="module")
-def ensemble(tmp_path_factory):
-    with RealEnsemble(tmp_path_factory.mktemp("ensemble")) as running:
+@pytest.fixture(params=[True, False], ids=["kept", "disconnected"])
+def ensemble(request, tmp_path):
+    with RealEnsemble(tmp_path, keeps_clients=request.param) as running:
         yield running
 
 
@@ -54,4 +53,3 @@ def test_lock_survives_a_change_of_leader(ensemble, clients, root, spawn):
     assert two.token > token
     two.release()
     until(lambda: not surely(clients[0].get_children, root))
-    leader.start()

@@ -1,16 +1,15 @@
 """Heartbeats and locks at any member, also after the loss of the one that took the last request."""
 
+import contextlib
 import json
 import time
 import urllib.error
 import urllib.request
 
-import pytest
-
 from tests.server.processes import Members
+from tests.waiting import LIMIT_S, until
 from zkpy.testing.realserver import free_ports
 
-LIMIT_S = 30
 TTL_S = 3
 
 
@@ -51,34 +50,31 @@ def is_over(sent):
 
 def make_members(directory):
     """Three members with catalogs."""
-    members = Members(directory, 3, more="tickTime=500")
+    members = Members(directory, 3)
     ports = {}
     for member, number in zip(members.all, free_ports(3), strict=True):
         ports[member] = Port(number)
-        with member.config.open("a") as config:
-            config.write(f"catalogPort={number}\n")
+        member.add_settings(f"catalogPort={number}")
     return members, ports
 
 
 def ask(ports, path, body=None):
     """The answer of the first member that gives one, within a while."""
-    deadline = time.monotonic() + LIMIT_S
-    while True:
+
+    def answer():
         for port in ports:
-            try:
-                return port.put(path, body)
-            except OSError as why:
-                failure = why
-        assert time.monotonic() < deadline, failure
-        time.sleep(0.05)
+            with contextlib.suppress(OSError):
+                return [port.put(path, body)]
+        return None
+
+    return until(answer)[0]
 
 
-@pytest.mark.slow
 def test_a_lock_outlives_the_leader_and_the_member_of_its_client(tmp_path):
     members, ports = make_members(tmp_path)
     try:
         members.start()
-        leader = next(each for each in members.all if "leader" in each.ask("srvr"))
+        leader = members.find_leader()
         mine, other = (each for each in members.all if each is not leader)
         one = [ports[each] for each in (mine, other, leader)]
         two = [ports[each] for each in (other, mine, leader)]
@@ -100,12 +96,11 @@ def test_a_lock_outlives_the_leader_and_the_member_of_its_client(tmp_path):
         members.end()
 
 
-@pytest.mark.slow
 def test_a_service_outlives_the_member_that_took_its_heartbeat(tmp_path):
     members, ports = make_members(tmp_path)
     try:
         members.start()
-        leader = next(each for each in members.all if "leader" in each.ask("srvr"))
+        leader = members.find_leader()
         others = [ports[each] for each in members.all if each is not leader]
         service = {"Name": "web", "ID": "a", "Check": {"TTL": f"{TTL_S}s"}}
         ports[leader].put("agent/service/register", service)
@@ -125,7 +120,6 @@ def test_a_service_outlives_the_member_that_took_its_heartbeat(tmp_path):
         assert client.exists("/services/web/a").czxid == born
         last, *rest = (each for each in members.all if each is not leader)
         rest[0].end()
-        while ports[last].get("status/leader"):  # it is "" without a quorum, and no error
-            time.sleep(0.01)
+        until(lambda: ports[last].get("status/leader") == "")
     finally:
         members.end()

@@ -4,14 +4,14 @@ import http.client
 import json
 import signal
 import ssl
-import subprocess
 import sys
 
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from tests.server.authority import Authority
-from tests.waiting import until
-from zkpy.testing.realserver import end, free_ports
+from tests.server.processes import Process
+from tests.waiting import LIMIT_S, until
+from zkpy.testing.realserver import free_ports
 
 ZKPY = (sys.executable, "-m", "zkpy", "etcd")
 HOST, SECOND_HOST = "127.0.0.1", "127.0.0.2"
@@ -28,9 +28,9 @@ def issue(authority, name, subject, hosts=(HOST, SECOND_HOST, "localhost")):
 
 def ask(port, path, body=None, tls=None, host=HOST, **headers):
     """The status and the text of an answer; (0, "") without one.  `body` is sent as JSON."""
-    link = http.client.HTTPConnection(host, port, timeout=30)
+    link = http.client.HTTPConnection(host, port, timeout=LIMIT_S)
     if tls is not None:
-        link = http.client.HTTPSConnection(host, port, timeout=30, context=tls)
+        link = http.client.HTTPSConnection(host, port, timeout=LIMIT_S, context=tls)
     try:
         link.request(
             "GET" if body is None else "POST",
@@ -46,14 +46,13 @@ def ask(port, path, body=None, tls=None, host=HOST, **headers):
         link.close()
 
 
-class Member:
+class Member(Process):
     def __init__(self, cluster, name, ports):
+        super().__init__(cluster.directory / f"{name}.log")
         self.cluster, self.name = cluster, name
         self.port, self.peer_port, self.metrics_port = ports
         self.url, self.peer_url = (f"https://{HOST}:{port}" for port in ports[:2])
         self.data = cluster.directory / name
-        self.log = cluster.directory / f"{name}.log"
-        self.process = None
         self.first_flags = []
         """Flags that replace those of a cluster that begins with all members."""
 
@@ -84,16 +83,11 @@ class Member:
             *self.first_flags,
         ]
 
-    def spawn(self, command):
-        with self.log.open("ab") as log:
-            self.process = subprocess.Popen(command, stdout=log, stderr=log)
-
     def start(self, *more):
         self.spawn([*ZKPY, *self.flags, *more])
 
     def wait(self):
-        until(lambda: self.process.poll() is not None or self.probe("/readyz")[0] == 200)
-        assert self.process.poll() is None, self.log.read_text()
+        self.until(lambda _: self.probe("/readyz")[0] == 200)
 
     def probe(self, path):
         return ask(self.metrics_port, path)
@@ -128,9 +122,7 @@ class Member:
         self.first_flags = [f"--initial-cluster={self.name}={self.peer_url}"]
 
     def stop(self):
-        if self.process is not None:
-            self.process.send_signal(signal.SIGCONT)
-            end(self.process)
+        self.end(signal.SIGTERM)
 
 
 class Cluster:

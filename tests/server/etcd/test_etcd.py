@@ -19,6 +19,8 @@ import pytest
 from tests.etcd.client import calls_of, watch_call
 from tests.etcd.scene import Scene
 from tests.server.authority import Authority, lines_of
+from tests.server.processes import Members
+from tests.waiting import until
 from zkpy.base.limits import Limits
 from zkpy.base.steps import finish
 from zkpy.base.traffic import Traffic
@@ -35,7 +37,7 @@ from zkpy.server.etcd.port import (
 from zkpy.server.http import step_runner
 from zkpy.server.http.step_runner import StepRunner
 from zkpy.state.keys.refusals import NO_LEADER, Refusal
-from zkpy.testing.realserver import HOST, RealEnsemble, RealServer, free_ports
+from zkpy.testing.realserver import HOST, RealServer, free_ports
 from zkpy.wire.etcd import (
     Event,
     KeyValue,
@@ -255,33 +257,31 @@ def members(client):
 def insist(client, request):
     """A write that was on its way to the leader may have taken effect, so it fails with the leader.
     Clients repeat what was unavailable."""
-    until = time.monotonic() + LIMIT_S
+    deadline = time.monotonic() + LIMIT_S
     while True:
         try:
             return client.ask(request)
         except grpc.RpcError as error:
-            if error.code() is not grpc.StatusCode.UNAVAILABLE or time.monotonic() > until:
+            if error.code() is not grpc.StatusCode.UNAVAILABLE or time.monotonic() > deadline:
                 raise
 
 
 def test_leases_and_watches_survive_the_leader(tmp_path):
-    ensemble, numbers = RealEnsemble(tmp_path, tick_ms=300), free_ports(3)
-    for server, number in zip(ensemble.servers, numbers, strict=True):
-        server.more += f"etcdPort={number}\n"
+    ensemble, numbers = Members(tmp_path, 3), free_ports(3)
+    for server, number in zip(ensemble.all, numbers, strict=True):
+        server.add_settings(f"etcdPort={number}")
     with ensemble:
+        ensemble.start()
         leader = ensemble.find_leader()
-        at = dict(zip((each.number for each in ensemble.servers), numbers, strict=True))
-        own, other = (each for each in ensemble.servers if each is not leader)
+        at = dict(zip((each.number for each in ensemble.all), numbers, strict=True))
+        own, other = (each for each in ensemble.all if each is not leader)
         client = Client(at[own.number])
         client.ask(LeaseGrantRequest(ID=7, TTL=60))
         start = client.ask(PutRequest(key=b"a", value=b"1", lease=7)).header.revision
         urls = {f"http://{HOST}:{number}" for number in numbers}
-        until = time.monotonic() + LIMIT_S
-        while {
-            url for m in client.ask(MemberListRequest()).members for url in m.clientURLs
-        } != urls:
-            assert time.monotonic() < until
-        leader.kill()
+        members = partial(client.ask, MemberListRequest())
+        until(lambda: {url for each in members().members for url in each.clientURLs} == urls)
+        leader.end()
         insist(client, PutRequest(key=b"a", value=b"2", lease=7))
         answers = client.watch(key=b"a", start_revision=start)
         values = []
@@ -290,7 +290,7 @@ def test_leases_and_watches_survive_the_leader(tmp_path):
         assert values[0] == b"1"
         assert client.ask(LeaseTimeToLiveRequest(ID=7, keys=True)).keys == [b"a"]
         impatient = client.watch(metadata=[("hasleader", "true")], key=b"a")
-        other.kill()
+        other.end()
         with pytest.raises(grpc.RpcError, match="etcdserver: no leader"):
             next(impatient)
         client.close()

@@ -87,7 +87,7 @@ def test_the_printed_file_means_the_same(member, tmp_path):
 
 def test_http2_is_preferred_and_carries_json(member):
     if not debian.install("curl", lambda: shutil.which("curl")):
-        pytest.skip("curl is not installed")
+        pytest.skip("curl is missing: apt-get install curl")
     certificate, key = member.cluster.client_files
     curl = ["curl", "-s", "--noproxy", "*", "--cacert", member.cluster.authority.path]
     curl += ["--cert", certificate, "--key", key, "-w", "\n%{http_version} %{http_code}"]

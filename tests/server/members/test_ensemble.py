@@ -22,7 +22,7 @@ from zkpy.wire.records import OPEN_ACL, ConnectRequest, CreateRequest
 @pytest.fixture(scope="module")
 def ensemble(tmp_path_factory):
     """Three voters and an observer.  Each test leaves all four serving."""
-    members = Members(tmp_path_factory.mktemp("ensemble"), 3, 1, "tickTime=500")
+    members = Members(tmp_path_factory.mktemp("ensemble"), 3, 1)
     try:
         members.start()
         yield members
@@ -228,7 +228,7 @@ def test_voters_are_those_in_the_log_not_in_the_files(tmp_path):
 def test_an_ensemble_that_lost_most_data_reports_why_it_cannot_elect(tmp_path):
     """D5: two of three have lost their directories, so no leader is elected, and the log says
     why."""
-    members = Members(tmp_path, 3, more="tickTime=500")
+    members = Members(tmp_path, 3)
     try:
         members.start()
         for each in members.all:

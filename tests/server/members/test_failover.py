@@ -10,14 +10,11 @@ import pytest
 
 from zkpy.testing import Ensemble
 
-pytestmark = [pytest.mark.served, pytest.mark.slow]
-
 
 @pytest.fixture(scope="module", params=["", "readers=1\n"], ids=["alone", "readers"])
 def servers(request):
-    """Clients are kept for three times `failoverTimeout`, but not beyond `syncLimit`, which is 8 s
-    here.  So the election after a frozen leader has 6 s."""
-    settings = f"failoverTimeout=2000\nsyncLimit=16\n{request.param}"
+    """Ticks are shorter here than by default, so syncLimit needs more of them for its 10 s."""
+    settings = f"syncLimit=20\n{request.param}"
     with Ensemble(settings=settings, keeps_clients=True) as started:
         yield started
 

@@ -129,9 +129,8 @@ def test_an_unusable_election_key_file_ends_the_start(tmp_path, text, why):
     members = Members(tmp_path, 3, more=f"electionKeyFile={path}")
     member = members.all[0]
     member.start()
-    member.until(lambda found: found and not found[-1])
-    assert member.end() == 1
-    (line,) = [line for line in member.lines if line]
+    assert member.until_ended() == 1
+    (line,) = member.lines
     at = member.config.read_text().splitlines().index(f"electionKeyFile={path}") + 1
     assert f"{member.config}:{at}: electionKeyFile={path}: {why}" in line
     assert sorted(path.name for path in member.data.iterdir()) == ["myid"]

@@ -1,6 +1,7 @@
 """A server with reader processes, seen by its clients and its operator."""
 
 import asyncio
+import contextlib
 import os
 import re
 import signal
@@ -15,6 +16,8 @@ from types import SimpleNamespace
 import pytest
 
 from tests.server.test_process import LIMIT_S, connect, serve, start
+from tests.waiting import until
+from zkpy.embedded.process import TIED
 from zkpy.server.http.step_runner import StepRunner
 from zkpy.server.readers.inquiries import Inquiries
 from zkpy.server.readers.moving import HOLD_S
@@ -46,7 +49,7 @@ def pid_of(server, reader):
 
 
 def template_of(server):
-    main = server.child.pid
+    main = server.process.pid
     (template,) = Path(f"/proc/{main}/task/{main}/children").read_text().split()
     return int(template)
 
@@ -80,7 +83,7 @@ def test_readers_serve_as_one_server(start, connect, tmp_path):
 
 def find_next(server, text):
     """Wait until the log says this once more."""
-    times = server.log.count(text) + 1
+    times = server.text.count(text) + 1
     server.find(f"(?s)((?:{text}.*){{{times}}})")
 
 
@@ -124,9 +127,9 @@ def test_a_reader_stays_while_a_client_does_not_read(restless, connect, tmp_path
         slow.recv(1)
         find_next(server, "renewing")
         find_next(server, "renewing")
-        moves = server.log.count("is process")
+        moves = server.text.count("is process")
         find_next(server, "renewing")
-        assert server.log.count("is process") == moves
+        assert server.text.count("is process") == moves
         assert client.exists("/long")
     find_next(server, "is process")
 
@@ -142,7 +145,7 @@ def test_clients_notice_nothing_when_their_reader_moves(restless, connect, tmp_p
         client.create(f"/{number}", ephemeral=True)
     writer, watchers = clients[0], clients[1:]
     writes = 0
-    while len(re.findall("renewing reader", server.log)) < 8:
+    while len(re.findall("renewing reader", server.text)) < 8:
         told = [Event() for _ in watchers]
         for event, watcher in zip(told, watchers, strict=True):
             watcher.get("/0", watch=lambda change, event=event: event.set())
@@ -183,16 +186,24 @@ def test_a_client_can_leave_while_it_moves(restless, connect, tmp_path):
     assert figures(server.hosts)["zk_num_alive_connections"] == "2"
 
 
+def runs(pid):
+    """A process that has ended has no command line, even before its status is collected."""
+    with contextlib.suppress(OSError):
+        return Path(f"/proc/{pid}/cmdline").read_bytes()
+    return False
+
+
 def test_no_reader_outlives_the_main_process(start, connect, tmp_path):
     server = serve(start, tmp_path, "-Dreaders=2", "-D4lw.commands.whitelist=*")
     connect(server.hosts).create("/a")
+    others = [template_of(server), pid_of(server, 1), pid_of(server, 2)]
     server.end(signal.SIGKILL)
-    assert not server._reader.is_alive()  # it reads the log until the last of them has ended
+    until(lambda: not any(map(runs, others)))
 
 
 def test_readers_hold_no_port_and_no_lock(start, connect, tmp_path):
     """The main process opens its port and its locks under the numbers of closed descriptors."""
-    start.command = ("sh", "-c", 'exec "$@" <&- >&-', "sh", *start.command)
+    start.command = ("sh", "-c", f'unset {TIED}; exec "$@" <&- >&-', "sh", *start.command)
     server = serve(start, tmp_path, "-Dreaders=1")
     assert connect(server.hosts).exists("/")
     held = [os.readlink(f"/proc/{pid_of(server, 1)}/fd/{number}") for number in (0, 1)]
@@ -220,7 +231,7 @@ def test_a_template_that_stands_still_is_given_up(start, connect, tmp_path):
     server.find("(process that starts readers stands still)")
     server.find("(main process serves all clients)")
     assert client.retry(client.exists, "/")
-    assert server.log.count("stands still") == 1
+    assert server.text.count("stands still") == 1
 
 
 @pytest.fixture

@@ -22,7 +22,7 @@ OPEN_FILES_MAX = 160
 @pytest.fixture
 def members(tmp_path):
     """Each log file holds 64 kB."""
-    made = Members(tmp_path, 3, more="tickTime=500\nmaxClientCnxns=0\npreAllocSize=64")
+    made = Members(tmp_path, 3, more="maxClientCnxns=0\npreAllocSize=64")
     for each in made.all:
         each.open_files_max = OPEN_FILES_MAX
     try:

@@ -7,7 +7,7 @@ from tests.server.processes import Members
 
 pytestmark = pytest.mark.served
 
-UPGRADING = "tickTime=500\nlocalSessionsEnabled=true\nlocalSessionsUpgradingEnabled={}"
+UPGRADING = "localSessionsEnabled=true\nlocalSessionsUpgradingEnabled={}"
 
 
 @pytest.fixture

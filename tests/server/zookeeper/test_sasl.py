@@ -13,8 +13,9 @@ from kazoo.exceptions import (
 )
 from kazoo.security import make_acl
 
+from tests.server.processes import Members
 from zkpy.cli.main import zkpy
-from zkpy.testing.realserver import ZKPY, RealEnsemble, RealServer
+from zkpy.testing.realserver import ZKPY, RealServer
 
 pytestmark = pytest.mark.served
 
@@ -134,12 +135,9 @@ def test_without_the_sasl_provider_acls_name_no_users(tmp_path, jaas):
 
 def test_every_member_authenticates_users(tmp_path, jaas):
     """The leader also accepts the writes that followers and observers forward for them."""
-    ensemble = RealEnsemble(tmp_path)
-    for server in ensemble.servers:
-        third = next(each for each in server.more.splitlines() if each.startswith("server.3="))
-        server.more = server.more.replace(third, f"{third}:observer") + jaas
-    with ensemble:
-        for server in ensemble.servers:
+    with Members(tmp_path, 2, 1, jaas) as ensemble:
+        ensemble.start()
+        for server in ensemble.all:
             with session(server.hosts, "bob", "open-sesame") as bob:
                 bob.create(f"/{server.number}", acl=BOBS)
                 bob.set(f"/{server.number}", b"x")

@@ -189,7 +189,7 @@ def test_a_server_can_have_the_tls_port_only(serve, connect, authority):
     server = serve(plain=False)
     issued = authority.issue("CN=ann")
     connect(server, issued).create("/a")
-    assert "use_ssl=True" in server.process.log
+    assert "use_ssl=True" in server.process.text
     context = authority.client(issued)
     assert server.ask(b"ruok", context) == "imok"
     conf = server.ask(b"conf", context)
@@ -203,7 +203,7 @@ def test_a_server_can_have_the_tls_port_only(serve, connect, authority):
 
 def test_both_ports_serve_one_tree(serve, connect, authority):
     server = serve()
-    assert f"with TLS on port {server.port}" in (server.plain and server.process.log)
+    assert f"with TLS on port {server.port}" in (server.plain and server.process.text)
     connect(server, authority.issue()).create("/a", b"1")
     plain = KazooClient(server.plain)
     plain.start(LIMIT_S)
@@ -233,8 +233,8 @@ def test_passwords_are_not_logged(start, connect, authority, tmp_path, fails):
         f"ssl.trustStore.password={PASSWORD}",
     )
     if fails:
-        assert process.wait() == 1
-        assert "ssl.keyStore.password" in process.log
+        assert process.until_ended() == 1
+        assert "ssl.keyStore.password" in process.text
     else:
         server = Secure(process, port)
         connect(server, issued)
@@ -242,7 +242,7 @@ def test_passwords_are_not_logged(start, connect, authority, tmp_path, fails):
         told = [server.ask(word, context) for word in WORDS]
         assert all(told) and PASSWORD not in "".join(told)
         process.end()
-    assert PASSWORD not in process.log
+    assert PASSWORD not in process.text
     assert PASSWORD not in repr(read_config(tmp_path))
 
 
@@ -276,8 +276,8 @@ def read_config(directory):
 def test_wrong_tls_settings_end_the_start_before_data_is_touched(start, tmp_path, lines, said):
     (port,) = free_ports(1)
     process = start_with(start, tmp_path, port, *lines)
-    assert process.wait() == 1
-    (line,) = process.log.splitlines()
+    assert process.until_ended() == 1
+    (line,) = process.text.splitlines()
     assert said.format(port=port) in line.replace(f"{tmp_path}/", "")
     assert not (tmp_path / "data").exists()
 
