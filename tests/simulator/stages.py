@@ -1,6 +1,6 @@
 """Parts that scenarios share: an ensemble that serves, and the checks at the end."""
 
-from zkpy.simulator.script import Stage
+from tests.simulator.script import Stage
 
 
 def begin(*lines, **setup):

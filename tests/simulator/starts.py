@@ -13,8 +13,8 @@ from typing import Final
 
 import attrs
 
+from tests.simulator.script import Stage
 from zkpy.simulator.cluster import Member, Watcher
-from zkpy.simulator.script import Stage
 from zkpy.simulator.world import MS, SECOND, Violation
 from zkpy.wire.peer import Role
 from zkpy.zab.bootstrap import Permit

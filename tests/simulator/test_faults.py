@@ -6,8 +6,8 @@ in docs/guarantees.md.
 
 import pytest
 
+from tests.simulator.script import Stage
 from tests.simulator.stages import begin, followers_of, leader_of, play, run, settle
-from zkpy.simulator.script import Stage
 from zkpy.simulator.world import MS, SECOND
 from zkpy.wire.codes import OpCode
 from zkpy.wire.peer import (

@@ -6,11 +6,11 @@ The traces testdata/founding_*.txt show the usual cases, one by one.
 import attrs
 import pytest
 
+from tests.simulator.script import Stage
 from tests.simulator.stages import begin, leader_of, play, run, settle
 from zkpy.base.effects import EntryKind
 from zkpy.replica.status import WAITS_FOR_DATA, status_of
 from zkpy.simulator.cluster import Watcher
-from zkpy.simulator.script import Stage
 from zkpy.simulator.world import MS, SECOND
 from zkpy.wire.peer import NO_CLUSTER, Role
 

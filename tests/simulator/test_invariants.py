@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from tests.simulator.script import Stage
 from zkpy.base.effects import (
     Append,
     DiskBatch,
@@ -15,7 +16,6 @@ from zkpy.base.effects import (
     chain_next,
 )
 from zkpy.simulator.invariants import is_quorum
-from zkpy.simulator.script import Stage
 from zkpy.simulator.world import Violation
 from zkpy.wire.peer import Ack, AckEpoch, LeaderInfo
 from zkpy.zab.quorum import Members, Voter, VoterSet

@@ -14,10 +14,10 @@ from tests.simulator import test_regressions as regressions
 from tests.simulator import test_sessions as sessions
 from tests.simulator import test_slow_disks as slow_disks
 from tests.simulator import test_synchronisation as sync
+from tests.simulator.script import ScriptError
 from tests.zab import test_leader as leader
 from tests.zab.scripted import CLUSTER
 from zkpy.simulator.mutants import MUTANTS, planted
-from zkpy.simulator.script import ScriptError
 from zkpy.simulator.simulation import DRAWN, Choice, run_seed
 from zkpy.simulator.world import Violation
 from zkpy.wire.codes import OpCode

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from zkpy.simulator.script import ScriptError, run_script
+from tests.simulator.script import ScriptError, run_script
 
 SCRIPTS = sorted((Path(__file__).parent / "testdata").glob("*.txt"))
 

@@ -17,6 +17,5 @@ rules.py            the rules that these checks name
 histories.py        checks of what clients saw
 model.py            the simple tree that both compare with
 mutants.py          old bugs, to test that seeds find them
-script.py           text scripts with their expected events
 timeline.py         the events of a run, for people
 """
