@@ -7,12 +7,12 @@ from click.testing import CliRunner
 
 from zkpy.base.config_keys import KEYS
 from zkpy.base.errors import ConfigError
-from zkpy.cli.etcd import etcd, refuse_second_cluster
+from zkpy.base.membership import parse_configuration
+from zkpy.cli.etcd import etcd
 from zkpy.config import etcd_flags
 from zkpy.config.etcd_flags import read_flags
-from zkpy.config.etcd_members import number_members
-from zkpy.config.etcd_settings import load_flags, refuse_data_of_etcd
-from zkpy.offline import bootstrap
+from zkpy.config.etcd_members import MemberList, number_members
+from zkpy.config.etcd_settings import load_flags
 
 THREE = "--name=b --initial-cluster=a=http://a:2380,b=http://b:2380,c=http://c:2380"
 LISTEN = "--listen-peer-urls=http://0.0.0.0:2380"
@@ -191,7 +191,6 @@ def test_a_protection_in_the_file_stops_the_start(tmp_path, side):
         ("--peer-cert-allowed-cn=etcd", "--peer-cert-allowed-cn: this cannot be honoured"),
         ("--client-crl-file=crl", "ssl.crl=true"),
         ("--discovery-srv=example.org", "name all members in --initial-cluster"),
-        ("--force-new-cluster", "zkpy recover"),
     ],
 )
 def test_a_wrong_flag_is_named(flags, said):
@@ -205,24 +204,17 @@ def test_the_password_of_bitnamis_image_stops_the_start_and_is_not_shown():
     assert "hush" not in str(refused.value)
 
 
-def test_a_directory_of_etcd_is_not_served_as_an_empty_one(tmp_path):
-    (tmp_path / "d/member/snap").mkdir(parents=True)
-    (tmp_path / "d/member/snap/db").touch()
-    with pytest.raises(ConfigError, match="holds etcd's data.*zkpy restore"):
-        refuse_data_of_etcd(load("--data-dir=d"))
+def test_a_majority_founds_a_new_cluster():
+    assert load(THREE).given.lines["db.autocreate"].value == "true"
 
 
-def test_restored_data_does_not_begin_a_cluster_beside_the_one_that_it_is_to_join(tmp_path):
-    """kubeadm's first member serves alone, and the second has this flag."""
-    (tmp_path / "b.etcd").mkdir()
-    joining = load(f"{THREE} --initial-cluster-state=existing")
-    refuse_second_cluster(joining)
-    bootstrap.mark_seed(joining)
-    with pytest.raises(ConfigError, match="restored data.*on one member without that flag"):
-        refuse_second_cluster(joining)
-    refuse_second_cluster(load(THREE))
-    bootstrap.mark_held(joining)
-    refuse_second_cluster(joining)
+@pytest.mark.parametrize("outdated", ["a=http://old:1,c=http://c:1", "b=http://old:1", "nonsense"])
+def test_the_initial_cluster_does_not_count_for_a_member_with_data(outdated):
+    listed = MemberList(8, parse_configuration("server.7=a:1:1\nserver.8=b:1:1"))
+    for own in ("--listen-peer-urls", "--initial-advertise-peer-urls"):
+        flags = read_flags(["--name=b", f"--initial-cluster={outdated}", f"{own}=http://b:1"], {})
+        config = load_flags(flags, listed)
+        assert (config.server_id, str(config.membership)) == (8, str(listed.members))
 
 
 def test_a_variable_may_name_a_file_with_its_value(tmp_path):

@@ -1,15 +1,12 @@
 """A data directory that follows a running ZooKeeper."""
 
 from contextlib import closing
-from pathlib import Path
 
 import pytest
 
 from tests.offline.zookeeper_files.histories import History
 from tests.offline.zookeeper_files.test_snapshot import sealed, written
 from zkpy.config import parse, read_properties
-from zkpy.offline import bootstrap
-from zkpy.offline.bootstrap import find_time_to_return
 from zkpy.offline.data import open_storage, replayed
 from zkpy.offline.migrate import Source
 from zkpy.offline.takeover import Takeover
@@ -85,17 +82,3 @@ def test_what_zookeeper_has_cut_off_is_copied_again(tmp_path, config):
     storage, recovered = open_storage(config)
     with closing(storage):
         assert replayed(recovered).digest == target.state.digest
-
-
-def test_sessions_may_return_for_longer_than_the_clients_have_waited(config):
-    (Path(config.data_dir)).mkdir()
-    assert find_time_to_return(config, 0) == 0
-    for stopped_ms, now_ms, expected_ms in (
-        (5_000, 5_000, 10_000),
-        (5_000, 12_000, 24_000),
-        (5_000, 5_000_000, 120_000),
-        (5_000, 1_000, 10_000),  # the clock was set back
-    ):
-        bootstrap.mark(config, bootstrap.MOVED, str(stopped_ms))
-        assert find_time_to_return(config, now_ms) == expected_ms
-        assert find_time_to_return(config, now_ms) == 0, "only the first start"

@@ -3,6 +3,7 @@
 import errno
 import os
 import random
+from contextlib import ExitStack
 
 import attrs
 import pytest
@@ -12,7 +13,7 @@ from zkpy.base.errors import ConfigError
 from zkpy.base.limits import Limits
 from zkpy.config import parse, read_properties
 from zkpy.offline.data import find_server_id, open_storage
-from zkpy.offline.startup_checks import refuse_hopeless, refuse_without_room
+from zkpy.offline.startup_checks import refuse_without_room
 from zkpy.replica.zookeeper.digest_md5 import secret_of
 from zkpy.server.boot import (
     build_authenticator,
@@ -20,6 +21,7 @@ from zkpy.server.boot import (
     cannot_listen,
     limits_of,
 )
+from zkpy.server.resources import acquire
 from zkpy.zab.quorum import VoterSet
 
 ALONE = "dataDir=/data\nclientPort=2181"
@@ -63,21 +65,15 @@ def test_a_privileged_port_is_not_reported_as_taken():
 
 
 @pytest.mark.parametrize("me", [1, 4], ids=["voter", "observer"])
-@pytest.mark.parametrize(
-    ("lines", "has"),
-    [("", "no server lines"), ("\nserver.{me}=127.0.0.1:2888:3888", "one server line")],
-    ids=["no lines", "one line"],
-)
-def test_a_server_alone_refuses_the_data_of_a_member(tmp_path, me, lines, has):
+@pytest.mark.parametrize("lines", ["", "\nserver.{me}=127.0.0.1:2888:3888"], ids=["none", "one"])
+def test_a_server_alone_refuses_the_data_of_a_member(tmp_path, me, lines):
     config = alone_with(tmp_path, me, lines.format(me=me))
     leave_data_of(config, me, VoterSet.of([1, 2, 3], [4]).at(7))
-    storage, recovered = open_storage(config)
-    storage.close()
-    with pytest.raises(ConfigError) as refused:
-        refuse_hopeless(config, recovered)
+    with ExitStack() as stack, pytest.raises(ConfigError) as refused:
+        acquire(config, stack)
     assert str(refused.value).startswith(
         f"{tmp_path}: the data belongs to server {me} of an ensemble with voters 1 2 3, but "
-        f"zoo.cfg has {has}: add a server.N line for each voter"
+        "zoo.cfg names no other server: add a server.N line for each voter"
     )
 
 

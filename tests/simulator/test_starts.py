@@ -2,18 +2,54 @@
 
 import pytest
 
-from tests.simulator.starts import run_starts
+from tests.simulator.starts import KINDS, StartsRun, run_starts
+from zkpy.offline import start_plan
+from zkpy.zab.leader import Leading
 
 
-@pytest.mark.parametrize("number", range(16))
-def test_one_ensemble_comes_of_any_order_of_starts(number, seed):
+@pytest.mark.parametrize("number", range(24))
+def test_one_history_comes_of_any_order_of_starts(number, seed):
     assert run_starts(1000 * seed + number) == ""
 
 
+def seeds_of(kind, holders=1):
+    stories = ((seed, StartsRun(seed).story) for seed in range(1000))
+    return (seed for seed, each in stories if each.kind == kind and len(each.holders) >= holders)
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_each_story_is_told(kind):
+    assert run_starts(next(seeds_of(kind, 0))) == ""
+
+
+def finds_two_histories(seeds):
+    return any("acknowledged in two histories" in run_starts(seed) for seed in seeds)
+
+
 @pytest.mark.patches
-def test_two_ensembles_are_noticed(monkeypatch):
-    """Without the rule of `zkpy.zab.bootstrap`."""
-    monkeypatch.setattr("zkpy.zab.election.Election._may_begin", lambda self, now: True)
-    monkeypatch.setattr("zkpy.zab.election.Election.find_rival", lambda self, now: None)
-    found = [text for text in map(run_starts, range(1, 30)) if text]
-    assert any(text.startswith("A15") for text in found)
+def test_restored_members_that_each_serve_alone_are_noticed(monkeypatch):
+    """Earlier releases made a seed of each restored directory."""
+    honest = start_plan._plan_restored
+    monkeypatch.setattr(start_plan, "_plan_restored", lambda *facts: honest(*facts[:2], True))
+    assert finds_two_histories(seeds_of("restored", 2))
+
+
+@pytest.mark.patches
+@pytest.mark.slow
+def test_seeds_that_serve_before_a_majority_has_joined_are_noticed(monkeypatch):
+    """In earlier releases, it was enough that a majority had answered."""
+    monkeypatch.setattr(Leading, "_is_only_ensemble", lambda self, full: True)
+    assert finds_two_histories(seeds_of("grown"))
+
+
+@pytest.mark.patches
+def test_a_flag_that_forces_a_new_cluster_at_each_start_is_noticed(monkeypatch):
+    honest = start_plan._tidy
+
+    def tidy(facts, plan):
+        plan = honest(facts, plan)
+        plan.markers[start_plan.FORCED] = None
+        return plan
+
+    monkeypatch.setattr(start_plan, "_tidy", tidy)
+    assert finds_two_histories(seeds_of("recovered"))

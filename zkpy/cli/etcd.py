@@ -2,17 +2,23 @@
 
 import os
 from functools import partial
+from typing import TYPE_CHECKING
 
+import attrs
 import click
 
 from zkpy import __version__
-from zkpy.base.errors import ConfigError
 from zkpy.cli.serve import add_logins, run_and_leave, run_server
 from zkpy.config import Config
-from zkpy.config.etcd_flags import read_flags
-from zkpy.config.etcd_settings import load_flags, refuse_data_of_etcd
+from zkpy.config.etcd_flags import Flags, read_flags
+from zkpy.config.etcd_members import MemberList
+from zkpy.config.etcd_settings import find_data_dir, is_forced, load_flags
 from zkpy.config.log import read_log_variables
+from zkpy.config.urls import to_peer_urls
 from zkpy.server.startup_retry import retry_start
+
+if TYPE_CHECKING:
+    from zkpy.offline.start_plan import EtcdStart
 
 
 @click.command(
@@ -45,39 +51,57 @@ def etcd(print_config: bool, version: bool, flags: tuple[str, ...]) -> None:
     elif print_config:
         show(load_config(flags))
     else:
-        run_and_leave(lambda: run_server(retry_start(partial(build_config, flags))))
+        run_and_leave(partial(start_server, flags))
 
 
-def load_config(arguments: tuple[str, ...], *, may_ask: bool = False) -> Config:
-    """The members are those in the data.  Without data, they are those that a running member names
-    if `may_ask`, and else those in the flags."""
-    from zkpy.server.members.joining import find_seat, warn_of_other_address
+def start_server(arguments: tuple[str, ...]) -> int:
+    config, start = retry_start(partial(find_start, arguments))
+    return run_server(config, etcd=start)
 
+
+def find_start(arguments: tuple[str, ...]) -> "tuple[Config, EtcdStart]":
+    """The members are those in the data, those that a running member names, or those in the
+    flags."""
+    from zkpy.server.members import joining
+
+    flags = read_arguments(arguments)
+    return joining.find_start(
+        find_data_dir(flags),
+        is_forced(flags),
+        lambda listed: add_logins(load_members(flags, listed)),
+    )
+
+
+def load_config(arguments: tuple[str, ...]) -> Config:
+    """The settings with the members in the data, or else with those in the flags."""
+    from zkpy.offline.start import peek
+    from zkpy.offline.start_plan import stored_members
+
+    flags = read_arguments(arguments)
+    return load_members(flags, stored_members(peek(find_data_dir(flags))))
+
+
+def read_arguments(arguments: tuple[str, ...]) -> Flags:
     flags = read_flags(arguments, os.environ)
     flags.options[:0] = read_log_variables(os.environ)
-    config = load_flags(flags)
-    if may_ask:
-        refuse_data_of_etcd(config)
-        refuse_second_cluster(config)
-    seat = find_seat(config, may_ask=may_ask)
-    return config if seat is None else warn_of_other_address(load_flags(flags, seat), seat)
+    return flags
 
 
-def build_config(flags: tuple[str, ...]) -> Config:
-    return add_logins(load_config(flags, may_ask=True))
-
-
-def refuse_second_cluster(config: Config) -> None:
-    """Restored data begins a cluster even if the other members do not answer.  The first member of
-    kubeadm's cluster would begin another, because its list names only itself."""
-    from zkpy.offline.bootstrap import is_fresh_seed
-
-    if len(config.servers) > 1 and not config.ensemble_autocreate and is_fresh_seed(config):
-        raise ConfigError(
-            f"{config.data_dir} holds restored data, which would begin a new cluster, but "
-            "--initial-cluster-state=existing says that this member joins one. Restore the data "
-            "on one member without that flag, and start the others with empty data directories"
-        )
+def load_members(flags: Flags, listed: MemberList | None) -> Config:
+    """The flags say where this member listens, and the list where the others look for it."""
+    config = load_flags(flags, listed)
+    spec = None if listed is None else listed.members.servers.get(listed.server_id)
+    if spec is None or config.own is None or set(spec.addresses) == set(config.own.addresses):
+        return config
+    sought, own = (
+        ",".join(map(str, to_peer_urls(each.addresses, config.ssl_quorum)))
+        for each in (spec, config.own)
+    )
+    warning = (
+        f"the other members look for this one at {sought}, but its flags name {own}: change the "
+        "flags, or run `etcdctl member update`"
+    )
+    return attrs.evolve(config, warnings=(*config.warnings, warning))
 
 
 def show(config: Config) -> None:

@@ -10,24 +10,28 @@ import click
 
 from zkpy import config as configs
 from zkpy.base.errors import InUseError
+from zkpy.cli.serve import data_dir_option, load_config
 from zkpy.offline import bootstrap
 
 
 @click.command(short_help="Let a new ensemble start before all its voters run.")
-@click.argument("zoo_cfg", metavar="ZOO.CFG")
+@click.argument("zoo_cfg", metavar="[ZOO.CFG]", required=False)
+@data_dir_option
 @click.option(
     "--seed",
     is_flag=True,
     help="Start a new ensemble from this server alone. It keeps its data, if it has any.",
 )
-def init(zoo_cfg: str, seed: bool) -> None:
+def init(zoo_cfg: str | None, data_dir: str | None, seed: bool) -> None:
     """Prepare the data directory that ZOO.CFG names for a new ensemble.
 
     Empty servers normally wait for all voters before they create an ensemble. After this command,
     this server waits only for a majority. If it is already running and waiting, it goes on without
     a restart.
     """
-    click.echo(prepare(configs.load(zoo_cfg), seed))
+    if zoo_cfg is None and data_dir is None:
+        raise click.UsageError("name a zoo.cfg, or the directory with --data-dir")
+    click.echo(prepare(load_config(zoo_cfg, None, data_dir, ()), seed))
 
 
 def prepare(config: configs.Config, seed: bool) -> str:

@@ -4,16 +4,25 @@ import gc
 import time
 from collections.abc import Callable
 from functools import wraps
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 
 from zkpy.cli.serve import data_dir_option, load_config
 from zkpy.cli.snapshot import describe_backup
 from zkpy.config import Config
+from zkpy.config.etcd_flags import Flag
+from zkpy.config.etcd_members import take_initial_cluster
+
+if TYPE_CHECKING:
+    from zkpy.offline.restore import RestoreOptions
 
 Command = Callable[..., None]
 
+NEXT: Final = (
+    "Start this server. If it has other members, restore the same backup there, or start them with "
+    "EMPTY data directories. The ensemble serves once a majority of its voters runs."
+)
 LARGE_INDEXES: Final = (
     "The indexes of services now exceed 2^53. If clients in JavaScript or Lua watch services, "
     "empty the data directory before you start the server, and restore with --bump-epoch 1000."
@@ -34,6 +43,11 @@ def without_collector(command: Command) -> Command:
                 gc.enable()
 
     return run
+
+
+def note_map(_: click.Context, __: click.Parameter, given: int | None) -> None:
+    if given is not None:
+        click.echo("zkpy: --initial-memory-map-size has no effect: zkpy has no bbolt", err=True)
 
 
 @click.command()
@@ -61,6 +75,33 @@ def without_collector(command: Command) -> Command:
 @click.option(
     "--logs-from", metavar="DIR", help="The copy of dataLogDir, if FILE is a copy of a dataDir."
 )
+@click.option("--name", metavar="NAME", help="This member's name in --initial-cluster.")
+@click.option(
+    "--initial-cluster",
+    metavar="NAME=URL,...",
+    help="The members of the new cluster, for `zkpy etcd`. Default: those of its first start.",
+)
+@click.option("--initial-advertise-peer-urls", metavar="URLS", help="This member's peer URLs.")
+@click.option(
+    "--initial-cluster-token",
+    metavar="TOKEN",
+    default="",
+    help="Members that were restored with different tokens do not join each other.",
+)
+@click.option("--wal-dir", metavar="DIR", help="The directory for the log: dataLogDir.")
+@click.option(
+    "--bump-revision",
+    type=click.IntRange(0, 1 << 52),
+    default=0,
+    metavar="N",
+    help="Raise etcd's revision by at least N. It continues above all earlier ones in any case.",
+)
+@click.option(
+    "--mark-compacted", is_flag=True, help="End etcd's history. This is the default anyway."
+)
+@click.option(
+    "--initial-memory-map-size", type=int, hidden=True, expose_value=False, callback=note_map
+)
 def restore(
     paths: tuple[str, ...],
     data_dir: str | None,
@@ -68,6 +109,13 @@ def restore(
     bump_epoch: int | None,
     skip_hash_check: bool,
     logs_from: str | None,
+    name: str | None,
+    initial_cluster: str | None,
+    initial_advertise_peer_urls: str | None,
+    initial_cluster_token: str,
+    wal_dir: str | None,
+    bump_revision: int,
+    mark_compacted: bool,
 ) -> None:
     """Restore a backup into an empty data directory.
 
@@ -75,43 +123,64 @@ def restore(
     `etcdctl snapshot save` of zkpy or of etcd 3.4 to 3.6. It may also be the directory of
     `zkpy export`, or a copy of a data directory.
 
-    Restore on one server only: the other members start empty and copy its data. Zxids, revisions
-    and indexes continue above all that clients have seen. Sessions and locks end.
+    Restore the same backup on every member, or on one and start the others empty. The ensemble
+    serves once a majority runs. Zxids, revisions and indexes continue above all that clients have
+    seen. Sessions and locks end. The command takes the flags of `etcdutl snapshot restore`.
     """
+    from zkpy.offline.restore import RestoreOptions
+
     if len(paths) > 2:
         raise click.UsageError("name one backup, and at most one zoo.cfg before it")
-    config = load_config(paths[0] if len(paths) == 2 else None, None, data_dir, ())
-    restore_backup(
-        config, paths[-1], keep_revision, skip_hash_check, logs_from, bump_epoch=bump_epoch or 0
+    if keep_revision and (bump_revision or mark_compacted):
+        raise click.UsageError("--keep-revision contradicts --bump-revision and --mark-compacted")
+    zoo_cfg = paths[0] if len(paths) == 2 else None
+    settings: tuple[str, ...] = () if wal_dir is None else (f"dataLogDir={wal_dir}",)
+    urls = {
+        "initial-cluster": initial_cluster,
+        "initial-advertise-peer-urls": initial_advertise_peer_urls,
+    }
+    flags = {key: Flag(value, f"--{key}") for key, value in urls.items() if value}
+    members = None
+    if flags or name:
+        if zoo_cfg is not None:
+            raise click.UsageError(f"{zoo_cfg} names the members: leave out --name and --initial-*")
+        initial = take_initial_cluster(flags, Flag(name or "default", "--name"))
+        proposed = initial.propose_members()
+        members = proposed if initial.own else None
+        settings += (f"serverId={proposed.server_id}",)
+        data_dir = data_dir or f"{initial.name}.etcd"
+    options = RestoreOptions(
+        keep_revision, bump_epoch or 0, bump_revision, members, initial_cluster_token
     )
+    config = load_config(zoo_cfg, None, data_dir, settings)
+    restore_backup(config, paths[-1], options, skip_hash_check, logs_from)
 
 
 @without_collector
 def restore_backup(
     config: Config,
     path: str,
-    keep_revision: bool = False,
+    options: "RestoreOptions | None" = None,
     skip_hash_check: bool = False,
     logs_from: str | None = None,
     dry_run: bool = False,
-    bump_epoch: int = 0,
 ) -> None:
     from zkpy.base.zxid import show
     from zkpy.offline.backups.sources import read_backup
-    from zkpy.offline.bootstrap import tell_next
-    from zkpy.offline.restore import restore
+    from zkpy.offline.restore import RestoreOptions, restore
     from zkpy.state.keys.keyspaces import ETCD
     from zkpy.state.registration_paths import RECORDS
 
-    backup = read_backup(path, keep_revision, skip_hash_check, logs_from)
+    options = options or RestoreOptions()
+    backup = read_backup(path, options.keep_revision, skip_hash_check, logs_from)
     click.echo(describe_backup(path, backup))
     if dry_run:
         return
-    restore(config, backup, time.time_ns() // 1_000_000, keep_revision, bump_epoch)
+    restore(config, backup, time.time_ns() // 1_000_000, options)
     state = backup.state
-    if not bump_epoch and state.tree.children_of(RECORDS):
+    if not options.bump_epoch and state.tree.children_of(RECORDS):
         click.echo(LARGE_INDEXES)
     click.echo(
         f"Restored into {config.data_dir}. Zxids continue from {show(state.zxid)}, and etcd's "
-        f"revisions from {state.keys.get(ETCD).revision}.\n{tell_next(config)}"
+        f"revisions from {state.keys.get(ETCD).revision}.\n{NEXT}"
     )

@@ -19,6 +19,7 @@ from zkpy.server import log_format
 from zkpy.server.startup_retry import retry_start
 
 if TYPE_CHECKING:
+    from zkpy.offline.start_plan import EtcdStart
     from zkpy.server.app import Companion
 
 DATA_DIR: Final = "zkpy-data"
@@ -129,14 +130,16 @@ def start_logging() -> None:
     )
 
 
-def run_server(config: Config, companion: "Companion | None" = None) -> int:
+def run_server(
+    config: Config, companion: "Companion | None" = None, etcd: "EtcdStart | None" = None
+) -> int:
     """Imported here, so that `--help` and mistakes are answered at once."""
     from zkpy.server.app import run
     from zkpy.server.systemd import tell_ready
 
     log_format.configure_log(config.log)
     config = volumes.warn_of_place(config, os.environ)
-    return run(config, companion=companion or tell_ready)
+    return run(config, companion=companion or tell_ready, etcd=etcd)
 
 
 def build_config(

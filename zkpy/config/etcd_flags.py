@@ -37,7 +37,7 @@ TRANSLATED: Final = """
     config-file listen-client-urls listen-client-http-urls listen-peer-urls initial-cluster
     initial-advertise-peer-urls initial-cluster-state cert-file key-file trusted-ca-file
     client-cert-auth peer-cert-file peer-key-file peer-trusted-ca-file peer-client-cert-auth
-    cipher-suites tls-min-version tls-max-version
+    cipher-suites tls-min-version tls-max-version force-new-cluster
 """.split()
 """The other flags that have an effect."""
 
@@ -59,7 +59,6 @@ REFUSED: Final = {
     "discovery-srv": _DISCOVERY,
     "discovery-token": _DISCOVERY,
     "discovery-endpoints": _DISCOVERY,
-    "force-new-cluster": "run `zkpy recover` once, to continue with one member",
     "proxy": "zkpy is no proxy",
     "root-password": "add the user root with etcdctl, and run `etcdctl auth enable`",
     "root-password-file": "add the user root with etcdctl, and run `etcdctl auth enable`",

@@ -22,7 +22,7 @@ IDS: Final = range(1, 251)
 
 
 @attrs.frozen
-class Seat:
+class MemberList:
     """The members of a cluster, and the id that this server has among them."""
 
     server_id: int
@@ -41,24 +41,30 @@ class InitialCluster:
     """Name -> peer URLs.  This member has none if no flag names them."""
     origin: Flag
     exists: bool
+    has_tls: bool | None = None
+    """Whether `--initial-cluster` has https for this member; None without that flag."""
 
     @property
     def own(self) -> tuple[Url, ...]:
         return self.urls[self.name]
 
-    def propose_seat(self) -> Seat:
-        """This member's seat in a cluster that begins with these members."""
+    def propose_members(self) -> MemberList:
+        """The members of a cluster that begins with these flags."""
         ids = number_members(self.urls)
         specs = [
             ServerSpec(ids[name], to_peer_addresses(urls), False, None, "")
             for name, urls in self.urls.items()
             if urls
         ]
-        return Seat(ids[self.name], Configuration.of(specs), self.exists)
+        return MemberList(ids[self.name], Configuration.of(specs), self.exists)
 
 
-def take_initial_cluster(flags: dict[str, Flag], member: Flag) -> InitialCluster:
-    """Remove the flags that name members from `flags`.  Raises ConfigError."""
+def take_initial_cluster(
+    flags: dict[str, Flag], member: Flag, listed: MemberList | None = None
+) -> InitialCluster:
+    """Remove the flags that name members from `flags`.  Raises ConfigError.
+
+    `--initial-cluster` may be outdated once this member is `listed` with its address."""
     state = flags.pop("initial-cluster-state", None)
     if state is not None and state.value not in ("new", "existing"):
         raise state.error(f'must be new or existing, not "{state.value}"')
@@ -66,7 +72,7 @@ def take_initial_cluster(flags: dict[str, Flag], member: Flag) -> InitialCluster
     advertised = flags.pop("initial-advertise-peer-urls", None)
     cluster = flags.pop("initial-cluster", None)
     urls = {member.value: read_urls(advertised)}
-    if cluster is not None:
+    if cluster is not None and (listed is None or listed.server_id not in listed.members.servers):
         urls = _read_cluster(cluster, member, exists)
         if advertised is not None and len(urls) == 1:  # etcd takes other names of one address
             urls[member.value] = read_urls(advertised)
@@ -79,7 +85,11 @@ def take_initial_cluster(flags: dict[str, Flag], member: Flag) -> InitialCluster
     vague = [url for each in urls.values() for url in each if not url.is_reachable]
     if vague and len(urls) > 1:
         raise origin.error(f"the other members cannot connect to {vague[0]}: name a host and port")
-    return InitialCluster(member.value, {member.value: ()} if vague else urls, origin, exists)
+    usable = {member.value: ()} if vague else urls
+    has_tls = None
+    if cluster is not None:
+        has_tls = f"{member.value}=https://" in cluster.value or "http://" not in cluster.value
+    return InitialCluster(member.value, usable, origin, exists, has_tls)
 
 
 def number_members(names: Iterable[str]) -> dict[str, int]:
@@ -95,25 +105,30 @@ def number_members(names: Iterable[str]) -> dict[str, int]:
     return {name: number for number, name in names_by_id.items()}
 
 
-def write_lines(seat: Seat, own: tuple[PeerAddress, ...], origin: Flag) -> Iterator[Setting]:
+def write_lines(
+    listed: MemberList, own: tuple[PeerAddress, ...], origin: Flag
+) -> Iterator[Setting]:
     """The members as settings.  This member's line has the addresses `own`."""
-    servers = dict(seat.members.servers)
-    spec = servers.get(seat.server_id, ServerSpec(seat.server_id, own, False, None, ""))
-    servers[seat.server_id] = attrs.evolve(spec, addresses=own)
-    for line in str(attrs.evolve(seat.members, servers=servers)).splitlines():
+    servers = dict(listed.members.servers)
+    spec = servers.get(listed.server_id, ServerSpec(listed.server_id, own, False, None, ""))
+    servers[listed.server_id] = attrs.evolve(spec, addresses=own)
+    for line in str(attrs.evolve(listed.members, servers=servers)).splitlines():
         yield origin.to_setting(*line.split("=", 1))
     yield origin.to_setting("reconfigEnabled", "true")
     yield origin.to_setting("standaloneEnabled", "false")
     yield origin.to_setting("etcdManagesMembers", "true")
 
 
-def find_own_urls(initial: InitialCluster, seat: Seat, listen: Flag | None) -> tuple[Url, ...]:
-    """This member's peer URLs; none for a server alone.  Once the data names this member,
-    `--listen-peer-urls` is the only flag that it needs."""
-    spec = seat.members.servers.get(seat.server_id)
-    if initial.own or spec is None or listen is None:
+def find_own_urls(
+    initial: InitialCluster, listed: MemberList, listen: Flag | None
+) -> tuple[Url, ...]:
+    """This member's peer URLs; none for a server alone.  Once the data names this member, the flags
+    only have to show whether the members use TLS."""
+    spec = listed.members.servers.get(listed.server_id)
+    if initial.own or spec is None or (listen is None and initial.has_tls is None):
         return initial.own
-    return to_peer_urls(spec.addresses, any(url.tls for url in read_urls(listen)))
+    has_tls = any(url.tls for url in read_urls(listen)) if listen else bool(initial.has_tls)
+    return to_peer_urls(spec.addresses, has_tls)
 
 
 def read_urls(flag: Flag | None) -> tuple[Url, ...]:

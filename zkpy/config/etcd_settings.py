@@ -4,25 +4,23 @@ The server gets the ports that the flags name, and no other: none for ZooKeeper'
 admin server.  `etcd_members` reads the flags that name the members.
 """
 
-import os
 from collections.abc import Iterable, Iterator
 from typing import Final
 
 import attrs
 
-from zkpy.base.errors import ConfigError
 from zkpy.base.hosts import ANY_IPV4
 from zkpy.config import volumes
 from zkpy.config.config import Config
 from zkpy.config.etcd_flags import KEYS_OF_FLAGS, REFUSED, SWITCHES, Flag, Flags
 from zkpy.config.etcd_members import (
-    Seat,
+    MemberList,
     find_own_urls,
     read_urls,
     take_initial_cluster,
     write_lines,
 )
-from zkpy.config.files import from_settings, has_data
+from zkpy.config.files import from_settings
 from zkpy.config.properties import Setting
 from zkpy.config.tls import CLIENTS, MEMBERS, PROTOCOLS, SUITES_1_3
 from zkpy.config.urls import Url, to_peer_addresses
@@ -44,9 +42,9 @@ _FILES: Final = {
 }
 
 
-def load_flags(flags: Flags, seat: Seat | None = None) -> Config:
-    """A `seat` replaces the members in the flags.  Raises ConfigError, which names the flag."""
-    translation = _Translation(dict(flags.known), seat)
+def load_flags(flags: Flags, listed: MemberList | None = None) -> Config:
+    """`listed` replaces the members in the flags.  Raises ConfigError, which names the flag."""
+    translation = _Translation(dict(flags.known), listed)
     settings = {each.key: each for each in (*translation.to_settings(), *flags.options)}
     if not any(key.startswith("admin.") for key in settings):
         settings["admin.enableServer"] = Setting("admin.enableServer", "false", "default")
@@ -61,22 +59,23 @@ def load_flags(flags: Flags, seat: Seat | None = None) -> Config:
     return attrs.evolve(config, warnings=(*warnings, *config.warnings))
 
 
-def refuse_data_of_etcd(config: Config) -> None:
-    """An empty server in etcd's directory would tell Kubernetes that all its objects are gone."""
-    database = os.path.join(config.data_dir, "member", "snap", "db")
-    if os.path.exists(database) and not has_data(config.data_dir):
-        raise ConfigError(
-            f"{config.data_dir} holds etcd's data, and zkpy has its own format. Save a snapshot "
-            "with `etcdctl snapshot save`, move the directory `member` away, and load the snapshot "
-            "with `zkpy restore`"
-        )
+def find_data_dir(flags: Flags) -> str:
+    """The directory has to be read before the settings are complete: it may name the members."""
+    options = [each for each in flags.options if each.key == "dataDir"]
+    flag = flags.known.get("data-dir") or _choose_data_dir(flags.known.get("name", NAME).value)
+    return (options[-1] if options else flag).value
+
+
+def is_forced(flags: Flags) -> bool:
+    flag = flags.known.get("force-new-cluster")
+    return flag is not None and flag.is_on
 
 
 @attrs.define
 class _Translation:
     _left: dict[str, Flag]
     """The flags that have not become a setting yet."""
-    _seat: Seat | None
+    _listed: MemberList | None
     _for_all_ports: dict[str, Flag] = attrs.Factory(dict)
     """The flags of TLS that concern both clients and members."""
 
@@ -90,6 +89,7 @@ class _Translation:
                 raise flag.error(f"this cannot be honoured: {why}")
         member = self._left.setdefault("name", NAME)
         self._left.setdefault("data-dir", _choose_data_dir(member.value))
+        self._left.pop("force-new-cluster", None)  # it is no setting: see `is_forced`
         yield from self._serve_clients()
         yield from self._join_members(member)
         for name, key in KEYS_OF_FLAGS.items():
@@ -111,18 +111,20 @@ class _Translation:
         yield listen.to_setting("client.certReload", "true")
 
     def _join_members(self, member: Flag) -> Iterator[Setting]:
-        initial = take_initial_cluster(self._left, member)
-        seat, origin = self._seat or initial.propose_seat(), initial.origin
+        initial = take_initial_cluster(self._left, member, self._listed)
+        listed, origin = self._listed or initial.propose_members(), initial.origin
         listen = self._left.get("listen-peer-urls")
-        own = find_own_urls(initial, seat, listen)
-        yield member.to_setting("serverId", str(seat.server_id))
-        if seat.exists:
+        own = find_own_urls(initial, listed, listen)
+        yield member.to_setting("serverId", str(listed.server_id))
+        if listed.exists:
             yield origin.to_setting("db.autocreate", "false")
-        is_alone = len(initial.urls) == 1 and set(seat.members.servers) <= {seat.server_id}
+        elif len(initial.urls) > 1:
+            yield origin.to_setting("db.autocreate", "true")
+        is_alone = len(initial.urls) == 1 and set(listed.members.servers) <= {listed.server_id}
         if not own or (is_alone and _list_ports(read_urls(listen)) != _list_ports(own)):
             return  # no member needs the port, and the flags do not ask for this one
         self._left.pop("listen-peer-urls", None)
-        yield from write_lines(seat, to_peer_addresses(own), origin)
+        yield from write_lines(listed, to_peer_addresses(own), origin)
         yield from self._listen_for_members(listen, own)
         if self._has_tls(own, "peer-", origin):
             yield from self._secure(MEMBERS, "peer-", origin)

@@ -21,7 +21,7 @@ from zkpy.base.errors import ConfigError, CorruptionError, StorageError
 from zkpy.base.zxid import show
 from zkpy.config import LOOPBACK, Config
 from zkpy.config.member_lines import is_wildcard
-from zkpy.offline.bootstrap import MOVED, has_mark
+from zkpy.offline import markers
 from zkpy.offline.data import SERVER_ID, OpenData
 from zkpy.offline.takeover import Takeover
 from zkpy.offline.zookeeper_files.convert import to_state
@@ -230,7 +230,7 @@ def has_data(config: Config) -> bool:
     ConfigError if there is only a copy that none has served: if another program had the port,
     ZooKeeper may have taken writes since."""
     there = os.path.exists(os.path.join(config.data_dir, IDENTITY_NAME))
-    if there and has_mark(config, MOVED):
+    if there and markers.exists(config.data_dir, markers.MOVED):
         raise ConfigError(
             f"{config.data_dir} has a copy of ZooKeeper's data that was never served, and may be "
             "outdated: empty the directory (but for myid), and run this again"

@@ -33,9 +33,9 @@ from zkpy.base.errors import StorageError
 from zkpy.base.membership import Configuration
 from zkpy.base.zxid import show
 from zkpy.config import Config
-from zkpy.offline.bootstrap import mark_held
+from zkpy.offline import markers
 from zkpy.offline.data import SERVER_ID, open_storage
-from zkpy.replica.membership import founding_set
+from zkpy.replica.membership import alone_in, founding_set
 from zkpy.storage import Storage
 from zkpy.storage.identity import IDENTITY_NAME
 from zkpy.zab.member import recovered_voters
@@ -135,18 +135,19 @@ def recover(
         if not confirm(data):
             return False
         assert data.storage is not None
-        data.storage.execute(DiskBatch(1, steps_to(config, data, cluster_id, time_ms)))
-        mark_held(config)
+        data.storage.execute(DiskBatch(1, steps_to(config.membership, data, cluster_id, time_ms)))
+        markers.change(config.data_dir, {markers.SEED: ""})
         return True
 
 
-def steps_to(config: Config, data: Data, cluster_id: bytes, time_ms: int) -> list[DiskStep]:
+def steps_to(members: Configuration, data: Data, cluster_id: bytes, time_ms: int) -> list[DiskStep]:
     """The steps that make this server the only voter.
 
     The identity record comes first.  If the power fails before the log has the new voter set, the
     set counts nevertheless, with the new cluster id; only `/zookeeper/config` shows the old
     one."""
-    voters = sole_voter(config, data.identity.server_id, time_ms)
+    own = alone_in(members, data.identity.server_id)
+    voters = founding_set(own, time_ms) if own.servers else VoterSet.of([data.identity.server_id])
     entries = data.recovered.entries
     chain = entries[-1].chain if entries else data.recovered.snapshot_chain
     zxid, kind, encoded = data.last + 1, int(EntryKind.CONFIG), voters.encode()
@@ -156,10 +157,3 @@ def steps_to(config: Config, data: Data, cluster_id: bytes, time_ms: int) -> lis
         data.identity, cluster_id=cluster_id, voters=known, proposed_voters=known, founding=False
     )
     return [WriteIdentity(changed), Append([entry], zxid, 0, 0)]
-
-
-def sole_voter(config: Config, server_id: int, time_ms: int) -> VoterSet:
-    own = [attrs.evolve(s, observer=False) for s in config.servers if s.server_id == server_id]
-    if not own:
-        return VoterSet.of([server_id])
-    return founding_set(Configuration.of(own), time_ms)

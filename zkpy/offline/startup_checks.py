@@ -1,4 +1,4 @@
-"""Refuses to start a server whose data directory does not fit its configuration.
+"""Refuses to start a server whose disk is missing, damaged or full.  `start_plan` decides the rest.
 
 Each refusal is one line for the operator, and has changed nothing.
 """
@@ -9,13 +9,11 @@ import os
 from zkpy.base.effects import Identity, Recovered
 from zkpy.base.errors import ConfigError, MissingError, NotYetError, StorageError
 from zkpy.config import Config
-from zkpy.offline.bootstrap import IMPORTING, has_mark, is_allowed
 from zkpy.offline.data import fit_volume
 from zkpy.offline.mounts import FSTAB, find_unmounted
 from zkpy.offline.spoiled_log import find_spoiled_end
 from zkpy.storage.datadir import generation_name, has_data, has_log
 from zkpy.storage.fs import OsFileSystem, join
-from zkpy.zab.member import recovered_voters
 from zkpy.zab.quorum import VoterSet
 
 log = logging.getLogger("zkpy.server")
@@ -27,11 +25,6 @@ def check_data(config: Config, recovered: Recovered, free: int | None) -> None:
     Raises ConfigError or StorageError."""
     refuse_hopeless(config, recovered)
     refuse_without_room(config, recovered, free)
-    if recovered.identity is None and has_mark(config, IMPORTING):
-        raise ConfigError(
-            f"{config.data_dir}: `zkpy import` or `zkpy restore` did not finish; run it again (or "
-            f"remove the file {IMPORTING} to start an empty server)"
-        )
 
 
 def refuse_unmounted(config: Config) -> None:
@@ -47,8 +40,6 @@ def refuse_unmounted(config: Config) -> None:
 
 def refuse_hopeless(config: Config, recovered: Recovered) -> None:
     """Refuse data that a standalone server can never serve, since no leader can send it again."""
-    if not config.is_ensemble:
-        refuse_members_data(config, recovered)
     if config.is_ensemble and not decides_alone(recovered):
         if recovered.suspect is not None:
             log.warning("%s; the data will be fetched again from a leader", recovered.suspect)
@@ -64,11 +55,6 @@ def refuse_hopeless(config: Config, recovered: Recovered) -> None:
             f"{config.data_dir}: {recovered.suspect}; acknowledged writes may be missing, and "
             "there is no other server to fetch them from: restore the directory from a backup"
             + (cut if find_spoiled_end(config) else "")
-        )
-    if recovered.identity is None and not is_allowed(config):
-        raise MissingError(
-            f"{config.data_dir}: no data yet, and db.autocreate is false: run `zkpy init` first "
-            "(or is the disk of this directory not mounted?)"
         )
 
 
@@ -105,29 +91,6 @@ def refuse_without_room(config: Config, recovered: Recovered, free: int | None) 
             f"{config.log_dir}: the first log file needs {needed} bytes, and {free} "
             f"are free: make room, or set preAllocSize to less than {needed >> 10} kB"
         )
-
-
-def refuse_members_data(config: Config, recovered: Recovered) -> None:
-    """Refuse the data of an ensemble to a server alone, which cannot ask the other members."""
-    identity = recovered.identity
-    if identity is None:
-        return
-    *_, in_force = recovered_voters(identity, recovered.snapshot_zxid, recovered.entries)
-    voters = in_force.voters()
-    if voters == [identity.server_id]:
-        return
-    if "etcdName" in config.given.lines and not os.path.isfile(config.source):
-        raise ConfigError(
-            f"{config.data_dir}: the data belongs to a cluster of {len(voters)} members, but "
-            "no flag names this member's peer URL: add --initial-advertise-peer-urls"
-        )
-    lines = "one server line" if config.servers else "no server lines"
-    raise ConfigError(
-        f"{config.data_dir}: the data belongs to server {identity.server_id} of an ensemble with "
-        f"voters {' '.join(map(str, voters))}, but {config.source} has {lines}: add a server.N "
-        "line for each voter. If the others are lost for good, `zkpy recover` lets this server go "
-        "on alone"
-    )
 
 
 def decides_alone(recovered: Recovered) -> bool:

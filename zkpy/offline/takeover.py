@@ -7,7 +7,7 @@
 A server can go on with the state in memory, so clients wait no longer if there is much data.
 ZooKeeper's files are only read.
 
-The data belongs to an ensemble with one voter, a seed (see `founding`): servers with empty
+The data belongs to an ensemble with one voter, a seed (see `start_plan`): servers with empty
 directories join it.
 """
 
@@ -33,7 +33,7 @@ from zkpy.base.effects import (
 from zkpy.base.errors import StorageError
 from zkpy.base.zxid import epoch_of, show
 from zkpy.config import Config
-from zkpy.offline import bootstrap, keys_file
+from zkpy.offline import bootstrap, keys_file, markers
 from zkpy.offline.data import find_server_id, open_storage, propose_voters
 from zkpy.offline.zookeeper_files.directory import Loaded
 from zkpy.offline.zookeeper_files.log import LogRewritten
@@ -92,13 +92,12 @@ class Takeover:
 
     def write_state(self, state: ReplicatedState) -> None:
         """Write the state as the first snapshot.  No server starts from it while the directory has
-        the mark `IMPORTING`."""
+        the marker `IMPORTING`."""
         self.state = state
         # Not the chain of an empty log: two imports must not look like one history.
         digest = state.digest.to_bytes(8, "big")
         self._chain = chain_next(CHAIN_START, state.zxid, int(EntryKind.TXN), digest)
-        bootstrap.mark(self.config, bootstrap.IMPORTING)
-        bootstrap.mark_seed(self.config)
+        markers.change(self.config.data_dir, {markers.IMPORTING: ""})
         writer = SnapshotWriter(state)
         self._execute(BeginGeneration(GENERATION, state.zxid, self._chain))
         while (chunk := writer.next_chunk(CHUNK_NODES)) is not None:
@@ -146,9 +145,10 @@ class Takeover:
         assert self._loaded is not None, "there is a copy"
         config, state = self.config, self.state
         epoch = max(self._loaded.read_epoch(), epoch_of(state.zxid))
+        seed = {markers.RESTORED: None, markers.UNNUMBERED: None, markers.SEED: markers.FRESH}
+        markers.change(config.data_dir, seed)
         identity = self.write_identity(cluster_id, epoch)
-        bootstrap.mark(config, bootstrap.MOVED, str(stopped_ms))
-        bootstrap.unmark(config, bootstrap.IMPORTING)
+        markers.change(config.data_dir, {markers.MOVED: str(stopped_ms), markers.IMPORTING: None})
         return Recovered(
             identity, state.zxid, self._chain, (), state.digest, committed=state.zxid, state=state
         )

@@ -35,8 +35,9 @@ from zkpy.base.effects import Recovered
 from zkpy.base.errors import ConfigError, StorageError
 from zkpy.config import LOOPBACK, ClientAddress, Config
 from zkpy.config.member_lines import is_wildcard
-from zkpy.offline import bootstrap
+from zkpy.offline import markers
 from zkpy.offline.data import OpenData, open_storage
+from zkpy.offline.start_plan import EtcdStart, markers_when_serving
 from zkpy.replica.core import Replica
 from zkpy.replica.status import Status, Tables, status_of
 from zkpy.server import signals
@@ -98,7 +99,10 @@ Companion = Callable[["Server"], Coroutine[None, None, None]]
 
 
 def run(
-    config: Config, open_data: OpenData = open_storage, companion: Companion | None = None
+    config: Config,
+    open_data: OpenData = open_storage,
+    companion: Companion | None = None,
+    etcd: EtcdStart | None = None,
 ) -> int:
     """Serve until a signal or a failure, and return the exit code.
 
@@ -114,13 +118,12 @@ def run(
     )
     keys, mechanism = read_election_keys(config), read_member_logins(config)
     with ExitStack() as stack:
-        own = acquire(config, stack, open_data)
+        own = acquire(config, stack, open_data, etcd)
         for note in own.recovered.notes:
             log.warning("%s: %s", config.data_dir, note)
-        bootstrap.forget(config, own.recovered)
-        replica = build_replica(
-            config, own.recovered, bootstrap.find_time_to_return(config, wall_ms())
-        )
+        if own.plan.warning:
+            log.warning("%s", own.plan.warning)
+        replica = build_replica(config, own.recovered, own.plan)
         metrics = Metrics()
         metrics.start.add(monotonic_ns() - own.opened_ns)
         metrics.start_entries.add(len(own.recovered.entries))
@@ -131,9 +134,9 @@ def run(
                 fork_template,  # a server without them needs less memory
             )
 
-            etcd = prepare_etcd(config, own.http, certificates)
+            open_etcd = prepare_etcd(config, own.http, certificates)
             template = fork_template(
-                config.readers, replica, certificates, etcd, find_loop_factory()
+                config.readers, replica, certificates, open_etcd, find_loop_factory()
             )
         import_for_start(own.http, config)  # after the fork: readers need none of it
 
@@ -366,13 +369,18 @@ class Server:
         await self._until_serving()
         if not self._outcome.done():
             if self._ensemble is not None:
-                bootstrap.note_serving(self.config, self._ensemble.voters)
+                self._note_serving(self._ensemble)
             if self._ensemble is None:
                 await self._welcome()
             self.serving.set()
         code = await self._outcome
         self._shut_down(code)
         return code
+
+    def _note_serving(self, ensemble: OtherMembers) -> None:
+        config, sid = self.config, ensemble.own.server_id
+        changes = markers_when_serving(sid, config.membership, ensemble.voters)
+        markers.change(config.data_dir, changes)
 
     async def _until_serving(self) -> None:
         """Wait until sessions can be opened: clients refused before would come again only later."""
@@ -387,7 +395,7 @@ class Server:
         self._complaint = self._loop.call_later(PATIENCE_S, self._complain, begun)
         ends = (serving, self._outcome)
         while not (await asyncio.wait(ends, timeout=LOOK_S, return_when=FIRST_COMPLETED))[0]:
-            if bootstrap.has_mark(self.config, bootstrap.MARK):
+            if markers.exists(self.config.data_dir, markers.INITIALIZE):
                 self.driver.go_on()
         self._complaint.cancel()
         self.driver.after_pass.remove(look)

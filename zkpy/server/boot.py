@@ -24,9 +24,9 @@ from zkpy.config.access import Access, KerberosLogin
 from zkpy.config.principals import Names
 from zkpy.config.text import decode_text
 from zkpy.config.tls import Tls
-from zkpy.offline import bootstrap
 from zkpy.offline.data import find_server_id, fit_volume, propose_voters
 from zkpy.offline.memory_limit import find_memory, fit_memory, warn_of_bound
+from zkpy.offline.start_plan import Plan
 from zkpy.replica.core import Replica, ReplicaOptions
 from zkpy.replica.leader.prepare import Rules
 from zkpy.replica.membership import VOTERS_MIN_STANDALONE, MembershipRules
@@ -35,7 +35,6 @@ from zkpy.replica.zookeeper.identities import Authenticator
 from zkpy.replica.zookeeper.local import LocalSessionRules
 from zkpy.server.clock import monotonic_ms, monotonic_ns, wall_ms
 from zkpy.server.sockets import bind, refusal_of, wait_to_bind
-from zkpy.zab.bootstrap import Permit
 from zkpy.zab.member import ZabOptions
 
 if TYPE_CHECKING:
@@ -110,15 +109,16 @@ def read_election_keys(config: Config) -> tuple[bytes, ...]:
     return keys
 
 
-def build_replica(config: Config, recovered: Recovered, return_ms: int = 0) -> Replica:
-    """`return_ms`: how long sessions may take to come back."""
+def build_replica(config: Config, recovered: Recovered, plan: Plan | None = None) -> Replica:
+    """Without a plan, the server starts as if no command and no setting had a say in that."""
+    plan = plan or Plan()
     for warning in warn_of_bound(config.limits.data, find_memory(), config.readers):
         log.warning("%s", warning)
     config = attrs.evolve(config, limits=limits_of(config))
     server_id = find_server_id(config, recovered)
     options = ReplicaOptions(
         server_id,
-        zab_options(config, server_id, bootstrap.find_claim(config, recovered.identity)),
+        zab_options(config, server_id, plan),
         standalone=not config.is_ensemble,
         limits=config.limits,
         rules=find_rules(config),
@@ -128,7 +128,7 @@ def build_replica(config: Config, recovered: Recovered, return_ms: int = 0) -> R
         leader_serves=config.leader_serves,
         local_sessions=local_session_rules(config),
         audited=config.audit,
-        return_ms=return_ms,
+        return_ms=plan.return_ms,
         clock_ns=monotonic_ns,
     )
     rng = random.SystemRandom()  # the output of Python's own generator can be predicted
@@ -226,7 +226,7 @@ def local_session_rules(config: Config) -> LocalSessionRules | None:
     return LocalSessionRules(config.local_sessions_upgrading, config.access.zookeeper_passwords)
 
 
-def zab_options(config: Config, server_id: int, permit: Permit) -> ZabOptions:
+def zab_options(config: Config, server_id: int, plan: Plan) -> ZabOptions:
     """Elections have ZooKeeper's timeouts at the usual tick, and shorter ones at a shorter tick.
 
     A network slower than these timeouts costs election rounds, never safety."""
@@ -241,8 +241,8 @@ def zab_options(config: Config, server_id: int, permit: Permit) -> ZabOptions:
         resend_ms=min(150, max(20, tick_ms // 4)),
         resend_cap_ms=min(1000, max(100, 2 * tick_ms)),
         finalize_ms=min(200, max(20, tick_ms // 4)),
-        autocreate=bootstrap.is_allowed(config),
-        permit=permit,
+        autocreate=plan.may_found,
+        permit=plan.permit,
         keeps_members=config.reconfig_enabled,
         window_bytes_max=limits.window_bytes_max,
         batch_ms=limits.batch_ms,

@@ -11,8 +11,9 @@ import attrs
 
 from zkpy.base.effects import Recovered
 from zkpy.config import Config
-from zkpy.offline.bootstrap import take_id
+from zkpy.offline import start
 from zkpy.offline.data import OpenData, fit_volume, open_storage
+from zkpy.offline.start_plan import EtcdStart, Plan, plan_start
 from zkpy.offline.startup_checks import check_data, refuse_unmounted
 from zkpy.server.boot import bind_clients
 from zkpy.server.clock import monotonic_ns
@@ -20,7 +21,7 @@ from zkpy.server.disk.space import Space, measure_free, reserve_of
 from zkpy.server.http.admin_ports import Port, bind_http
 from zkpy.server.members.ports import Ports, bind_ports
 from zkpy.server.startup_retry import retry_start
-from zkpy.storage import Storage
+from zkpy.storage import OsFileSystem, Storage
 
 
 @attrs.define
@@ -35,17 +36,25 @@ class Resources:
     space: Space
     storage: Storage
     recovered: Recovered
+    plan: Plan
     opened_ns: int
     """When the data directory was opened."""
 
 
-def acquire(config: Config, stack: ExitStack, open_data: OpenData = open_storage) -> Resources:
+def acquire(
+    config: Config,
+    stack: ExitStack,
+    open_data: OpenData = open_storage,
+    etcd: EtcdStart | None = None,
+) -> Resources:
     """Bind the ports until `stack` is left, and open the data directory; wait for what another
     server is about to leave.  Raises ConfigError or StorageError."""
-    return retry_start(partial(_acquire, config, stack, open_data))
+    return retry_start(partial(_acquire, config, stack, open_data, etcd))
 
 
-def _acquire(config: Config, stack: ExitStack, open_data: OpenData) -> Resources:
+def _acquire(
+    config: Config, stack: ExitStack, open_data: OpenData, etcd: EtcdStart | None
+) -> Resources:
     """Give all back after an error: the next try begins anew."""
     with ExitStack() as taken:
         members = bind_ports(config, taken) if config.is_ensemble else None
@@ -58,10 +67,13 @@ def _acquire(config: Config, stack: ExitStack, open_data: OpenData) -> Resources
         opened_ns = monotonic_ns()
         storage, recovered = open_data(config, space.on_full, space.wait_for_room)
         try:
-            take_id(config, storage, recovered)
+            fs = OsFileSystem()
+            directory = start.describe_directory(config.data_dir, recovered, fs)
+            plan = start.insist(plan_start(start.gather_facts(config, directory, etcd)))
             check_data(config, recovered, measure_free((config.log_dir,)))
+            start.carry_out(plan, config.data_dir, storage, recovered, fs)
         except BaseException:
             storage.close()
             raise
         stack.enter_context(taken.pop_all())
-    return Resources(members, clients, secure, http, space, storage, recovered, opened_ns)
+    return Resources(members, clients, secure, http, space, storage, recovered, plan, opened_ns)

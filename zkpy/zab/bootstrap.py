@@ -164,7 +164,7 @@ def find_restore(own: bytes, words: Mapping[int, Word]) -> bytes:
     There is none without a backup, with different ones, and beside a member of an ensemble."""
     origins = {own, *(origin_of(word.cluster_id) for word in words.values())} - {NO_ORIGIN}
     is_free = all(word.standing in FOUNDERS for word in words.values())
-    return origins.pop() if is_free and len(origins) == 1 else NO_ORIGIN
+    return min(origins) if is_free and len(origins) == 1 else NO_ORIGIN
 
 
 def explain_restore(me: int, own: bytes, words: Mapping[int, Word]) -> str | None:

@@ -460,6 +460,9 @@ class Leading(ActiveRole):
             # This check gives A6 and A9, not the election. It is only for members that count:
             # otherwise one that comes to be repaired could make leaders resign for ever.
             self.fail("a voter has a longer log")
+            if self.member.may_found:
+                # A vote that is told to found beats a longer log, and would do so again and again.
+                self.member.back_at = now + self.member.options.init_ms
             return
         if progress.counts and ack.fresh:
             self._promise(sid)

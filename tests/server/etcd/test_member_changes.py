@@ -137,7 +137,7 @@ def test_members_keep_their_cluster_whatever_the_flags_say_later(tmp_path):
 
 
 @pytest.mark.slow
-def test_a_member_waits_until_it_is_added_and_gets_its_seat_back_after_a_lost_disk(tmp_path):
+def test_a_member_waits_until_it_is_added_and_gets_its_id_back_after_a_lost_disk(tmp_path):
     with Cluster(tmp_path, 3) as cluster:
         first, (_, second, third) = start_first(cluster), cluster.members
         second.start("--initial-cluster-state=existing")

@@ -45,6 +45,7 @@ def advance(
     *,
     promised_epoch: int = 0,
     bump_epoch: int = 0,
+    bump_revision: int = 0,
     keep_revision: bool = False,
     keep_sessions: bool = False,
 ) -> None:
@@ -52,7 +53,8 @@ def advance(
 
     With `keep_revision`, etcd's keys, history and leases stay exactly as they are.  With
     `keep_sessions`, the sessions of ZooKeeper's clients stay.  With `bump_epoch`, the epoch grows
-    by that number and does not come from the clock."""
+    by that number and does not come from the clock.  etcd's revision grows by at least
+    `bump_revision`."""
     if now_ms < ORIGIN_S * 1000:
         raise ConfigError("this machine's clock shows a time before 2025: set it, and try again")
     if now_ms > (ORIGIN_S + EPOCH_MAX) * 1000:  # later restores could not get above this one
@@ -67,7 +69,7 @@ def advance(
     old = {space: state.keys.spaces.get(space) or Keyspace() for space in (ETCD, ETCD_AUTH, CONSUL)}
     state.restore_keys({})
     if not keep_revision:
-        _advance_etcd(old[ETCD], now_ms)
+        _advance_etcd(old[ETCD], now_ms, bump_revision)
     state.restore_keys(
         {
             ETCD: old[ETCD],
@@ -123,13 +125,13 @@ def _raise_indexes_of_services(state: ReplicatedState, now_ms: int) -> None:
 # --- keys
 
 
-def _advance_etcd(keys: Keyspace, now_ms: int) -> None:
+def _advance_etcd(keys: Keyspace, now_ms: int, at_least: int) -> None:
     """The keys keep their own revisions.  A watcher is told that its revision is compacted."""
     for lease in [lease for lease in keys.leases if _holds_lock(keys, lease)]:
         keys.begin()
         keys.revoke(lease)
         keys.end()
-    keys.revision = _next_revision(keys, now_ms)
+    keys.revision = max(_next_revision(keys, now_ms), keys.revision + at_least)
     keys.compact(keys.revision)
 
 

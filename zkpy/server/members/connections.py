@@ -20,12 +20,13 @@ from zkpy.base.effects import Ready
 from zkpy.base.errors import ConfigError
 from zkpy.base.membership import show
 from zkpy.config import Config, ServerSpec
+from zkpy.offline.start_plan import Answer
 from zkpy.replica.membership import text_of, version_of
 from zkpy.replica.status import Status
 from zkpy.server.blocking_calls import aside
 from zkpy.server.driver import Driver
 from zkpy.server.members.addresses import Directory
-from zkpy.server.members.inquiry import Answer, ask_for_members
+from zkpy.server.members.inquiry import ask_for_members
 from zkpy.server.members.links import PeerLink, Peers
 from zkpy.server.members.ports import (
     Ports,
@@ -162,8 +163,10 @@ class OtherMembers:
         if self._peers.up or spec is None or not is_kin:
             return
         certificates = self._certificates if self._config.ssl_quorum else None
+        mechanism = self._mechanism if self._config.members_access.authenticates else None
         for address in spec.addresses:
-            answer = await aside(partial(ask_for_members, certificates, address), "zkpy-inquiry")
+            ask = partial(ask_for_members, certificates, mechanism, address)
+            answer = await aside(ask, "zkpy-inquiry")
             if isinstance(answer, Answer):
                 self.membership.hear_of(answer.members)
                 return

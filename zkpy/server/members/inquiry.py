@@ -2,57 +2,96 @@
 
 A server without data learns its id in this way (`joining`), and a member that has missed a change
 learns the address of its leader.  The server connects to the member's quorum port, with TLS if the
-members use it, and sends `QUESTION` in place of a Hello.  The member answers behind its own Hello
-with the text of `/zookeeper/config` and a line end, and closes the connection.  A member that
-demands a login by SASL does not answer, and neither does one of an earlier release.
+members use it, and logs in if they do that.  Then it sends `QUESTION` in place of a Hello.  The
+member answers behind its own Hello with the text of `/zookeeper/config` and a line end, and closes
+the connection.
 """
 
+import asyncio
 import socket
 import ssl
 from contextlib import ExitStack
-from typing import TYPE_CHECKING, Final
+from typing import IO, TYPE_CHECKING, Final
 
-import attrs
-
-from zkpy.base.membership import Configuration, PeerAddress, parse_configuration, version_in
+from zkpy.base.membership import PeerAddress, parse_configuration, version_in
+from zkpy.offline.start_plan import Answer
+from zkpy.replica.zookeeper.digest_md5 import SaslError
 from zkpy.server.members.links import GREETING_S, QUESTION
+from zkpy.server.members.logins import NO_ID, Mechanism
+from zkpy.wire.errors import RemoteProtocolError
+from zkpy.wire.peer import DECODERS, FRAME, TYPES, Hello, Login, Step, encode_message
 
 if TYPE_CHECKING:
     from zkpy.server.certificates.contexts import Certificates
 
 ANSWER_BYTES_MAX: Final = 1024 * 1024
+NO_LIST: Final = "the server there does not list its members"
 
 
-@attrs.frozen
-class Answer:
-    members: Configuration
-    version: int
-    """0 if the member that answered knows only its own files."""
-
-
-def ask_for_members(certificates: "Certificates | None", address: PeerAddress) -> Answer | str:
+def ask_for_members(
+    certificates: "Certificates | None", mechanism: Mechanism | None, address: PeerAddress
+) -> Answer | str:
     """The answer of the member at that address, or why there is none.  The call blocks."""
     try:
-        data = _exchange(certificates, address)
-        text = data[4 + int.from_bytes(data[:4], "big") :].decode()
-        if "\nversion=" in text and text.endswith("\n"):
-            return Answer(parse_configuration(text), version_in(text))
-    except (OSError, ValueError) as why:
+        with ExitStack() as stack:
+            return _exchange(stack, certificates, mechanism, address)
+    except (OSError, ValueError, RemoteProtocolError, SaslError) as why:
         return str(why)
-    return "the server there does not list its members"
 
 
-def _exchange(certificates: "Certificates | None", address: PeerAddress) -> bytes:
-    with ExitStack() as stack:
-        place = address.host, address.quorum_port
-        link = stack.enter_context(socket.create_connection(place, GREETING_S))
-        if certificates is not None:
-            assert certificates.dialling is not None, "members' certificates are for both sides"
-            link = secured = stack.enter_context(certificates.dialling.wrap_socket(link))
-            if certificates.tls.hostnames:
-                _check_host(secured, address.host)
-        link.sendall(QUESTION)
-        return stack.enter_context(link.makefile("rb")).read(ANSWER_BYTES_MAX)
+def _exchange(
+    stack: ExitStack,
+    certificates: "Certificates | None",
+    mechanism: Mechanism | None,
+    address: PeerAddress,
+) -> Answer | str:
+    place = address.host, address.quorum_port
+    link = stack.enter_context(socket.create_connection(place, GREETING_S))
+    if certificates is not None:
+        assert certificates.dialling is not None, "members' certificates are for both sides"
+        link = secured = stack.enter_context(certificates.dialling.wrap_socket(link))
+        if certificates.tls.hostnames:
+            _check_host(secured, address.host)
+    incoming = stack.enter_context(link.makefile("rb"))
+    if mechanism is not None:
+        _log_in(link, incoming, mechanism, address.host)
+    link.sendall(QUESTION)
+    hello = _read_message(incoming)
+    if not isinstance(hello, Hello):
+        return "the server there demands a login: set quorum.auth.learnerRequireSasl=true"
+    text = incoming.read(ANSWER_BYTES_MAX).decode()
+    if "\nversion=" not in text or not text.endswith("\n"):
+        return NO_LIST
+    return Answer(parse_configuration(text), version_in(text), hello.cluster_id)
+
+
+def _log_in(link: socket.socket, incoming: IO[bytes], mechanism: Mechanism, host: str) -> None:
+    """Log in as on a link (`links_sasl`), although neither server id is known."""
+
+    def say(token: bytes) -> Login:
+        link.sendall(encode_message(Login(NO_ID, mechanism.name, Step.GOES_ON, token)))
+        said = _read_message(incoming)
+        if not isinstance(said, Login):
+            raise SaslError("that server takes no login: it needs quorum.auth.enableSasl")
+        if said.step == Step.REFUSED:
+            raise SaslError("the server there refuses this server's login, and its log says why")
+        return said
+
+    attempt, first = asyncio.run(mechanism.begin(NO_ID, host))
+    said = say(first)
+    if not first:  # the other end begins, and the proof has to name that member
+        attempt, _ = asyncio.run(mechanism.begin(said.sid, host))
+    while said.step == Step.GOES_ON:
+        said = say(attempt.respond(said.token))
+    attempt.finish(said.token)
+
+
+def _read_message(incoming: IO[bytes]) -> object:
+    """A Login or a Hello."""
+    length, number = FRAME.unpack(incoming.read(FRAME.size).ljust(FRAME.size, b"\0"))
+    if TYPES.get(number) not in (Login, Hello) or not 0 < length <= ANSWER_BYTES_MAX:
+        raise ValueError(NO_LIST)
+    return DECODERS[TYPES[number]](incoming.read(length - 1))
 
 
 def _check_host(link: ssl.SSLSocket, host: str) -> None:

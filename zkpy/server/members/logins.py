@@ -5,11 +5,14 @@ Here is DIGEST-MD5, by the passwords in the JAAS file; `tickets` has Kerberos.
 """
 
 import os
-from typing import Protocol
+from typing import Final, Protocol
 
 from zkpy.config.members_access import MemberLogins, MembersAccess
 from zkpy.replica.zookeeper.digest_md5 import RANDOM_BYTES, Exchange, Proof, secret_of
 from zkpy.server.members.addresses import Directory
+
+NO_ID: Final = -1
+"""The server id in the login of a server that only asks for the members (`inquiry`)."""
 
 
 class Check(Protocol):

@@ -12,7 +12,7 @@ from zkpy.config.principals import NoName
 from zkpy.server.blocking_calls import aside
 from zkpy.server.kerberos import Keys, MemberExchange, Ticket
 from zkpy.server.members.addresses import Directory
-from zkpy.server.members.logins import Attempt, Check
+from zkpy.server.members.logins import NO_ID, Attempt, Check
 
 
 class Tickets:
@@ -37,6 +37,8 @@ class Tickets:
         service, host, realm = _parts_of(principal)
         if (service, realm) != _parts_of(own)[::2]:
             raise NoName(f"{principal} is no member: its service or realm is not that of {own}")
+        if sid == NO_ID:
+            sid = _find_host(directory, host, principal)
         spec = directory.specs.get(sid)
         if spec is None:
             raise NoName(
@@ -53,6 +55,13 @@ class Tickets:
             service += "@" + self._own.principal.rpartition("@")[2]
         ticket = Ticket(self._own, service)
         return ticket, await aside(partial(ticket.respond, b""), "zkpy-ticket")
+
+
+def _find_host(directory: Directory, host: str, principal: str) -> int:
+    for sid, spec in directory.specs.items():
+        if host.lower() in [address.host.lower() for address in spec.addresses]:
+            return sid
+    raise NoName(f"{principal} is no member yet: add its host with `etcdctl member add` first")
 
 
 def _parts_of(principal: str) -> tuple[str, str, str]:

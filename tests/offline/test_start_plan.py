@@ -1,0 +1,269 @@
+"""The rows of the table in `zkpy.offline.start_plan`.  This server is b, and a is another one."""
+
+from dataclasses import replace
+
+import attrs
+import pytest
+
+from zkpy.base.effects import Identity
+from zkpy.base.membership import Configuration, parse_configuration
+from zkpy.config.etcd_members import MemberList
+from zkpy.offline.markers import (
+    FORCED,
+    FRESH,
+    IMPORTING,
+    INITIALIZE,
+    MOVED,
+    RESTORED,
+    SEED,
+    UNNUMBERED,
+)
+from zkpy.offline.start_plan import (
+    Answer,
+    Ask,
+    Directory,
+    EtcdData,
+    EtcdStart,
+    Facts,
+    Plan,
+    Prepare,
+    Refusal,
+    Wait,
+    markers_when_serving,
+    plan_start,
+    stored_members,
+)
+from zkpy.replica.membership import founding_set
+from zkpy.wire.peer import NO_CLUSTER
+from zkpy.zab.bootstrap import Permit
+from zkpy.zab.origin import id_with, origin_of
+from zkpy.zab.quorum import VoterSet
+
+NONE = Configuration({})
+THREE = parse_configuration("server.1=a:1:1\nserver.2=b:1:1\nserver.3=c:1:1")
+RENUMBERED = parse_configuration("server.7=a:1:1\nserver.8=b:1:1")
+WITHOUT_B = parse_configuration("server.1=a:1:1\nserver.3=c:1:1")
+(A,), _, (C,) = (spec.addresses for spec in THREE.servers.values())
+OURS, THEIRS = b"o" * 16, b"t" * 16
+BACKUP, ANOTHER = b"backup", b"others"
+ALL = founding_set(THREE, 0).at(1)
+ALONE = VoterSet.of([2]).at(1)
+JOINT = ALL.join(founding_set(WITHOUT_B, 0).members, founding_set(WITHOUT_B, 0).note).at(2)
+REMOVED = JOINT.leave().at(3)
+
+
+def record(voters, proposed=None, cluster_id=OURS, sid=2):
+    return Identity(cluster_id, sid, False, 5, voters.encode(), (proposed or voters).encode())
+
+
+COPY = record(VoterSet.of([1]), cluster_id=id_with(BACKUP, b""), sid=1)
+
+
+def plan(identity=None, markers=(), members=THREE, autocreate=None, now_ms=0, **etcd):
+    """With any of the fields of `EtcdStart`, the server runs with etcd's flags."""
+    directory = Directory("DIR", identity, dict(markers))
+    flags = EtcdStart("b", **etcd) if etcd else None
+    return plan_start(Facts(directory, 2, members, autocreate, now_ms, etcd=flags))
+
+
+def says(outcome, kind, words):
+    return isinstance(outcome, kind) and words in outcome.why
+
+
+# --- no data
+
+
+@pytest.mark.parametrize(
+    ("autocreate", "markers", "expected"),
+    [
+        (None, {}, Plan(True, Permit.NONE)),
+        (True, {}, Plan(True, Permit.TOLD)),
+        (False, {}, Plan(False, Permit.NONE)),
+        (None, {INITIALIZE: ""}, Plan(True, Permit.TOLD)),
+        (False, {INITIALIZE: ""}, Plan(True, Permit.TOLD)),
+    ],
+)
+@pytest.mark.parametrize("identity", [None, replace(record(ALL), founding=True)])
+def test_empty_servers_wait_for_all_unless_they_are_told(identity, autocreate, markers, expected):
+    assert plan(identity, markers, autocreate=autocreate) == expected
+
+
+def test_a_single_server_that_may_not_begin_and_an_unfinished_import_are_refused():
+    refusal = plan(members=NONE, autocreate=False)
+    assert says(refusal, Refusal, "run `zkpy init` first") and refusal.may_pass
+    assert says(plan(markers={IMPORTING: ""}), Refusal, "did not finish; run it again")
+
+
+def test_a_new_cluster_is_founded_by_a_majority_unless_a_member_has_one():
+    assert plan(autocreate=True, answers=None) == Ask((A, C))
+    assert plan(autocreate=True, answers={A: Answer(THREE, 0), C: "down"}) == Plan(
+        True, Permit.TOLD
+    )
+    assert plan(autocreate=True, answers={A: Answer(RENUMBERED, 1)}) == MemberList(8, RENUMBERED)
+    assert plan(autocreate=False, answers={}, has_list=True) == Plan(False)
+
+
+@pytest.mark.parametrize("old", [A, C])
+def test_a_joining_server_takes_its_id_from_the_newest_list(old):
+    answers = dict.fromkeys((A, C), Answer(RENUMBERED, 9)) | {old: Answer(THREE, 1)}
+    assert plan(autocreate=False, answers=answers) == MemberList(8, RENUMBERED)
+
+
+def test_a_joining_server_waits_for_an_answer_and_until_it_is_added():
+    assert says(plan(autocreate=False, answers={A: "down"}), Wait, "answered (http://a:1: down)")
+    waits = plan(autocreate=False, answers={A: Answer(WITHOUT_B, 1)})
+    assert says(waits, Wait, "`etcdctl member add b --peer-urls=http://b:1`")
+
+
+# --- a member's data
+
+
+@pytest.mark.parametrize("sets", [(ALL, JOINT), (JOINT, JOINT), (JOINT, REMOVED)])
+def test_a_member_starts_while_its_removal_may_still_need_its_vote(sets):
+    assert isinstance(plan(record(*sets), answers=None), Plan)
+
+
+def test_a_removed_member_is_told_how_to_join_again():
+    assert says(plan(record(REMOVED), answers=None), Refusal, "has been removed")
+    assert isinstance(plan(record(REMOVED)), Plan), "with a zoo.cfg, it may be added again"
+    has_joined_a_seed = record(VoterSet.of([1]).at(1))
+    assert isinstance(plan(has_joined_a_seed, answers={}), Plan)
+
+
+def test_a_standalone_server_refuses_the_data_of_a_member():
+    assert says(plan(record(ALL), members=NONE), Refusal, "add a server.N line for each voter")
+    with_flags = plan(record(ALL), members=NONE, answers=None)
+    assert says(with_flags, Refusal, "add --initial-advertise-peer-urls")
+
+
+@pytest.mark.parametrize(
+    ("voters", "markers", "permit"),
+    [
+        (ALONE, {}, Permit.NONE),
+        (ALONE, {SEED: FRESH}, Permit.TOLD),
+        (ALONE, {SEED: ""}, Permit.HELD),
+        (ALL.join(ALONE.members, b"").at(7).leave().at(8), {}, Permit.HELD),
+    ],
+)
+def test_only_an_operator_or_an_earlier_service_lets_a_seed_serve_alone(voters, markers, permit):
+    assert plan(record(voters), markers, autocreate=True).permit == permit
+    assert markers_when_serving(2, THREE, voters) == {SEED: ""}
+    assert markers_when_serving(2, THREE, ALL) == {}
+
+
+def test_a_seed_invites_no_server_that_belongs_to_another_cluster():
+    seed = record(ALONE)
+    assert says(plan(seed, answers={A: Answer(THREE, 1, THEIRS)}), Wait, "member of another one")
+    assert isinstance(plan(seed, answers={A: Answer(THREE, 0)}), Plan)
+    assert says(plan(seed, {SEED: FRESH}, autocreate=False, answers=None), Refusal, "=existing")
+
+
+def test_the_flags_name_the_members_only_until_the_data_does():
+    def stored(*facts):
+        return stored_members(Directory("DIR", *facts))
+
+    assert stored() is stored(record(ALONE)) is stored(COPY, {RESTORED: ""}) is None
+    assert stored(record(ALL)) == stored(COPY, {RESTORED: f"2\n{THREE}"}) == MemberList(2, THREE)
+    assert stored(record(ALONE), {SEED: ""}) == MemberList(2, NONE), "it was recovered"
+
+
+def test_markers_go_when_they_have_done_their_job():
+    markers = {INITIALIZE: "", SEED: "", RESTORED: ""}
+    assert plan(replace(record(ALL), founding=True), markers).markers == {}
+    assert plan(record(ALONE), markers).markers == {INITIALIZE: None, RESTORED: None}
+    assert plan(record(ALL), markers).markers == dict.fromkeys(markers)
+
+
+@pytest.mark.parametrize(
+    ("stopped", "now_ms", "return_ms"),
+    [
+        ("5000", 5_000, 10_000),
+        ("5000", 12_000, 24_000),
+        ("5000", 5_000_000, 120_000),
+        ("5000", 1_000, 10_000),  # the clock was set back
+        ("²", 0, 120_000),
+    ],
+)
+def test_sessions_may_return_for_longer_than_the_clients_have_waited(stopped, now_ms, return_ms):
+    found = plan(record(ALONE), {MOVED: stopped}, now_ms=now_ms)
+    assert (found.return_ms, found.markers) == (return_ms, {MOVED: None})
+    assert plan(record(ALONE)).return_ms == 0
+
+
+# --- a restored backup
+
+
+def test_restored_data_gets_the_id_and_the_voters_of_its_settings_once():
+    founder = plan(COPY, {RESTORED: ""}).identity
+    assert (founder.server_id, founder.founding, founder.accepted_epoch) == (2, True, 6)
+    assert VoterSet.decode(founder.voters).voters() == [1, 2, 3]
+    assert origin_of(founder.cluster_id) == BACKUP and founder.cluster_id != COPY.cluster_id
+    assert plan(founder, {RESTORED: ""}) == Plan(False, Permit.TOLD)
+
+
+@pytest.mark.parametrize(("members", "markers"), [(NONE, {}), (THREE, {SEED: FRESH})])
+@pytest.mark.parametrize("has_waited", [False, True])
+def test_restored_data_serves_alone_without_other_voters_or_as_a_seed(members, markers, has_waited):
+    identity = plan(COPY, {RESTORED: ""}).identity if has_waited else COPY
+    found = plan(identity, {RESTORED: ""} | markers, members)
+    assert not found.identity.founding and VoterSet.decode(found.identity.voters).voters() == [2]
+    assert found.markers[RESTORED] is None
+
+
+def test_the_restore_of_an_earlier_release_needs_a_majority_too():
+    found = plan(replace(COPY, cluster_id=OURS), {SEED: FRESH, UNNUMBERED: ""})
+    assert found.identity.founding and origin_of(found.identity.cluster_id)
+    assert list(found.markers.items()) == [(RESTORED, ""), (SEED, None), (UNNUMBERED, None)]
+
+
+def test_restored_data_joins_only_the_cluster_of_its_backup():
+    def beside(version, cluster_id, identity=COPY):
+        answers = {A: Answer(RENUMBERED, version, cluster_id)}
+        return plan(identity, {RESTORED: ""}, autocreate=True, answers=answers)
+
+    assert beside(1, id_with(BACKUP, b"a")) == MemberList(8, RENUMBERED)
+    assert beside(0, id_with(BACKUP, b"a")).identity.founding
+    assert beside(0, NO_CLUSTER).identity.founding
+    for version in (0, 1):
+        assert says(beside(version, id_with(ANOTHER, b"a")), Refusal, "different backups")
+    assert says(beside(1, THEIRS), Wait, "http://a:1 is a member of another one")
+    is_copying = replace(COPY, cluster_id=NO_CLUSTER, founding=True)
+    assert beside(1, id_with(BACKUP, b"a"), is_copying) == MemberList(8, RENUMBERED)
+
+
+def test_a_restore_that_was_told_its_members_needs_no_other_flags():
+    named = {RESTORED: f"2\n{THREE}"}
+    assert plan(COPY, named, autocreate=False, answers={}).identity.founding
+    assert says(plan(COPY, named, NONE, answers=None), Refusal, "a cluster of 3 members")
+    assert says(plan(COPY, {RESTORED: ""}, autocreate=False, answers={}), Refusal, "=existing")
+
+
+# --- etcd's ways
+
+
+def test_a_directory_of_etcd_is_never_served_as_an_empty_one():
+    assert says(plan(data=EtcdData.USED), Refusal, "holds etcd's data")
+    assert isinstance(plan(record(ALL), data=EtcdData.USED), Plan)
+    assert plan(data=EtcdData.RESTORED) is Prepare.CONVERT
+    assert plan(markers={IMPORTING: ""}, data=EtcdData.RESTORED) is Prepare.CONVERT
+    assert says(plan(record(ALL), data=EtcdData.RESTORED), Refusal, "Otherwise remove `member`")
+
+
+def test_a_new_cluster_is_forced_only_while_no_other_one_runs():
+    def forced(**answers):
+        found = {at: answers.get(at.host, "down") for at in (A, C)}
+        return plan(record(ALL), is_forced=True, answers=found)
+
+    kin = Answer(THREE, 1, OURS)
+    assert plan(record(ALL), is_forced=True) == Ask((A, C))
+    assert forced() is forced(a=kin) is Prepare.RECOVER
+    assert says(forced(a=kin, c=kin), Refusal, "runs at http://a:1,http://c:1")
+    assert says(forced(c=attrs.evolve(kin, cluster_id=THEIRS)), Refusal, "runs at http://c:1")
+
+
+def test_the_flag_acts_once_until_it_is_left_out():
+    again = plan(record(ALL), {FORCED: ""}, is_forced=True)
+    assert "remove the flag" in again.warning and again.markers == {}
+    assert plan(record(ALL), {FORCED: ""}, is_forced=False).markers == {FORCED: None}
+    after_a_lost_disk = plan(autocreate=False, is_forced=True, has_list=True)
+    assert after_a_lost_disk.markers == {FORCED: ""}

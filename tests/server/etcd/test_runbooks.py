@@ -1,0 +1,94 @@
+"""etcd's runbooks for a first start and for a disaster, with real members of `zkpy etcd`."""
+
+import shutil
+import subprocess
+
+import pytest
+
+from tests.server.etcd.members import ZKPY, Cluster
+from tests.server.etcd.test_member_changes import A, B, has_the_key, start_first, wait_for_votes
+from tests.waiting import until
+
+WITHOUT_INITIAL = ["--initial-cluster=", "--initial-advertise-peer-urls="]
+
+
+def save_backup(cluster, name="backup"):
+    """A copy of a data directory serves as one."""
+    first = start_first(cluster)
+    first.stop()
+    first.first_flags = []
+    return first.data.rename(cluster.directory / name)
+
+
+def restore(member, backup, *more):
+    named = [each for each in member.flags if each.startswith(("--name", "--initial-", "--data"))]
+    subprocess.run([*ZKPY[:-1], "restore", backup, *named, *more], check=True)
+
+
+def test_a_backup_on_every_member_gives_one_cluster_without_initial_flags(tmp_path):
+    with Cluster(tmp_path, 3) as cluster:
+        backup, (first, second, late) = save_backup(cluster), cluster.members
+        for each in cluster.members:
+            restore(each, backup, "--initial-cluster-token=again", "--mark-compacted")
+            each.first_flags = WITHOUT_INITIAL
+        for each in (first, second):
+            each.start()
+        assert has_the_key(first) and has_the_key(second)
+        first.call("kv/put", key=B, value=A)
+        late.start()
+        wait_for_votes(late, *cluster.members)
+        assert has_the_key(late) and late.call("kv/range", key=B)["kvs"][0]["value"] == A
+
+
+def test_a_member_with_another_backup_is_refused_and_keeps_it(tmp_path):
+    with Cluster(tmp_path, 3) as cluster:
+        backup, (first, second, _) = save_backup(cluster), cluster.members
+        restore(first, backup)
+        restore(second, backup, "--initial-cluster-token=another")
+        before = (second.data / "identity").read_bytes()
+        first.start()
+        until(lambda: first.probe("/livez")[0] == 200)
+        second.start()
+        assert second.process.wait(60) == 1
+        assert "restored from different backups" in second.log.read_text()
+        assert (second.data / "identity").read_bytes() == before
+
+
+def test_a_majority_begins_and_a_forced_cluster_survives_its_flag(tmp_path):
+    with Cluster(tmp_path, 3) as cluster:
+        first, second, _ = cluster.members
+        for each in (first, second):
+            each.start()
+        first.wait()
+        first.call("kv/put", key=A, value=B)
+        cluster.stop()
+        first.start("--force-new-cluster")
+        assert has_the_key(first) and len(first.list_members()) == 1
+        shutil.rmtree(second.data)
+        first.add(second)
+        second.start()
+        wait_for_votes(first, first, second)
+        first.stop()
+        first.start("--force-new-cluster", "--name=renamed")
+        wait_for_votes(first, first, second)
+        assert "--force-new-cluster acts only once" in first.log.read_text()
+
+
+@pytest.mark.parametrize("logs_in", [True, False])
+def test_an_empty_server_asks_with_the_login_of_the_members(tmp_path, logs_in):
+    module = "org.apache.zookeeper.server.auth.DigestLoginModule required"
+    (tmp_path / "jaas.conf").write_text(
+        f'QuorumServer {{ {module} user_zk="a long password"; }};\n'
+        f'QuorumLearner {{ {module} username="zk" password="a long password"; }};\n'
+    )
+    keys = "enableSasl", "learnerRequireSasl", "serverRequireSasl"
+    sasl = [f"-Dquorum.auth.{key}=true" for key in keys]
+    sasl.append(f"-Djava.security.auth.login.config={tmp_path}/jaas.conf")
+    with Cluster(tmp_path, 2) as cluster:
+        first, second = start_first(cluster, *sasl), cluster.members[1]
+        first.add(second)
+        second.start(*sasl if logs_in else ())
+        if logs_in:
+            wait_for_votes(second, first, second)
+        else:
+            until(lambda: "demands a login: set quorum.auth." in second.log.read_text())

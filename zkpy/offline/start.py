@@ -1,0 +1,86 @@
+"""Reads what `start_plan` has to know, and does what it decides about the data directory."""
+
+import logging
+import os
+import time
+
+from zkpy.base.effects import DiskBatch, Recovered, WriteIdentity
+from zkpy.base.errors import ConfigError, MissingError, NotYetError, StorageError
+from zkpy.base.membership import Configuration
+from zkpy.config import Config
+from zkpy.offline import markers
+from zkpy.offline.data import SERVER_ID
+from zkpy.offline.start_plan import Directory, EtcdStart, Facts, Outcome, Plan, Refusal, Wait
+from zkpy.storage import OsFileSystem, Storage
+from zkpy.storage.fs import FileSystem
+from zkpy.storage.identity import read_identity
+from zkpy.zab.member import recovered_voters
+
+log = logging.getLogger("zkpy.server")
+
+
+def peek(data_dir: str, fs: FileSystem | None = None) -> Directory:
+    """The directory as far as it can be read without its lock and its log."""
+    fs = fs or OsFileSystem(read_only=True)
+    try:
+        return Directory(data_dir, read_identity(fs, data_dir), markers.read(data_dir, fs))
+    except StorageError:  # the start reports the damage, and a leader may repair it
+        return Directory(data_dir, None, markers.read(data_dir, fs), is_damaged=True)
+
+
+def describe_directory(data_dir: str, recovered: Recovered, fs: FileSystem) -> Directory:
+    """The directory once it is open."""
+    identity = recovered.identity
+    sets = recovered_voters(identity, recovered.snapshot_zxid, recovered.entries)
+    is_damaged = identity is None and recovered.suspect is not None
+    newest = sets[-1] if sets else None
+    return Directory(data_dir, identity, markers.read(data_dir, fs), is_damaged, newest)
+
+
+def gather_facts(config: Config, directory: Directory, etcd: EtcdStart | None = None) -> Facts:
+    stored = SERVER_ID if directory.identity is None else directory.identity.server_id
+    is_set = "db.autocreate" in config.given.in_effect or not config.ensemble_autocreate
+    return Facts(
+        directory,
+        stored if config.server_id is None else config.server_id,
+        config.membership if config.is_ensemble else Configuration({}),
+        config.ensemble_autocreate if is_set else None,
+        time.time_ns() // 1_000_000,
+        config.source,
+        etcd,
+    )
+
+
+def insist(outcome: Outcome) -> Plan:
+    """Raises ConfigError unless the outcome is a plan."""
+    if isinstance(outcome, Plan):
+        return outcome
+    if isinstance(outcome, Refusal):
+        raise (MissingError if outcome.may_pass else ConfigError)(outcome.why)
+    if isinstance(outcome, Wait):
+        raise NotYetError(outcome.why)
+    raise MissingError("the data directory has changed during the start: start the server again")
+
+
+def carry_out(
+    plan: Plan, data_dir: str, storage: Storage, recovered: Recovered, fs: FileSystem
+) -> None:
+    """After a crash between two of the steps, the next start plans the rest."""
+    if plan.identity is not None:
+        storage.execute(DiskBatch(0, [WriteIdentity(plan.identity)]))
+        recovered.identity = plan.identity
+    markers.change(data_dir, plan.markers, fs)
+
+
+def force_new_cluster(config: Config) -> None:
+    """Do what `zkpy recover --accept-loss` does, and note that it is done."""
+    from zkpy.offline.recover import recover
+    from zkpy.offline.spoiled_log import cut_spoiled_end
+
+    def accept(found: object) -> bool:
+        log.warning("--force-new-cluster: %s", found)
+        return True
+
+    cut_spoiled_end(config, accept)
+    recover(config, os.urandom(16), time.time_ns() // 1_000_000, accept)
+    markers.change(config.data_dir, {markers.FORCED: ""})
