@@ -66,7 +66,8 @@ class Session(Hooks):
         """Whether the session is certain to be alive now, and the connection follows the leader.
 
         This reads the clock, so it is right even before the listeners have heard of a pause."""
-        return self.state_by_clock() is State.CONFIRMED and not is_forked(self.client)
+        is_ending = is_stopping(self.client) or is_forked(self.client)
+        return not is_ending and self.state_by_clock() is State.CONFIRMED
 
     def state_by_clock(self) -> State:
         return self._trust.state(now())
