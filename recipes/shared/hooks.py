@@ -4,16 +4,20 @@ kazoo tells neither when a server last answered nor which timeout it granted.  I
 byte for each request to a socket that wakes its connection's thread.  That socket takes about 270,
 and then blocks every sender, that thread included.  `Hooks` wraps four methods of one client, and
 replaces the writing end of that socket.  The requests stay in kazoo's own queue, so their order and
-their errors are kazoo's.
+their errors are kazoo's.  `poll` and `wake_when_ready` only save processor time.
 """
 
 import contextlib
+import copy
+import select
 import socket
 import threading
 from abc import ABC, abstractmethod
+from collections.abc import Callable
 from typing import Any, Final
 
 from kazoo.client import KazooClient
+from kazoo.handlers.threading import AsyncResult, SequentialThreadingHandler
 from kazoo.protocol.paths import _prefix_root
 from kazoo.protocol.serialization import Auth, Create, Sync
 from kazoo.protocol.states import KeeperState
@@ -55,6 +59,9 @@ class Hooks(ABC):
         self._kazoos_send, connection._send_request = connection._send_request, self._send
         self._kazoos_read, connection._read_socket = connection._read_socket, self._read
         self._kazoos_change, client._session_callback = client._session_callback, self._change
+        if type(client.handler) is SequentialThreadingHandler and hasattr(select, "poll"):
+            connection.handler = copy.copy(client.handler)
+            connection.handler.select = poll
         self.ring()
 
     @abstractmethod
@@ -137,6 +144,34 @@ class Hooks(ABC):
     def _change(self, state: str) -> None:
         with self.on_change(state):
             self._kazoos_change(state)
+
+
+def poll(
+    readers: list[socket.socket], writers: list[socket.socket], errors: object, timeout: float
+) -> tuple[list[socket.socket], list[socket.socket], list[socket.socket]]:
+    """`select` for kazoo's connection.  kazoo's own makes and closes an epoll object five times for
+    each request, which is much of a request's cost."""
+    waiter = select.poll()
+    for sockets, event in ((readers, select.POLLIN), (writers, select.POLLOUT)):
+        for each in sockets:
+            waiter.register(each, event)
+    ready = dict(waiter.poll(timeout * 1000))
+    readable = [each for each in readers if each.fileno() in ready]
+    return readable, [each for each in writers if each.fileno() in ready], []
+
+
+def wake_when_ready(asked: Any, wake: Callable[[], object]) -> None:
+    """Like `asked.rawlink`, but without the detour through kazoo's thread of completions."""
+
+    def fire() -> None:
+        del asked._do_callbacks
+        asked._do_callbacks()
+        wake()
+
+    if type(asked) is not AsyncResult or "_do_callbacks" in vars(asked):
+        asked.rawlink(wake)
+    elif not asked.ready():
+        asked._do_callbacks = fire
 
 
 def create_container(client: KazooClient, path: str) -> Any:

@@ -31,7 +31,7 @@ from kazoo.exceptions import (
 )
 
 from zkpy.recipes.shared.aio import Signal
-from zkpy.recipes.shared.hooks import create_container, is_forked
+from zkpy.recipes.shared.hooks import create_container, is_forked, wake_when_ready
 from zkpy.recipes.shared.hooks import is_closed as is_closed
 from zkpy.recipes.shared.session import Session
 
@@ -178,7 +178,7 @@ class Wait:
 
     def result(self, asked: Any) -> Any:
         """Wait for one of kazoo's asynchronous calls: return its result, or raise its error."""
-        asked.rawlink(self.wake)
+        wake_when_ready(asked, self.wake)
         self.until(asked.ready)
         return asked.get()
 
