@@ -37,7 +37,8 @@ class Call(greenlet):  # type: ignore[misc]
 
 
 async def run(call: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
-    """Return the result of `call`.  Other tasks run while it waits."""
+    """Await a blocking function of the recipes, such as `find`.  Other tasks run while it waits for
+    the server.  Any other code that blocks, such as kazoo's own calls, still blocks the loop."""
     child = Call(call)
     child.gr_context = getcurrent().gr_context
     given = child.switch(*args, **kwargs)

@@ -20,7 +20,7 @@ from tests.reference.markdown import (
     parse_module,
 )
 
-RECIPES = "barriers calls config counter election kafka locks membership queue registry tasks"
+RECIPES = "aio barriers calls config counter election kafka locks membership queue registry tasks"
 MODULES = {f"docs/reference/python/{name}.md": [f"zkpy.recipes.{name}"] for name in RECIPES.split()}
 """Page -> the modules that it describes: the names in their `__all__`, or else their classes."""
 MODULES["docs/reference/python/calls.md"] += [
@@ -29,7 +29,7 @@ MODULES["docs/reference/python/calls.md"] += [
 MODULES["docs/reference/python/embedded.md"] = ["zkpy.embedded"]
 MODULES["docs/reference/python/testing.md"] = ["zkpy.testing"]
 INTERNAL = """
-    *.families *.role *.holding *.PAUSE_S *.step *.own *.on_state *.on_stop *.wake *.is_stopping
+    *.families *.role *.holding *.PAUSE_S *.step *.own *.on_stop *.wake *.is_stopping
     Ejection.[cfiks]* Controller.note Controller.leave Consumer.leave ClusterView.leave
     BrokerRegistration.leave TaskWorker.report Guard.__init__ GuardedTransaction.__init__
     Item.__init__ *.check_begun *.entrance Server.litter Server.command Server.more Server.process
@@ -37,7 +37,8 @@ INTERNAL = """
     *.pause_after Attempt.shorten Attempt.ends_with Call.__init__ Call.next* Calls.start
     *.handle_*request ServiceAdapter.send ServiceAdapter.build_* Telemetry.on_*
     [CLR]*.choose *Transport.*close ServiceRules.admit* ServiceRules.route requests.Addressed
-    telemetry.Place telemetry.Open
+    telemetry.Place telemetry.Open Znodes.follow Znodes.call Transaction.__init__ election.Candidacy
+    ServiceMiddleware.__call__
 """.split()
 """Patterns of names that only other modules of zkpy use, although they have no underscore."""
 WIDTH = 88
@@ -46,7 +47,7 @@ PROPERTY = ("property", ".setter")
 
 def is_public(owner, name):
     hidden = any(fnmatchcase(f"{owner}.{name}", pattern) for pattern in INTERNAL)
-    return not hidden and (name == "__init__" or not name.startswith("_"))
+    return not hidden and (name in ("__init__", "__call__") or not name.startswith("_"))
 
 
 def format_call(name, parameters, returns=""):
@@ -164,13 +165,15 @@ def describe_class(described, page, shown):
     if is_error:
         yield f"A subclass of {' and '.join(f'`{each.__name__}`' for each in described.__bases__)}."
     items = [*describe_attributes(owner, constructor, page)] if constructor else []
-    calls, shared = [], defaultdict(list)
+    calls, for_tasks, shared = [], [], defaultdict(list)
     for name, member in members.items():
         definition, home = member.definition, inspect.getmodule(member.origin)
         if not is_public(owner, name):
             continue
         if (heading := find_heading(member)) != owner:
             shared[heading].append(f"`{name}`")
+        elif isinstance(definition, ast.Assign) and name.endswith("_async"):
+            for_tasks.append(f"`{name}`")
         elif isinstance(definition, ast.Assign | ast.AnnAssign):
             items.append(format_item(spell_assignment(definition, home), member.docstring, page))
         elif any(ast.unparse(each).endswith(PROPERTY) for each in definition.decorator_list):
@@ -180,6 +183,8 @@ def describe_class(described, page, shown):
             calls += [f"### `{owner}.{name}`", format_function(name, definition, home)]
             calls.append(convert(member.docstring, page))
     yield "\n".join(items)
+    if for_tasks:
+        yield f"Tasks await {', '.join(for_tasks)}, with the arguments of the blocking form."
     for heading, names in shared.items():
         yield f"`{owner}` shares these members with `{heading}`: {', '.join(names)}."
     yield from calls
