@@ -4,11 +4,14 @@ import pytest
 
 from tests.simulator.single_server import Solo
 from zkpy.base.membership import parse_configuration
+from zkpy.replica.keys.rights import STAMP
+from zkpy.replica.leader.backend import CONNECTING_MS
 from zkpy.replica.leader.prepare import Rules
 from zkpy.replica.status import status_of
+from zkpy.state.keys.keyspaces import ETCD_AUTH
 from zkpy.wire import records
 from zkpy.wire.codes import ErrorCode, OpCode
-from zkpy.wire.etcd import RangeRequest
+from zkpy.wire.etcd import PutRequest, RangeRequest
 from zkpy.wire.operations import MultiRequest
 from zkpy.wire.records import OPEN_ACL
 from zkpy.zab.quorum import VoterSet
@@ -159,7 +162,8 @@ def test_a_reconfig_can_require_a_version(client):
     assert again.error == 0
 
 
-def test_a_reconfig_without_a_quorum_of_new_voters_is_refused(client):
+def test_a_reconfig_without_a_quorum_of_new_voters_is_refused(world, client):
+    world.advance(CONNECTING_MS)
     joining = TWO.replace("observer", "participant")
     refused = client.ask(OpCode.RECONFIG, reconfig(joining))
     assert refused.error == ErrorCode.NEW_CONFIG_NO_QUORUM
@@ -227,3 +231,20 @@ def test_the_size_of_the_quorum_leaves_out_voters_without_weight(world, client):
     client.ask(OpCode.RECONFIG, records.ReconfigRequest("", "", members, -1))
     assert world.replica.zab.member.voters.voters() == [1, 2]
     assert status_of(world.replica).voters == 1
+
+
+def test_a_reconfig_is_sent_back_if_etcds_rights_have_changed_since_it_was_judged(world):
+    client, keys = world.connect(), world.replica.keys
+    link = world.replica.clients.links.by_id[client.link]
+
+    def stamp():
+        link.identities = (("super", ""), (STAMP, str(world.replica.state.zxid)))
+
+    stamp()
+    keys.write(PutRequest(key=b"users/root"), world.now, ETCD_AUTH)
+    world.run()
+    assert client.ask(OpCode.RECONFIG, reconfig(TWO)).error == ErrorCode.BAD_VERSION
+    stamp()
+    keys.write(PutRequest(key=b"other"), world.now)
+    world.run()
+    assert TWO in text_of(client.ask(OpCode.RECONFIG, reconfig(TWO)))

@@ -150,3 +150,17 @@ def test_another_voter_leads_if_the_successor_dies(after_us):
     play(stage, "kill 1", "run 9s")
     assert leader_of(stage).sid != 1
     settle(stage)
+
+
+@pytest.mark.parametrize(("away_ms", "is_added"), [(400, True), (1500, True), (3000, False)])
+def test_a_removed_leader_can_be_added_again_at_once(away_ms, is_added):
+    """The next leader serves before the removed one has connected, and two voters need both."""
+    stage = begin("client a 2 super", reconfig=1, keeps_clients=1, **USUAL)
+    old = leader_of(stage)
+    play(stage, "ask a reconfig -3")
+    while old.replica.zab.role is Role.LEADING:
+        run(stage, 10)
+    run(stage, 500)
+    play(stage, "pause 3", "send a reconfig +3 -1", f"run {away_ms}ms", "resume 3", "run 1s")
+    assert leader_of(stage).replica.zab.member.voters.voters() == ([2, 3] if is_added else [1, 2])
+    assert "version" in play(stage, "ask a get /zookeeper/config")[-1]

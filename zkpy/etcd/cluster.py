@@ -70,7 +70,7 @@ def change_members(api: EtcdService, call: Call, request: Message) -> Procedure:
     if api.change_members is None:
         raise Refusal(UNIMPLEMENTED, MEMBERS)
     yield api.confirm(call, request)
-    response: Message = yield Job(partial(api.change_members, request))
+    response: Message = yield Job(partial(api.change_members, request, api.judge(call, request)))
     return response
 
 

@@ -15,6 +15,9 @@ A stamp is a protobuf field that no request has, in front of the request:
 
 Every release skips unknown fields, so the stamp changes nothing in what an entry does.  A leader of
 an earlier release ignores it, and accepts the write as that release always did.
+
+A change of members by etcd's API reaches the leader as a reconfig.  Its stamp is an identity of the
+scheme `STAMP`, which no ACL can name.
 """
 
 from collections.abc import Callable
@@ -22,12 +25,14 @@ from struct import Struct
 from typing import Final, TypeAlias
 
 from zkpy.state.keys.keyspaces import CONSUL, ETCD_AUTH, is_about_a_lease
+from zkpy.wire.forwarding import Identities
 from zkpy.wire.txn import KeysTxn
 
 ANY_KEY: Final = 0
 """The user of a `LeaseUse` who may write every key, so that other users' keys do not matter."""
 LEASES_MAX: Final = 10_000
 """The leader remembers the last users of this many leases."""
+STAMP: Final = "judged"
 _TAG: Final = 15 << 3 | 1
 _FIELD: Final = Struct("<Bq")
 _FIELD_BYTES: Final = 9
@@ -64,6 +69,11 @@ def read_stamp(txn: KeysTxn) -> list[int]:
         numbers.append(_FIELD.unpack_from(data, at)[1])
         at += _FIELD_BYTES
     return numbers
+
+
+def find_stamp(identities: Identities) -> list[int]:
+    """The stamp of a reconfig, in the form of `read_stamp`."""
+    return [int(name) for scheme, name in identities if scheme == STAMP and name.isdecimal()]
 
 
 class _LastUse:

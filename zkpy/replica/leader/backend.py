@@ -18,7 +18,7 @@ from zkpy.replica.backend import SESSION, Backend
 from zkpy.replica.elapsed import ElapsedTime
 from zkpy.replica.keys.compaction import Compaction
 from zkpy.replica.keys.leader_role import LeaderKeys
-from zkpy.replica.keys.rights import RightsChanges, read_stamp
+from zkpy.replica.keys.rights import RightsChanges, find_stamp, read_stamp
 from zkpy.replica.keys.roles import FIRST_KEYS_NUMBER
 from zkpy.replica.leader.bound import DataBound
 from zkpy.replica.leader.expiry import SessionExpiry
@@ -41,6 +41,7 @@ from zkpy.replica.zookeeper.requests import Requests
 from zkpy.state import znode as zn
 from zkpy.state.apply import ReplicatedState
 from zkpy.state.digest import Change
+from zkpy.state.keys.keyspaces import ETCD_AUTH
 from zkpy.state.lifetimes import is_due
 from zkpy.wire import forwarding
 from zkpy.wire import txn as txns
@@ -53,6 +54,7 @@ from zkpy.wire.txn import (
     NO_NUMBER,
     CloseSessionTxn,
     CreateSessionTxn,
+    ErrorTxn,
     KeysTxn,
     SetDataTxn,
     Txn,
@@ -64,6 +66,8 @@ SCAN_NODES: Final = 1000
 """Containers and TTL znodes checked in one step, which takes less than a millisecond."""
 SCAN_STEP_MS: Final = 2
 """The time between two such steps."""
+CONNECTING_MS: Final = 2000
+"""A leader serves as soon as a quorum follows it.  The other members get this time to connect."""
 _TXN: Final = int(EntryKind.TXN)
 _PROOF: Final = int(EntryKind.PROOF)
 _RECONFIG: Final = int(OpCode.RECONFIG)
@@ -174,7 +178,7 @@ class LeaderBackend(Backend):
             tell=notices.append,
         )
         self._reconfigs: list[tuple[TxnHeader, object, Identities]] = []
-        """Reconfigs that wait for the one before them."""
+        """Reconfigs that wait for the one before them, or for members to connect."""
         self._syncs: deque[tuple[int, int, int, int]] = deque()
         """(token, barrier, server, number), in order of tokens."""
         self._scan_at = now + limits.container_check_ms
@@ -215,7 +219,8 @@ class LeaderBackend(Backend):
         if self._low_space and opcode in _NEED_ROOM:
             self._refuse(header)
             return
-        if opcode == _RECONFIG and self._waits_for_reconfig(header, body, identities):
+        if opcode == _RECONFIG:
+            self._submit_reconfig(header, body, identities)
             return
         if (
             opcode == _CLOSE_SESSION
@@ -306,17 +311,28 @@ class LeaderBackend(Backend):
             for header in dropped:  # no client reads it, but its server counts outstanding writes
                 self._refuse(header)
 
-    def _waits_for_reconfig(self, header: TxnHeader, body: object, identities: Identities) -> bool:
-        """Whether a reconfig waits for the one before it, which is answered but not yet complete.
+    def _submit_reconfig(self, header: TxnHeader, body: object, identities: Identities) -> None:
+        """A client may send a reconfig right after the answer to the one before.  So it waits until
+        that one is complete, and, if that one has removed the leader, for the members that are
+        still connecting to this one.
 
-        So a client may send the next one right after the answer.  Later requests of the connection
-        cannot overtake, because its server holds them back.
+        Later requests of the connection cannot overtake, because its server holds them back.
         """
-        zab = self._zab
-        waits = zab.changing_voters and not zab.deciding_voters
-        if waits:
+        if self._zab.changing_voters and not self._zab.deciding_voters:
             self._reconfigs.append((header, body, identities))
-        return waits
+            return
+        if self._rights.is_outdated(ETCD_AUTH, find_stamp(identities), 0):
+            self._refuse(header, ErrorCode.BAD_VERSION)
+            return
+        txn = self._preparer.prepare(header, _RECONFIG, body, identities)
+        if self._is_new and type(txn) is ErrorTxn and txn.code == ErrorCode.NEW_CONFIG_NO_QUORUM:
+            self._reconfigs.append((header, body, identities))
+        else:
+            self._append(header, _RECONFIG, txn)
+
+    @property
+    def _is_new(self) -> bool:
+        return self.now < self.since + CONNECTING_MS
 
     def _change_voters(self, header: TxnHeader, txn: SetDataTxn) -> None:
         """Propose a reconfig.  It has no transaction: the voter set carries the new text of
@@ -600,6 +616,8 @@ class LeaderBackend(Backend):
 
     def deadline(self) -> int | None:
         earliest = self._scan_at
+        if self._reconfigs and self._is_new:
+            earliest = min(earliest, self.since + CONNECTING_MS)
         for due in (self._expiry.deadline(), self._leader_keys.deadline()):
             if due is not None and due < earliest:
                 earliest = due

@@ -17,6 +17,7 @@ from typing import Final
 
 from zkpy.base.audit_lines import FAILURE, SUCCESS, UNKNOWN, audit_line
 from zkpy.base.zxid import show
+from zkpy.replica.keys.rights import STAMP
 from zkpy.replica.zookeeper.links import ClientLink
 from zkpy.replica.zookeeper.outstanding import Outstanding
 from zkpy.state import znode as zn
@@ -159,7 +160,8 @@ def _users(identities: Identities) -> Iterator[str]:
         if scheme == "digest":
             name = name.partition(":")[0]
         shown = name.replace("\\", "\\\\").replace(",", "\\,")
-        yield shown if scheme == "ip" else f"{scheme}:{shown}"
+        if scheme != STAMP:
+            yield shown if scheme == "ip" else f"{scheme}:{shown}"
 
 
 def _describe(opcode: int, body: object, made: str | None) -> Iterator[tuple[str, str]]:

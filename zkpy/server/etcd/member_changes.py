@@ -16,6 +16,7 @@ from zkpy.base.membership import Configuration, PeerAddress, ServerSpec
 from zkpy.config.etcd_members import IDS
 from zkpy.config.urls import parse_url, to_peer_addresses
 from zkpy.replica.keys.requests import member_id, server_id
+from zkpy.replica.keys.rights import STAMP, Judge
 from zkpy.server.driver import Driver
 from zkpy.server.etcd.members import Members
 from zkpy.server.in_process_client import SUPER, InProcessClient, RequestError
@@ -64,10 +65,10 @@ class MemberChanges:
         self._members = members
         self._rng = rng
 
-    async def carry_out(self, request: Message) -> Message | Refusal:
+    async def carry_out(self, request: Message, judge: Judge) -> Message | Refusal:
         """Return the response, or the refusal."""
         try:
-            changed = await self._change(request)
+            changed = await self._change(request, judge)
         except Refusal as refusal:
             return Refusal(refusal.code, refusal.message)
         listed = self._members.list()
@@ -76,14 +77,17 @@ class MemberChanges:
         added = next((each for each in listed if member_id(changed) == each.ID), None)
         return MemberAddResponse(member=added, members=listed)
 
-    async def _change(self, request: Message) -> int:
-        """Return the id of the server that the request concerns."""
+    async def _change(self, request: Message, judge: Judge) -> int:
+        """Return the id of the server that the request concerns.  The leader sends a change back if
+        the members or the rights are no longer those of the state that is read here."""
         for _ in range(TRIES):
+            judge()
+            judged = self._members.zxid
             present, version = self._members.read_configuration()
             try:
                 if present.servers:  # a restored cluster has none for a moment
                     changed, new = self._plan(request, present)
-                    await reconfigure(self._driver, new, version)
+                    await reconfigure(self._driver, new, version, judged)
                     return changed
             except RequestError as error:
                 if error.code not in _OVERTAKEN:
@@ -144,13 +148,14 @@ class MemberChanges:
         return addresses
 
 
-async def reconfigure(driver: Driver, new: Configuration, version: int) -> None:
+async def reconfigure(driver: Driver, new: Configuration, version: int, judged: int) -> None:
     """Replace the members, unless they have changed since that version.  Raises RequestError.
 
     The answer to a reconfig comes while the old voters are still needed for its second entry.  The
     sync waits for that entry, because kubeadm deletes the data of a removed member at once."""
     request = ReconfigRequest("", "", ",".join(str(new).splitlines()), version)
-    with closing(InProcessClient(driver, "members", identities=SUPER)) as client:
+    identities = (*SUPER, (STAMP, str(judged)))
+    with closing(InProcessClient(driver, "members", identities=identities)) as client:
         await client.request(OpCode.RECONFIG, request)
         await client.request(OpCode.SYNC, SyncRequest("/"))
 
