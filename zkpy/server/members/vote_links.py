@@ -177,7 +177,8 @@ class VoteLinks:
 async def _lasts(link: PeerLink) -> bool:
     """A member greets before it decides whether it admits this server."""
     with contextlib.suppress(TimeoutError):
-        await asyncio.wait_for(link.gone.wait(), REDIAL_MAX_S)
+        async with asyncio.timeout(REDIAL_MAX_S):
+            await link.gone.wait()
     return link.is_up
 
 

@@ -163,11 +163,10 @@ class Votes:
     def _is_trusted(self, sid: int, data: bytes) -> bool:
         if self._trusts_datagrams:
             return self._keyring is None or self._keyring.admits(sid, data)
-        if self._links.is_old(sid):
-            self._complain(
-                f"votes in the name of server {sid} are not protected until it is updated"
-            )
-        return self._links.is_old(sid)
+        if not self._links.is_old(sid):
+            return False
+        self._complain(f"votes in the name of server {sid} are not protected until it is updated")
+        return True
 
     def _take_from(self, link: PeerLink, data: bytes) -> None:
         try:
@@ -194,9 +193,8 @@ class Votes:
         be elected again and again.  The sender may still be told of another leader."""
         leader = notification.leader
         takes_login = self._keyring is None or self._keyring.can_follow(leader)
-        if notification.role == Role.LOOKING and (
-            not takes_login or self._links.is_one_way(leader)
-        ):
+        can_follow = takes_login and not self._links.is_one_way(leader)
+        if notification.role == Role.LOOKING and not can_follow:
             self._receive(sid, attrs.evolve(notification, leader=NO_VOTE, zxid=-1, is_told=False))
         elif takes_login:
             self._receive(sid, notification)
