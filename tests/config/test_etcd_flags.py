@@ -17,6 +17,7 @@ from zkpy.config.etcd_settings import load_flags
 THREE = "--name=b --initial-cluster=a=http://a:2380,b=http://b:2380,c=http://c:2380"
 LISTEN = "--listen-peer-urls=http://0.0.0.0:2380"
 ADVERTISE = "--initial-advertise-peer-urls=http://a:2380"
+PEER_FILES = "--peer-cert-file=p.crt --peer-key-file=p.key --peer-trusted-ca-file=ca.crt"
 SECURE = "--listen-client-urls=https://10.0.0.1:2379 --cert-file=s.crt --key-file=s.key"
 
 
@@ -91,7 +92,8 @@ def test_members_become_server_lines():
         (LISTEN, False),
         (ADVERTISE, False),
         (f"{LISTEN} --initial-cluster=default=http://0.0.0.0:2380", False),
-        (f"{LISTEN} --initial-cluster=default=http://a:12380", False),
+        (f"{LISTEN} --initial-cluster=default=http://a:12380", True),
+        (f"{LISTEN} --initial-cluster=default=https://a:2380", False),
         (f"{LISTEN},http://0.0.0.0:7001 {ADVERTISE}", False),
     ],
 )
@@ -101,6 +103,30 @@ def test_a_single_member_opens_its_peer_port_if_others_could_find_it(flags, has_
     assert ("--listen-peer-urls" in "".join(config.warnings)) == (
         LISTEN in flags and not has_peer_port
     )
+
+
+def test_a_member_may_listen_at_another_host_and_port_than_the_others_dial():
+    config = load(f"{THREE} --listen-peer-urls=http://10.0.0.2:12380")
+    assert [str(each) for each in config.own.addresses] == ["b:2380:2380"]
+    assert [str(each) for each in config.find_listening(config.own)] == ["10.0.0.2:12380:12380"]
+
+
+@pytest.mark.parametrize("own", ["http", "https"])
+def test_members_may_have_different_schemes(own):
+    flags = THREE.replace("c=http", "c=https").replace("b=http", f"b={own}")
+    config = load(f"{flags} {PEER_FILES}")
+    assert config.members_tls.key_store.path == "p.crt" and not config.warnings
+    assert config.ssl_quorum == config.members_authenticate == (own == "https")
+    assert config.trusts_datagrams == (own == "http") and not config.takes_unsigned_votes
+
+
+def test_a_member_may_dial_with_another_certificate():
+    dialling = "--peer-client-cert-file=d.crt --peer-client-key-file=d.key"
+    flags = f"{THREE.replace('http', 'https')} {PEER_FILES} {dialling}"
+    tls = load(flags).members_tls
+    assert (tls.dialling_store.path, tls.dialling_store.key_path) == ("d.crt", "d.key")
+    assert tls.client_hostnames
+    assert not load(f"{flags} --peer-skip-client-san-verification").members_tls.client_hostnames
 
 
 def test_only_a_joining_member_may_have_nameless_members_in_its_list():
@@ -181,10 +207,11 @@ def test_a_protection_in_the_file_stops_the_start(tmp_path, side):
         ("--client-cert-auth", "--listen-client-urls has no URL with https"),
         (f"{THREE} --peer-client-cert-auth", "--initial-cluster has no URL with https"),
         (THREE.replace("http", "https"), "https needs --peer-cert-file"),
-        (THREE.replace("c=http", "c=https"), "all members must use https, or all http"),
+        (f"{THREE},c=https://c:1", "one member must all use https, or all http"),
+        (f"{THREE} {PEER_FILES} --peer-client-key-file=k", "name both --peer-client-cert-file"),
         (f"{THREE} --name=d", 'it has no member "d"'),
         (f"{THREE} --initial-advertise-peer-urls=http://c:2380", "has http://b:2380 for b"),
-        (f"{THREE} --listen-peer-urls=http://b:1", "scheme and port must be those"),
+        (f"{THREE} --listen-peer-urls=https://b:1", "with the scheme that the members use"),
         (THREE.replace("//c", "//0.0.0.0"), "cannot connect to http://0.0.0.0:2380"),
         ("--initial-cluster=http://a:2380", "must look like name=https://"),
         ("--auto-tls", "--auto-tls: this cannot be honoured"),

@@ -1,6 +1,6 @@
 """Real processes under faults, from the command line.
 
-    python tests/faults/run.py rounds [--members 3] [--rounds N] [--seed N] [--keep DIR]
+    python tests/faults/run.py rounds [--members 3] [--rounds N] [--seed N] [--udp blocked]
     python tests/faults/run.py rolling [--turns N]
     python tests/faults/run.py failover [--kills N] [--tick MS] [--beside-zookeeper]
     python tests/faults/run.py first-session [--times N] [--beside-zookeeper]
@@ -36,6 +36,7 @@ from tests.faults.failover import run_failover, run_first_session
 from tests.faults.figures import show_seconds
 from tests.faults.rounds import TICK_MS, carry_out, draw_rounds
 from tests.faults.session import WRITTEN_S, Session
+from tests.faults.transports import UDP, block_udp
 from zkpy.simulator.workload import Mix
 from zkpy.simulator.world import MS, Violation
 
@@ -61,6 +62,7 @@ async def run_rounds(options, directory):
     """Cause fault after fault. After each, repair everything; the ensemble must recover in time."""
     planned = draw_rounds(options.seed, options.rounds, options.members)
     cluster = Cluster(directory, options.members, settings(options, TICK_MS) + ROUND_LIMITS)
+    block_udp(cluster, options.udp)
     written, served = [], []
     try:
         await cluster.start()
@@ -105,6 +107,7 @@ def checked(verdict):
 async def run_rolling(options, directory):
     """Stop each member and start it again, the leader last, under load."""
     cluster = Cluster(directory, 3, settings(options, options.tick))
+    block_udp(cluster, options.udp)
     # Clients neither close sessions nor sleep, so a session that ends was lost by the restart.
     weights = dict.fromkeys(("set", "register", "create", "delete", "ephemeral", "get", "sync"), 1)
     mix = Mix(weights, think=10 * MS, timeout_ms=ROLLING_TIMEOUT_MS, move_chance=0.0)
@@ -148,6 +151,7 @@ def parse():
     parser.add_argument("--members", type=int, default=3, choices=(3, 5, 7))
     parser.add_argument("--rounds", type=int, default=10, help="number of rounds of faults")
     parser.add_argument("--seed", type=int, help="for faults and clients; default: random")
+    parser.add_argument("--udp", choices=list(UDP), default="open", help="between the members")
     parser.add_argument("--clients", type=int, default=5)
     parser.add_argument("--readers", type=int, default=0, help="reader processes of each member")
     parser.add_argument(
@@ -195,6 +199,8 @@ def keep(options, directory, failure):
     line = f"python tests/faults/run.py {options.what} --seed {options.seed}"
     if options.what == "rounds":
         line += f" --members {options.members} --rounds {options.rounds}"
+    if options.udp != "open":
+        line += f" --udp {options.udp}"
     if options.readers:
         line += f" --readers {options.readers}"
     tell(f"VIOLATION {failure}\nthe data is in {directory}\nseed {options.seed}; again: {line}")

@@ -37,6 +37,7 @@ TRANSLATED: Final = """
     config-file listen-client-urls listen-client-http-urls listen-peer-urls initial-cluster
     initial-advertise-peer-urls initial-cluster-state cert-file key-file trusted-ca-file
     client-cert-auth peer-cert-file peer-key-file peer-trusted-ca-file peer-client-cert-auth
+    peer-client-cert-file peer-client-key-file peer-skip-client-san-verification
     cipher-suites tls-min-version tls-max-version force-new-cluster
 """.split()
 """The other flags that have an effect."""
@@ -71,7 +72,7 @@ WITHOUT_MEANING: Final = """
     max-concurrent-streams grpc-keepalive-min-time grpc-keepalive-interval grpc-keepalive-timeout
     socket-reuse-port socket-reuse-address enable-grpc-gateway raft-read-timeout raft-write-timeout
     feature-gates initial-cluster-token strict-reconfig-check pre-vote v2-deprecation enable-v2
-    enable-v2v3 client-cert-file client-key-file peer-client-cert-file peer-client-key-file
+    enable-v2v3 client-cert-file client-key-file
     self-signed-cert-validity cors auth-token bcrypt-cost enable-pprof metrics logger log-outputs
     log-output log-package-levels debug enable-log-rotation log-rotation-config-json
     warning-unary-request-duration warning-apply-duration enable-distributed-tracing
@@ -79,7 +80,7 @@ WITHOUT_MEANING: Final = """
     distributed-tracing-sampling-rate initial-corrupt-check corrupt-check-time
     compact-hash-check-enabled compact-hash-check-time enable-lease-checkpoint
     enable-lease-checkpoint-persist compaction-batch-limit compaction-sleep-interval
-    peer-skip-client-san-verification watch-progress-notify-interval max-learners
+    watch-progress-notify-interval max-learners
     txn-mode-write-with-shared-buffer bootstrap-defrag-threshold-megabytes downgrade-check-time
     snapshot-catchup-entries stop-grpc-service-on-defrag unsafe-no-fsync discovery-dial-timeout
     discovery-request-timeout discovery-keepalive-time discovery-keepalive-timeout

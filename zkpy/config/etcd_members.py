@@ -80,8 +80,8 @@ def take_initial_cluster(
             said = ",".join(map(str, urls[member.value]))
             raise advertised.error(f"{cluster.where} has {said} for {member.value}")
     origin = cluster or advertised or member
-    if len({url.tls for each in urls.values() for url in each}) > 1:
-        raise origin.error("all members must use https, or all http")
+    if any(len({url.tls for url in each}) > 1 for name, each in urls.items() if name):
+        raise origin.error("the peer URLs of one member must all use https, or all http")
     vague = [url for each in urls.values() for url in each if not url.is_reachable]
     if vague and len(urls) > 1:
         raise origin.error(f"the other members cannot connect to {vague[0]}: name a host and port")

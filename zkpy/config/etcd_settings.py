@@ -22,7 +22,7 @@ from zkpy.config.etcd_members import (
 )
 from zkpy.config.files import from_settings
 from zkpy.config.properties import Setting
-from zkpy.config.tls import CLIENTS, MEMBERS, PROTOCOLS, SUITES_1_3
+from zkpy.config.tls import CLIENTS, DIALLING, MEMBERS, PROTOCOLS, SUITES_1_3
 from zkpy.config.urls import Url, to_peer_addresses
 
 SOURCE: Final = "the command line"
@@ -121,22 +121,41 @@ class _Translation:
         elif len(initial.urls) > 1:
             yield origin.to_setting("db.autocreate", "true")
         is_alone = len(initial.urls) == 1 and set(listed.members.servers) <= {listed.server_id}
-        if not own or (is_alone and _list_ports(read_urls(listen)) != _list_ports(own)):
-            return  # no member needs the port, and the flags do not ask for this one
+        if not own or (is_alone and not _can_stand_for(read_urls(listen), own)):
+            return  # no member needs the port, and the flags name none that fits
         self._left.pop("listen-peer-urls", None)
         yield from write_lines(listed, to_peer_addresses(own), origin)
         yield from self._listen_for_members(listen, own)
-        if self._has_tls(own, "peer-", origin):
-            yield from self._secure(MEMBERS, "peer-", origin)
+        has_tls = self._has_tls(own, "peer-", origin)
+        if has_tls:
             yield origin.to_setting("sslQuorum", "true")
+        if has_tls or all(f"peer-{name}" in self._left for name in _FILES):
+            yield from self._secure(MEMBERS, "peer-", origin)
+            yield from self._dial_securely()
             yield origin.to_setting("sslQuorumReloadCertFiles", "true")
+
+    def _dial_securely(self) -> Iterator[Setting]:
+        skips = self._left.pop("peer-skip-client-san-verification", None)
+        if skips is not None and skips.is_on:
+            yield skips.to_setting(f"{MEMBERS}.clientHostnameVerification", "false")
+        file = self._left.pop("peer-client-cert-file", None)
+        key = self._left.pop("peer-client-key-file", None)
+        if file is not None and key is not None:
+            yield file.to_setting(f"{DIALLING}.location")
+            yield file.to_setting(f"{DIALLING}.type", "PEM")
+            yield key.to_setting(f"{DIALLING}.keyPath")
+        elif (alone := file or key) is not None:
+            raise alone.error("name both --peer-client-cert-file and --peer-client-key-file")
 
     def _listen_for_members(self, listen: Flag | None, own: tuple[Url, ...]) -> Iterator[Setting]:
         urls = read_urls(listen)
         if listen is None or set(urls) == set(own):
             return
+        if not _can_stand_for(urls, own):
+            raise listen.error(f"name one port, with the scheme that the members use: {own[0]}")
         if _list_ports(urls) != _list_ports(own):
-            raise listen.error(f"scheme and port must be those that the members use: {own[0]}")
+            port = urls[0].address.port
+            yield listen.to_setting("quorumListenPorts", f"{port}:{port}")
         hosts = {url.address.host for url in urls}
         if hosts == {""} or len(hosts) == 1 == len(own):
             yield listen.to_setting("quorumListenAddress", hosts.pop() or ANY_IPV4)
@@ -194,6 +213,13 @@ def _choose_data_dir(name: str) -> Flag:
 
 def _list_ports(urls: Iterable[Url]) -> set[tuple[bool, int]]:
     return {(url.tls, url.address.port) for url in urls}
+
+
+def _can_stand_for(listen: tuple[Url, ...], own: tuple[Url, ...]) -> bool:
+    """Whether a member that listens there can be dialled at its own URLs."""
+    ports = _list_ports(listen)
+    is_published = len(ports) == 1 and listen[0].tls == own[0].tls and listen[0].address.port != 0
+    return is_published or ports == _list_ports(own)
 
 
 def _find_version(flag: Flag | None, default: int) -> int:
