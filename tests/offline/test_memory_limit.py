@@ -2,7 +2,9 @@
 
 import pytest
 
-from zkpy.offline.memory_limit import derive_bound, find_memory
+from zkpy.config.etcd_flags import read_flags
+from zkpy.config.etcd_settings import load_flags
+from zkpy.offline.memory_limit import derive_bound, find_memory, fit_memory, warn_of_bound
 
 LIMIT = 200 << 20
 
@@ -32,3 +34,21 @@ def test_without_cgroups_the_machine_counts(tmp_path):
 def test_readers_lower_the_bound_and_a_tiny_machine_still_has_one():
     assert derive_bound(1 << 30, 0) == 320 << 20 > derive_bound(1 << 30, 2)
     assert derive_bound(32 << 20, 0) > 0
+
+
+@pytest.mark.parametrize(
+    ("flags", "bound", "warning"),
+    [
+        ("", 320 << 20, ""),
+        ("--quota-backend-bytes=1000000", 1_000_000, ""),
+        ("--quota-backend-bytes=8589934592", 320 << 20, "--quota-backend-bytes is lowered"),
+        ("--quota-backend-bytes=-1", 320 << 20, "--quota-backend-bytes is lowered"),
+        ("--quota-backend-bytes=1000000 -D maxDataBytes=8GiB", 8 << 30, "may end the server"),
+        ("-D maxDataBytes=off", 0, ""),
+    ],
+)
+def test_etcds_quota_never_raises_the_bound(flags, bound, warning):
+    limits = load_flags(read_flags(flags.split(), {})).limits
+    assert fit_memory(limits, 1 << 30, 0).data.bytes_max == bound
+    warnings = warn_of_bound(limits.data, 1 << 30, 0)
+    assert [warning in each for each in warnings] == ([True] if warning else [])

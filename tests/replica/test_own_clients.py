@@ -1,6 +1,7 @@
 """Connections of the server itself: registrations with a TTL are sessions that such ones open."""
 
 from tests.simulator.single_server import Solo
+from zkpy.base.data_limits import DataLimits
 from zkpy.replica.zookeeper.identities import Authenticator
 from zkpy.replica.zookeeper.local import LocalSessionRules
 from zkpy.wire.client import ClientConnection, Role
@@ -32,3 +33,9 @@ def test_their_sessions_are_known_to_all_members():
 def test_no_throttle_and_no_required_login_holds_them_up():
     world = Solo(connect_tokens_max=1, authenticator=Authenticator(required=("digest",)))
     assert [open_session(world, 5000).timeout_ms for _ in range(3)] == [5000] * 3
+
+
+def test_local_sessions_beyond_their_memory_are_known_to_all_members():
+    world = Solo(local_sessions=LocalSessionRules(), data=DataLimits(client_bytes=6400))
+    sessions = [world.connect().granted.session_id for _ in range(3)]
+    assert [each in world.replica.state.sessions for each in sessions] == [False, False, True]

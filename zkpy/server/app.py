@@ -44,6 +44,7 @@ from zkpy.server import signals
 from zkpy.server.boot import (
     build_replica,
     cannot_listen,
+    limits_of,
     read_certificates,
     read_election_keys,
     read_member_logins,
@@ -59,6 +60,7 @@ from zkpy.server.http.admin_ports import HttpServer, Port, find_etcd_urls, impor
 from zkpy.server.members.connections import OtherMembers
 from zkpy.server.members.departure import depart, stop_when_removed
 from zkpy.server.resources import acquire
+from zkpy.server.scale import Scale
 from zkpy.server.zookeeper import descriptors
 from zkpy.server.zookeeper.browsers import answer_browser
 from zkpy.server.zookeeper.connection_view import reset_connections, show_connection
@@ -210,7 +212,7 @@ def prepare_etcd(
     own = certificates if config.etcd.tls else None
 
     def open_port(driver: Driver, reader: "Reader") -> EtcdPort:
-        hub = Hub(asyncio.get_running_loop(), config.admin.idle_ms / 1000)
+        hub = Hub(asyncio.get_running_loop(), config.admin.idle_ms / 1000, driver.scale)
         return EtcdPort(config, own, driver, reader, hub, urls)
 
     return open_port
@@ -290,6 +292,7 @@ class Server:
             submit_snapshot=lambda step: self._housekeeping.submit_snapshot(step),
             answer=self._answer,
             on_halt=self._halt,
+            scale=Scale(limits_of(config).data),
         )
         if config.audit:
             self.driver.audit = audit_log.info
@@ -307,7 +310,11 @@ class Server:
             self._housekeeping.ask_for_slice,
         )
         self.clients = TcpClients(
-            self.driver, config.limits, self.metrics, keepalive=config.tcp_keepalive
+            self.driver,
+            config.limits,
+            self.metrics,
+            keepalive=config.tcp_keepalive,
+            has_tls=certificates is not None,
         )
         self._certificates = certificates
         self.tls_ports: TlsPorts | None = None

@@ -7,7 +7,9 @@ import pytest
 from tests.etcd.scene import Scene
 from tests.offline.backups import states
 from tests.replica.keys.test_requests import KeysClient
+from tests.replica.test_own_clients import open_session
 from tests.simulator.single_server import Solo
+from tests.simulator.stages import begin, followers_of, leader_of, play
 from zkpy.base.data_limits import DataLimits
 from zkpy.replica.leader.bound import DataBound
 from zkpy.state import snapshot
@@ -18,8 +20,15 @@ from zkpy.state.size import stored_bytes
 from zkpy.wire import etcd as pb
 from zkpy.wire.codes import CreateMode, ErrorCode, OpCode
 from zkpy.wire.consul import ConsulRequest, Operation, Verb
-from zkpy.wire.etcd_admin import AlarmAction, AlarmRequest, AlarmType, AuthUserAddRequest
+from zkpy.wire.etcd_admin import (
+    AlarmAction,
+    AlarmRequest,
+    AlarmType,
+    AuthUserAddRequest,
+    DefragmentResponse,
+)
 from zkpy.wire.operations import MultiRequest
+from zkpy.wire.peer import Ping
 from zkpy.wire.records import (
     ACL,
     OPEN_ACL,
@@ -132,6 +141,21 @@ def test_sessions_from_before_the_bound_leave_the_reserve_alone(world):
     assert world.connect().granted.timeout_ms > 0
 
 
+def test_the_server_gets_a_session_of_its_own_when_the_reserve_is_used_up(world, client):
+    while world.connect().granted.timeout_ms:
+        pass
+    assert open_session(world, 5000).timeout_ms == 5000
+
+
+def test_writes_under_way_free_their_bytes_only_once(world, client):
+    world.disk_works = False
+    moves = [multi(change("/n0", b""), creation(f"/copy{n}", VALUE[:4000])) for n in range(3)]
+    xids = [client.send(*each) for each in moves]
+    world.disk_works = True
+    world.run()
+    assert [client.reply(xid).error for xid in xids] == [0, REFUSED, REFUSED]
+
+
 def test_the_health_of_a_service_may_change_but_no_service_is_added(world):
     client = world.connect()
     for path in ("/zkpy", "/zkpy/catalog", "/zkpy/catalog/web", "/zkpy/catalog/web/a"):
@@ -182,6 +206,27 @@ def test_etcds_clients_get_the_alarm_until_they_have_deleted():
     assert scene.ask("Put", pb.PutRequest(key=b"again", value=VALUE)) != NO_SPACE
 
 
+@pytest.mark.parametrize("deleted", [b"k1", b"l"])
+def test_etcds_runbook_for_a_full_store_runs_through(deleted):
+    scene = Scene(data=LIMITS)
+    puts = (scene.ask("Put", pb.PutRequest(key=b"k%d" % n, value=VALUE)) for n in range(100))
+    assert NO_SPACE in puts
+    status = scene.ask("Status")
+    assert [each.memberID for each in scene.ask("Alarm").alarms] == [status.header.member_id]
+    scene.ask("DeleteRange", pb.DeleteRangeRequest(key=b"k", range_end=deleted))
+    revision = scene.ask("Status").header.revision
+    assert scene.ask("Compact", pb.CompactionRequest(revision=revision)).header
+    assert scene.ask("Defragment") == DefragmentResponse()
+    assert scene.ask("Status").dbSize < status.dbSize
+
+
+def test_etcds_size_has_the_data_of_all_protocols():
+    scene = Scene(data=LIMITS)
+    fill(scene.solo.connect())
+    status = scene.ask("Status")
+    assert status.dbSize >= status.dbSizeQuota
+
+
 def test_an_ensemble_without_keys_gets_none_for_the_alarm(world, client):
     assert not world.replica.state.keys.in_use
 
@@ -193,6 +238,17 @@ def test_the_lowest_bound_of_all_members_applies():
     assert bound.bytes_max == 500
     bound.hear(3, 700, [3])  # 2 has left the ensemble
     assert bound.bytes_max == 700
+
+
+def test_the_bound_of_the_last_other_member_goes_with_it():
+    stage = begin(voters=2, reconfig=1)
+    leader, (other,) = leader_of(stage), followers_of(stage)
+    member = stage.ensemble.members[other].replica.zab.member
+    member.make_ping = lambda number: Ping(number, b"", BOUND)
+    play(stage, f"client a {leader.sid} super", "run 1s")
+    assert leader.replica.backend.bound_in_force == BOUND
+    play(stage, f"ask a reconfig -{other}", f"kill {other}", "run 1s")
+    assert leader.replica.backend.bound_in_force == 0
 
 
 def test_the_size_follows_from_the_data_alone():

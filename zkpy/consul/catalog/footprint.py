@@ -4,26 +4,50 @@ The constants are what CPython needs, measured on a 64-bit machine.
 """
 
 from collections.abc import Callable, Iterable
-from typing import Final
+from typing import Any, Final
 
+import attrs
+
+from zkpy.consul.catalog.definitions import CALLED, Check, Service
 from zkpy.consul.catalog.entries import Entry
 
-PATH_BYTES: Final = 150
-INSTANCE_BYTES: Final = 1000
-"""An entry with its service and its node, and their places in the indexes."""
-RECORD_BYTES: Final = 1500
-"""The further indexes of a registration."""
+PATH_BYTES: Final = 100
+ENTRY_BYTES: Final = 300
+"""An instance with its node, and its places in the indexes."""
+RECORD_BYTES: Final = 600
+CHECK_BYTES: Final = 300
+"""The further indexes of a registration, and of each of its checks."""
 CARE_BYTES: Final = 4000
 """The tasks and timers of a check that the server calls, or that may remove its service."""
-GROUP_BYTES: Final = 800
-SUFFIX_BYTES: Final = 350
-_MARKS: Final = ((b'"', 16), (b",", 40), (b"[", 80), (b"{", 200))
-"""What a character of JSON stands for in its objects."""
+GROUP_BYTES: Final = 600
+SUFFIX_BYTES: Final = 200
 
 
-def size_of_parsed(data: bytes) -> int:
-    """The objects that this JSON becomes."""
-    return len(data) + sum(data.count(mark) * size for mark, size in _MARKS)
+def size_of_record(service: Service) -> int:
+    cared = sum(each.kind in CALLED or each.deregister_ms > 0 for each in service.checks)
+    size = RECORD_BYTES + len(service.checks) * CHECK_BYTES + cared * CARE_BYTES
+    return size + size_of_instance(service)
+
+
+def size_of_instance(service: Service) -> int:
+    """Without recursion, because a client chooses the depth of some fields."""
+    size = ENTRY_BYTES
+    left: list[Any] = [service]
+    while left:
+        value = left.pop()
+        if type(value) is str:
+            size += 58 + len(value) if value else 8
+        elif type(value) is dict:
+            size += 100 + 30 * len(value)
+            left += [*value, *value.values()]
+        elif type(value) is list or type(value) is tuple:
+            size += 60
+            left += value
+        elif type(value) is Service or type(value) is Check:
+            left += attrs.astuple(value, recurse=False)
+        else:
+            size += 20
+    return size
 
 
 class KeptJson:

@@ -34,7 +34,7 @@ import attrs
 from zkpy.base.hosts import is_loopback
 from zkpy.base.steps import Steps
 from zkpy.consul.catalog import definitions, footprint, instances
-from zkpy.consul.catalog.definitions import CALLED, CRITICAL, PASSING, TTL, Service
+from zkpy.consul.catalog.definitions import CRITICAL, PASSING, TTL, Service
 from zkpy.consul.catalog.entries import ALIVE, Entry, Health, Node, health_of, service_of, worst
 from zkpy.consul.ensemble import DATACENTER
 from zkpy.formats.instances import DUBBO
@@ -140,23 +140,19 @@ class Catalog:
         names = self._follow(tree, path)
         self._sum_of_sizes -= self._sizes.pop(path, 0)
         if path in tree.nodes:
-            self._sizes[path] = size = self._measure(tree, path)
+            self._sizes[path] = size = self._measure(path)
             self._sum_of_sizes += size
         return names
 
-    def _measure(self, tree: DataTree, path: str) -> int:
-        size = footprint.PATH_BYTES + 3 * len(path)
-        service = self._noted.get(path)
-        if service is not None:
-            cared = sum(each.kind in CALLED or each.deregister_ms > 0 for each in service.checks)
-            size += footprint.RECORD_BYTES + cared * footprint.CARE_BYTES
-        else:
-            name = path.removeprefix(self.base + "/").rpartition("/")[0]
-            group = self._groups.get(name.lower())
-            entry = None if group is None else group.entries.get(path)
-            if entry is None or entry.path != path:
-                return size
-        return size + footprint.INSTANCE_BYTES + footprint.size_of_parsed(tree.data_of(path) or b"")
+    def _measure(self, path: str) -> int:
+        size = footprint.PATH_BYTES + 2 * len(path)
+        if path in self._noted:
+            return size + footprint.size_of_record(self._noted[path])
+        group = self._groups.get(path.removeprefix(self.base + "/").rpartition("/")[0].lower())
+        entry = None if group is None else group.entries.get(path)
+        if entry is None or entry.is_ours:
+            return size
+        return size + footprint.size_of_instance(entry.service)
 
     def _follow(self, tree: DataTree, path: str) -> list[str]:
         zxid = self._advance(tree, path)

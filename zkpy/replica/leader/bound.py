@@ -40,8 +40,8 @@ RESERVE_PARTS: Final = 10
 OWN_SESSION: Final = -1
 """The xid of a createSession of the server itself, for a backup or a deregistration.  It is never
 refused: such a session ends with its request, or belongs to a service that is counted."""
-REGISTRATION_BYTES: Final = 2500
-"""The least that the catalog frees with a registration.  It outweighs the note of the departure."""
+REGISTRATION_BYTES: Final = 2000
+"""About what the catalog frees with a registration.  It outweighs the note of the departure."""
 REPORT_MS: Final = 10_000
 """The least time between two lines in the log, unless the state of affairs gets worse."""
 ROOM, NEAR, FULL = 0, 1, 2

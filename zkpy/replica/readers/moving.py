@@ -22,10 +22,12 @@ client has not been sent; its watches."""
 
 
 def pack_client(clients: Clients, link_id: int) -> Packed | None:
-    """Pack a client so that another process can take it over; None if a request is under way."""
+    """Pack a client so that another process can take it over; None if a request is under way, or
+    if its output is withheld: the time until it is disconnected must not begin anew."""
     link = clients.links.by_id.get(link_id)
     if (
         link is None
+        or clients.keeping.withheld_since is not None
         or not (link.session or link_id in clients.handshakes.silent)
         or (link.queue or link.held or link.barred or link.bodies)
         or (link.sasl is not None and not link.sasl.over)

@@ -1,0 +1,314 @@
+"""Runaway clients of every kind against a server with little memory.
+
+`python -m tests.server.runaways [MIB] [KIND...]` prints the peak memory for each kind.  Each meets
+a new server, which then has to restart and to let its data be deleted.
+"""
+
+import base64
+import http.client
+import json
+import re
+import socket
+import sys
+import tempfile
+from contextlib import ExitStack, closing, suppress
+from itertools import count
+from pathlib import Path
+
+from kazoo.client import KazooClient
+from kazoo.exceptions import QuotaExceededError
+
+from tests.server.processes import Member
+from tests.waiting import LIMIT_S, until
+from zkpy.testing.realserver import free_ports
+from zkpy.wire import etcd as pb
+from zkpy.wire import records
+from zkpy.wire.client import ClientConnection, Request, Role
+from zkpy.wire.codes import OpCode
+from zkpy.wire.hpack import literal
+from zkpy.wire.http2 import PREFACE
+
+VALUE = bytes(100_000)
+SHORT = "memory is short"
+
+
+class Server(Member):
+    """A single server with all three protocols, under `ulimit -d`."""
+
+    def __init__(self, directory, mib):
+        super().__init__(1, directory, free_ports(3))
+        self.etcd, self.consul, self.mib = self.quorum_port, self.election_port, mib
+        self.write_files(
+            f"etcdPort={self.etcd}\ncatalogPort={self.consul}\nmaxClientCnxns=0\n"
+            "4lw.commands.whitelist=mntr\n"
+        )
+        self.links = ExitStack()
+
+    def command(self):
+        return ["sh", "-c", f'ulimit -d {self.mib << 10}; exec "$@"', "sh", *super().command()]
+
+    def start(self):
+        super().start()
+        self.find("(catalog on)")
+
+    def peak_mib(self):
+        status = Path(f"/proc/{self.process.pid}/status").read_text()
+        return int(re.search(r"VmHWM:\s*(\d+)", status)[1]) >> 10
+
+    def has_logged(self, text):
+        return any(text in line for line in self.lines[self.mark :])
+
+    def until_logged(self, text):
+        self.until(lambda lines: self.has_logged(text))
+
+    def http(self, port, method, path, body=b""):
+        with closing(http.client.HTTPConnection("127.0.0.1", port, timeout=LIMIT_S)) as link:
+            link.request(method, path, body if isinstance(body, bytes) else json.dumps(body))
+            answer = link.getresponse()
+            return answer.status, answer.read()
+
+    def ask_etcd(self, path, **fields):
+        text = {name: base64.b64encode(value).decode() for name, value in fields.items()}
+        return self.http(self.etcd, "POST", f"/v3/kv/{path}", text)
+
+    def zookeeper(self):
+        client = KazooClient(self.hosts, timeout=LIMIT_S)
+        client.start(LIMIT_S)
+        self.links.callback(client.close)
+        self.links.callback(client.stop)
+        return client
+
+    def connect(self, port, data=b""):
+        """A client that sends this, and reads nothing."""
+        link = self.links.enter_context(socket.socket())
+        link.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+        link.settimeout(LIMIT_S)
+        link.connect(("127.0.0.1", port))
+        with suppress(ConnectionError):
+            link.sendall(data)
+        return link
+
+    def open_session(self):
+        """A connection with a session, and what encodes its requests."""
+        wire = ClientConnection(Role.CLIENT, 1 << 20)
+        hello = wire.send(records.ConnectRequest(0, 0, 40_000, 0, bytes(16), False))
+        link = self.connect(self.client_port, hello)
+        wire.receive_data(link.recv(100))
+        return link, lambda opcode, body: wire.send(Request(1, opcode, body))
+
+    def meet(self, runaway):
+        """Let the runaway go on until it is refused.  Other clients are served meanwhile."""
+        self.mark = len(self.lines)
+        with self.links:
+            runaway(self)
+            assert self.process.poll() is None, self.lines[-20:]
+            assert not self.has_logged("MemoryError"), self.lines[-20:]
+        assert self.http(self.consul, "GET", "/v1/kv/none")[0] == 404
+
+    def empty(self):
+        assert self.ask_etcd("deleterange", key=b"\0", range_end=b"\0")[0] == 200
+        assert self.http(self.consul, "DELETE", "/v1/kv/?recurse")[0] == 200
+        for number in count():
+            path = f"/v1/agent/service/deregister/web-{number}"
+            if (status := self.http(self.consul, "PUT", path)[0]) != 200:
+                break
+        assert status == 404
+        with self.links:
+            self.zookeeper().delete("/data", recursive=True)
+        assert int(self.monitor()["zk_stored_bytes"]) < 1 << 20
+
+
+def frame(kind, flags, stream, data):
+    return len(data).to_bytes(3) + bytes([kind, flags]) + stream.to_bytes(4) + data
+
+
+HELLO = PREFACE + frame(4, 0, 0, b"")
+
+
+def call(stream, method):
+    fields = {":method": "POST", ":scheme": "http", "content-type": "application/grpc"}
+    fields[":path"] = f"/etcdserverpb.{method}"
+    return frame(1, 4, stream, b"".join(literal(k.encode(), v.encode()) for k, v in fields.items()))
+
+
+def say(stream, message, *, ends=False, missing=0):
+    data = message.encode()
+    data = b"\0" + (len(data) + missing).to_bytes(4) + data
+    starts = range(0, len(data), 16384)
+    return b"".join(
+        frame(0, ends and at == starts[-1], stream, data[at : at + 16384]) for at in starts
+    )
+
+
+# --- clients that write without end
+
+
+def znodes(server):
+    client = server.zookeeper()
+    with suppress(QuotaExceededError):
+        for number in count():
+            client.create(f"/data/{number}", VALUE, makepath=True)
+
+
+def etcds_keys(server):
+    answers = (server.ask_etcd("put", key=b"k%d" % number, value=VALUE) for number in count())
+    assert b"space exceeded" in next(body for status, body in answers if status != 200)
+
+
+def consuls_keys(server):
+    statuses = (server.http(server.consul, "PUT", f"/v1/kv/k{n}", VALUE)[0] for n in count())
+    assert next(status for status in statuses if status != 200) == 507
+
+
+def services(server):
+    for number in count():
+        tags = [f"s{number + shard}" for shard in range(3000)]
+        service = {"ID": f"web-{number}", "Name": "web", "Tags": tags, "Check": {"TTL": "10m"}}
+        status, body = server.http(server.consul, "PUT", "/v1/agent/service/register", service)
+        if status != 200:
+            assert b"maxDataBytes" in body
+            return
+
+
+def history_behind_a_frozen_watcher(server):
+    watch = pb.WatchRequest(create_request=pb.WatchCreateRequest(key=b"state"))
+    server.connect(server.etcd, HELLO + call(1, "Watch/Watch") + say(1, watch))
+    link, put = server.connect(server.etcd, HELLO), pb.PutRequest(key=b"state", value=10 * VALUE)
+    writes = server.mib * 3 // 2
+    for stream in range(1, 2 * writes, 2):
+        link.sendall(call(stream, "KV/Put") + say(stream, put, ends=True))
+        link.recv(65536)
+    until(lambda: b'"revision":"%d"' % (writes + 1) in server.ask_etcd("range", key=b"none")[1])
+
+
+# --- clients that hold memory without end, at a server that is nearly full
+
+
+def fill(server):
+    """Nine tenths of the bound, a third of it by each protocol."""
+    with server.links:
+        client = server.zookeeper()
+        client.create("/data/small", bytes(60_000), makepath=True)
+        for number in range(int(server.monitor()["zk_stored_bytes_max"]) * 3 // 10 // len(VALUE)):
+            client.create(f"/data/{number}", VALUE)
+            server.ask_etcd("put", key=b"k%d" % number, value=VALUE)
+            server.http(server.consul, "PUT", f"/v1/kv/k{number}", VALUE)
+
+
+def repeat(server, act, refusal=SHORT):
+    """Until the log tells of a refusal.  A connection may have been dropped already."""
+    for number in range(100 * server.mib):
+        if server.has_logged(refusal):
+            return
+        with suppress(ConnectionError):
+            act(number)
+    server.until_logged(refusal)
+
+
+def unread_znodes(server):
+    def act(number):
+        link, encode = server.open_session()
+        link.sendall(encode(OpCode.GET_DATA, records.GetDataRequest("/data/small", False)) * 500)
+
+    repeat(server, act)
+
+
+def unfinished_znodes(server):
+    repeat(server, lambda _: server.open_session()[0].sendall((10**6).to_bytes(4) + 9 * VALUE))
+
+
+def watches_of_znodes(server):
+    link, encode = server.open_session()
+
+    def act(number):
+        paths = [f"/missing/{number}/{each}" for each in range(2000)]
+        link.sendall(encode(OpCode.SET_WATCHES, records.SetWatches(1 << 60, [], paths, [])))
+        link.recv(100)
+
+    repeat(server, act)
+
+
+def unread_ranges(server):
+    every = pb.RangeRequest(key=b"k1", range_end=b"k2")
+    calls = b"".join(call(n, "KV/Range") + say(n, every, ends=True) for n in range(1, 100, 2))
+
+    def act(number):
+        server.connect(server.etcd, HELLO + calls)
+        server.ask_etcd("put", key=b"k1", value=VALUE)
+
+    repeat(server, act)
+
+
+def unfinished_puts(server):
+    put = pb.PutRequest(key=b"k", value=9 * VALUE)
+    calls = b"".join(call(n, "KV/Put") + say(n, put, missing=1) for n in range(1, 20, 2))
+    repeat(server, lambda _: server.connect(server.etcd, HELLO + calls))
+
+
+def watches_of_keys(server):
+    link = server.connect(server.etcd, HELLO)
+
+    def act(number):
+        keys = (b"missing/%d/%d" % (number, each) for each in range(1000))
+        asked = (pb.WatchRequest(create_request=pb.WatchCreateRequest(key=key)) for key in keys)
+        stream = 2 * number + 1
+        link.sendall(call(stream, "Watch/Watch") + b"".join(say(stream, each) for each in asked))
+
+    repeat(server, act)
+
+
+def unread_lists_of_consul(server):
+    for _ in range(30):
+        server.connect(server.consul, b"GET /v1/kv/?recurse HTTP/1.1\r\nHost: localhost\r\n\r\n")
+    server.until_logged(SHORT)
+
+
+def connections_of_zookeeper(server):
+    repeat(server, lambda _: server.connect(server.client_port), "no memory for more")
+
+
+def connections_of_etcd(server):
+    repeat(server, lambda _: server.connect(server.etcd, HELLO), "connections of etcd's clients")
+
+
+def blocking_queries(server):
+    query = b"GET /v1/kv/q%d?index=999999&wait=5m HTTP/1.1\r\nHost: localhost\r\n\r\n"
+    repeat(server, lambda n: server.connect(server.consul, query % n), "closing idle ones")
+
+
+WRITERS = [znodes, etcds_keys, consuls_keys, services, history_behind_a_frozen_watcher]
+HOLDERS = [
+    *(unread_znodes, unfinished_znodes, watches_of_znodes, connections_of_zookeeper),
+    *(unread_ranges, unfinished_puts, watches_of_keys, connections_of_etcd),
+    *(unread_lists_of_consul, blocking_queries),
+]
+
+
+def outlive(directory, mib, runaways):
+    """Returns the peak memory in MiB."""
+    server = Server(directory, mib)
+    server.start()
+    try:
+        if runaways[0] in HOLDERS:
+            fill(server)
+        for runaway in runaways:
+            server.meet(runaway)
+        peak = server.peak_mib()
+        server.end()
+        server.start()
+        server.empty()
+        return max(peak, server.peak_mib())
+    finally:
+        server.end()
+
+
+def main(mib="160", *names):
+    for runaway in WRITERS + HOLDERS:
+        if runaway.__name__ in names or not names:
+            with tempfile.TemporaryDirectory() as directory:
+                peak = outlive(Path(directory), int(mib), [runaway])
+            sys.stdout.write(f"{runaway.__name__:32} {peak} of {mib} MiB\n")
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

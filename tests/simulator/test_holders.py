@@ -1,0 +1,87 @@
+"""A lock's holder loses its connection before its session expires, whatever the settings (C15).
+
+Sessions have 4 s, and syncLimit is 10 s.
+"""
+
+import pytest
+
+from tests.simulator.stages import begin, followers_of, leader_of, play, run
+from zkpy.replica.leader.expiry import SessionExpiry
+from zkpy.replica.zookeeper.contact import NEVER, Contact
+from zkpy.simulator.world import MS, SECOND, Violation
+
+LIMITS = {"tick_ms": 200, "sync_ticks": 50, "init_ticks": 50}
+SETTINGS = [
+    {"failover_ms": 8000, "keeps_clients": 1},
+    {"failover_ms": 8000, "keeps_clients": 1, "readers": 1},
+    {"failover_ms": 1200, "keeps_clients": 1},
+    {"failover_ms": 0, "keeps_clients": 0},
+]
+
+
+def cut_off_follower(stage):
+    sid = followers_of(stage)[0]
+    return sid, lambda: play(stage, f"isolate {sid}")
+
+
+def unheard_follower(stage):
+    sid = followers_of(stage)[0]
+    return sid, lambda: play(stage, f"block {sid}>{leader_of(stage).sid}")
+
+
+def cut_off_leader_whose_followers_see_resets(stage):
+    old, followers = leader_of(stage).sid, followers_of(stage)
+
+    def strike():
+        play(stage, f"isolate {old}")
+        for member in map(stage.ensemble.members.get, followers):
+            member.replica.link_down(old, member.clock.now_ms())
+
+    return old, strike
+
+
+def find_margin(fault, settings):
+    """The time from the holder's loss of its connection to the end of its ephemeral."""
+    stage = begin("run 1s", **LIMITS, **settings)
+    sid, strike = fault(stage)
+    play(stage, f"client a {sid}", "ask a ephemeral /lock", "run 8s")
+    holder, world = stage.clients["a"], stage.world
+    others = [member for member in stage.ensemble.alive if member.sid != sid]
+    strike()
+    assert world.run_until(world.now + 20 * SECOND, stop=lambda: holder.server is None)
+    warned, holder.connects = world.now, False
+    while all("/lock" in member.replica.state.tree.nodes for member in others):
+        assert world.now < warned + 20 * SECOND
+        run(stage, 10 * MS)
+    return world.now - warned
+
+
+@pytest.mark.parametrize("settings", SETTINGS, ids=str)
+@pytest.mark.parametrize(
+    "fault", [cut_off_follower, unheard_follower, cut_off_leader_whose_followers_see_resets]
+)
+def test_the_holder_is_disconnected_a_third_of_its_timeout_before_the_expiry(fault, settings):
+    assert find_margin(fault, settings) > 4 * SECOND // 3
+
+
+@pytest.mark.patches
+def test_the_checker_notices_a_member_that_answers_without_contact(monkeypatch):
+    monkeypatch.setattr(Contact, "lost_at", NEVER)
+    with pytest.raises(Violation, match="C15"):
+        find_margin(cut_off_follower, SETTINGS[0])
+
+
+def test_a_short_silence_of_the_leader_disconnects_no_client():
+    stage = begin("run 1s", **LIMITS, **SETTINGS[0])
+    play(stage, f"client a {followers_of(stage)[0]}", "ask a create /x", "run 2s")
+    old = leader_of(stage).sid
+    play(stage, f"pause {old}", "run 1800ms", f"resume {old}", "run 1s", "ask a get /x")
+    assert len(stage.connections) == 1
+
+
+@pytest.mark.parametrize(("member_heard", "expires"), [(1000, 4100), (1900, 5000), (2000, 3100)])
+def test_the_leader_waits_for_a_member_that_may_have_heard_the_client(member_heard, expires):
+    expiry = SessionExpiry(100)
+    expiry.track(7, 3000, 2, 0)
+    expiry.hear_member(2, member_heard)
+    assert next(now for now in range(0, 9000, 100) if expiry.due(now, lambda _: 0)) == expires
