@@ -58,7 +58,7 @@ def single(tmp_path_factory):
         (["https://a,b:2380"], "etcdserver: given member URLs are invalid"),
         (["https://0.0.0.0:2380"], "etcdserver: given member URLs are invalid"),
         (["https://[fe80::1%25eth9]:2380"], "etcdserver: given member URLs are invalid"),
-        ([f"http://{HOST}:2380"], "zkpy: all peer URLs of this cluster use https"),
+        ([f"http://{HOST}:2380"], "zkpy: new peer URLs of this cluster use https"),
         (None, "etcdserver: Peer URLs already exists"),
     ],
 )

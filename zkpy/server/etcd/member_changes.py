@@ -53,6 +53,10 @@ NO_QUORUM: Final = (
     "etcdserver: re-configuration failed due to not enough started members",
 )
 BUSY: Final = (UNAVAILABLE, "zkpy: another change of the members is under way: try again")
+NO_CERTIFICATE: Final = (
+    "zkpy: before a member uses https, restart all members with --peer-cert-file, --peer-key-file "
+    "and --peer-trusted-ca-file"
+)
 _OVERTAKEN: Final = (ErrorCode.BAD_VERSION, ErrorCode.RECONFIG_IN_PROGRESS)
 TRIES: Final = 20
 RETRY_S: Final = 0.1
@@ -71,11 +75,20 @@ class MemberChanges:
             changed = await self._change(request, judge)
         except Refusal as refusal:
             return Refusal(refusal.code, refusal.message)
+        if isinstance(request, MemberAddRequest | MemberUpdateRequest):
+            await self._store_scheme(changed, parse_url(request.peerURLs[0]).tls)
         listed = self._members.list()
         if not isinstance(request, MemberAddRequest):
             return MembersResponse(members=listed)
         added = next((each for each in listed if member_id(changed) == each.ID), None)
         return MemberAddResponse(member=added, members=listed)
+
+    async def _store_scheme(self, sid: int, https: bool) -> None:
+        """The scheme is only shown in the list: members find out which one another member takes."""
+        for _ in range(TRIES):
+            if self._members.set_scheme(sid, https):
+                return
+            await asyncio.sleep(RETRY_S)
 
     async def _change(self, request: Message, judge: Judge) -> int:
         """Return the id of the server that the request concerns.  The leader sends a change back if
@@ -121,6 +134,8 @@ class MemberChanges:
         """The id of a removed member is used again only when no other is left, because that member
         may come back without knowing of its removal."""
         addresses = self._read_urls(request.peerURLs, present)
+        if self._members.peers_use_tls and not parse_url(request.peerURLs[0]).tls:
+            raise Refusal(INVALID_ARGUMENT, "zkpy: new peer URLs of this cluster use https")
         free = [each for each in IDS if each not in present.servers]
         if not free:
             raise Refusal(FAILED_PRECONDITION, f"zkpy: a cluster has at most {len(IDS)} members")
@@ -139,9 +154,10 @@ class MemberChanges:
         has_zone = any("%" in url.address.host for url in urls)  # an interface of one machine
         if not urls or has_zone or not all(url.is_reachable for url in urls):
             raise Refusal(*BAD_URLS)
-        if any(url.tls != self._members.peers_use_tls for url in urls):
-            scheme = "https" if self._members.peers_use_tls else "http"
-            raise Refusal(INVALID_ARGUMENT, f"zkpy: all peer URLs of this cluster use {scheme}")
+        if len({url.tls for url in urls}) > 1:
+            raise Refusal(*BAD_URLS)
+        if urls[0].tls and not self._members.has_peer_certificate:
+            raise Refusal(FAILED_PRECONDITION, NO_CERTIFICATE)
         addresses = to_peer_addresses(urls)
         if any(set(addresses) & set(spec.addresses) for spec in others.servers.values()):
             raise Refusal(*URL_TAKEN)
