@@ -30,6 +30,7 @@ def load(tmp_path, monkeypatch):
     [
         f"{CLIENTS}:\n  <<: *tls\n  cert-file: s\n",
         f"{CLIENTS}: {{<<: [{{cert-file: s}}, *tls]}}\n",
+        f"{CLIENTS}: {{<<: *tls, cert-file: s, Client-Cert-Auth: no}}\nclient-cert-auth: no\n",
         f"<<: {{{CLIENTS}: {{<<: *tls, cert-file: s}}}}\n",
         f"{CLIENTS.title()}: {{<<: *tls, Cert-File: s, Client-Cert-Auth: on}}",
     ],

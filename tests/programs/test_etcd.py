@@ -16,6 +16,9 @@ from tests.etcd import stores
 from tests.json_clients import Etcd
 from tests.pages import commands, example
 from tests.waiting import PATIENT_ETCDCTL, until
+from zkpy.etcd.users import lasting_entries
+from zkpy.offline.backups.sources import read_backup
+from zkpy.state.keys.keyspaces import ETCD_AUTH
 from zkpy.state.keys.row import MODIFIED, key_of, number_of
 from zkpy.testing import Server
 from zkpy.testing.realserver import HOST, free_ports
@@ -167,6 +170,11 @@ def test_etcd_writes_and_compacts_a_file_with_an_edge(tmp_path, shape):
         etcd("kv/compaction", revision=etcd.put(key_of(last)), physical=True)
         etcd("maintenance/defragment")
         assert etcd.put(b"after") == store.revision + 2
+        if store.users:  # they stay in etcd's file, and must not come back with a restore
+            etcd("auth/user/add", name="new", password="pw")
+            saved.write_bytes(etcd.snapshot())
+            users = read_backup(str(saved)).state.keys.get(ETCD_AUTH).table
+            assert [*lasting_entries(users)] == [b"users/new"]
 
 
 def test_java(server, tmp_path):

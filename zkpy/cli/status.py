@@ -119,13 +119,13 @@ def borrow_certificates(config: Config) -> Tls:
     """The server's certificate, which also serves as that of a client, and its authority."""
     assert config.tls is not None
     own, trusted = config.tls.key_store, config.tls.trust_store
-    if trusted is not None and own.kind == trusted.kind == "PEM":
-        tls = Tls(
-            trusted.path, own.path if config.tls.client_auth == "need" else None, own.key_path
-        )
-        with contextlib.suppress(OSError):  # the key is encrypted, or only the server may read it
-            if not (own.password or own.password_path) and tls.context():
-                return tls
+    has_password = bool(own.password or own.password_path)
+    if trusted is not None and own.kind == trusted.kind == "PEM" and not has_password:
+        needs_own = config.tls.client_auth == "need"
+        tls = Tls(trusted.path, own.path if needs_own else None, own.key_path)
+        with contextlib.suppress(OSError):  # only the server may read the key
+            tls.context()
+            return tls
     raise ConfigError(
         f"{config.source}: the servers take only TLS, and this command cannot use their own "
         "certificates: name yours with --ca and --cert"

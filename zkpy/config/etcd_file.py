@@ -62,10 +62,10 @@ for _kind in ("bool", "int", "float", "timestamp", "value"):
 def read_entries(path: str) -> Iterator[Entry]:
     """The entries that have a value.  Raises ConfigError."""
     top = _load(path)
-    for key, value in top.items():
+    for key, value in _in_etcds_order(top):
         name = str(key).lower()
         if name in SECTIONS and isinstance(value, dict):
-            for inner, each in value.items():
+            for inner, each in _in_etcds_order(value):
                 yield from _to_entries(SECTIONS[name] + str(inner).lower(), each, name, str(inner))
         elif name in SECTIONS and value:
             raise ConfigError(f"{path}: {key} must have indented lines such as `cert-file: a.crt`")
@@ -73,6 +73,13 @@ def read_entries(path: str) -> Iterator[Entry]:
             raise ConfigError(f"{path}: etcd has no section {key} (did you mean {meant}?)")
         elif name not in SECTIONS:
             yield from _to_entries(name, value, "", str(key))
+
+
+def _in_etcds_order(entries: dict[object, object]) -> list[tuple[object, object]]:
+    """Of two entries for one flag, the later one in this order counts, wherever it is written."""
+    return sorted(
+        entries.items(), key=lambda each: (str(each[0]).lower() in SECTIONS, str(each[0]))
+    )
 
 
 def _find_missing_section(name: str, top: dict[object, object]) -> str | None:
