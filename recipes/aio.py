@@ -12,8 +12,8 @@ from functools import partial
 from typing import Any, Final, Self, TypeVar
 
 from kazoo.client import KazooClient
-from kazoo.exceptions import NoNodeError
-from kazoo.protocol.states import ZnodeStat
+from kazoo.exceptions import AuthFailedError, ConnectionClosedError, NoNodeError
+from kazoo.protocol.states import KeeperState, ZnodeStat
 from kazoo.security import ACL
 
 from zkpy.recipes.shared.aio import NOTHING, Signal, run, start
@@ -38,21 +38,38 @@ class AsyncClient:
     def __init__(self, client: KazooClient) -> None:
         self.client = client
         """The KazooClient, which the recipes take."""
-        Session.of(client)
+        self._session = Session.of(client)
 
     async def start(self, timeout: float | None = 15) -> None:
-        """Start the client, and wait for its connection.  After `timeout` seconds or a
-        cancellation, a client that this call has started is stopped again.  Raises TimeUp."""
+        """Start the client, and wait for its connection.  Raises TimeUp after `timeout` seconds,
+        and AuthFailedError if the server refuses the login.  After an error or a cancellation, a
+        client that this call has started is stopped again."""
+        session, seen = self._session, set[str]()
+
+        def note(state: object) -> None:
+            seen.add(self.client.client_state)
+
+        def is_ready() -> bool:
+            if KeeperState.AUTH_FAILED in seen:
+                raise AuthFailedError("the server has refused the login")
+            if KeeperState.CLOSED in seen:
+                raise ConnectionClosedError("the client was stopped, or has given up connecting")
+            # kazoo counts as connected before it has logged in.
+            return session.confirms or session.is_read_only
+
         is_mine = is_closed(self.client)
-        if is_mine:
-            self.client.start_async()
+        session.add_listener(note)
         try:
+            if is_mine:
+                self.client.start_async()
             with Wait(self.client, timeout) as wait:
-                await run(wait.until, lambda: self.client.connected)
+                await run(wait.until, is_ready)
         except BaseException:
             if is_mine:
                 await self.stop()
             raise
+        finally:
+            session.remove_listener(note)
 
     async def stop(self, timeout: float | None = STOP_S) -> None:
         """End the session, and close the client.  If no server answers within `timeout` seconds,

@@ -332,7 +332,7 @@ class Block:
     _timeout: float | None
     _blocking: bool
     _cancel_on_loss: bool
-    _exits: contextlib.AsyncExitStack = attrs.field(factory=contextlib.AsyncExitStack)
+    _exits: contextlib.AsyncExitStack = attrs.field(init=False)
 
     def __enter__(self) -> Guard:
         if self._cancel_on_loss and not in_task():
@@ -347,6 +347,8 @@ class Block:
 
     async def __aenter__(self) -> Guard:
         guard = await run(self.__enter__)
+        # Tasks may share this object, and the one before may still be leaving.
+        self._exits = contextlib.AsyncExitStack()
         self._exits.push_async_exit(self._lock)
         if self._cancel_on_loss:
             await self._exits.enter_async_context(guard._cancelling())

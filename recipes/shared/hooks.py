@@ -55,10 +55,11 @@ class Hooks(ABC):
         self._is_urgent = False
         """Whether the next request is a heartbeat, which needs no room."""
         connection = self._connection = client._connection
-        self._kazoos_connect, connection._connect = connection._connect, self._connect
-        self._kazoos_send, connection._send_request = connection._send_request, self._send
-        self._kazoos_read, connection._read_socket = connection._read_socket, self._read
+        # The connection's thread is running, so the hook that sends heartbeats comes last.
         self._kazoos_change, client._session_callback = client._session_callback, self._change
+        self._kazoos_connect, connection._connect = connection._connect, self._connect
+        self._kazoos_read, connection._read_socket = connection._read_socket, self._read
+        self._kazoos_send, connection._send_request = connection._send_request, self._send
         if type(client.handler) is SequentialThreadingHandler and hasattr(select, "poll"):
             connection.handler = copy.copy(client.handler)
             connection.handler.select = poll
@@ -83,13 +84,18 @@ class Hooks(ABC):
 
     def ring(self) -> None:
         """Have the connection's thread call `on_turn`.  Any thread may call this method."""
-        writer = self._connection._write_sock
         # The program may close the client at any time.
         with contextlib.suppress(OSError):
-            if writer is not None:
-                if not isinstance(writer, Bell):
-                    writer = self._connection._write_sock = Bell(writer)
-                writer.send(b"\0")
+            if bell := self._bell():
+                bell.send(b"\0")
+
+    def _bell(self) -> Bell | None:
+        """None while the client is closed.  Each new start has a new socket."""
+        writer = self._connection._write_sock
+        if writer is None or isinstance(writer, Bell):
+            return writer
+        bell = self._connection._write_sock = Bell(writer)
+        return bell
 
     def sync_first(self, path: str) -> Any:
         """Put a sync before all requests that wait, and return its AsyncResult.  `path` ignores the
@@ -105,7 +111,7 @@ class Hooks(ABC):
 
     def _connect(self, *address: object) -> Any:
         self.on_dial()
-        # Before the handshake, since kazoo's listeners may send: a new start has a new socket.
+        # Before the handshake, since kazoo's listeners may send.
         self.ring()
         return self._kazoos_connect(*address)
 
@@ -118,7 +124,8 @@ class Hooks(ABC):
         else:
             self._connection._read_sock.recv(1)
         # Reset before the look at the queue: a sender that finds the bell rung is in the queue.
-        self._connection._write_sock.is_rung = False
+        if bell := self._bell():
+            bell.is_rung = False
         if self._may_send():
             self.ring()
 

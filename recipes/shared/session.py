@@ -120,6 +120,7 @@ class Session(Hooks):
             if not heartbeat.successful():
                 log.warning("the server has refused a heartbeat: %r", heartbeat.exception)
             self._trust.answer(moment, confirms=heartbeat.successful())
+            self._alarm.set()
             self._tell()
         elif self.is_read_only:
             self._trust.answer(moment, confirms=False)

@@ -79,9 +79,12 @@ class Trust:
             self._heard = now
 
     def answer(self, now: float, *, confirms: bool) -> None:
-        """The heartbeat was answered.  An error or a read-only server confirms nothing."""
+        """The heartbeat, if there is one, was answered.  An error or a read-only server confirms
+        nothing."""
+        if self._sent is None:
+            return
         sent, self._sent, self._due = self._sent, None, now + PAUSE * self.timeout
-        if confirms and sent is not None:
+        if confirms:
             # A client that was connected before its first heartbeat has sent kazoo's pings.
             earlier = sent - PATIENCE * self.timeout if self._earlier is None else self._earlier
             self._heard, self._earlier = now, sent

@@ -9,7 +9,7 @@ import sys
 import attrs
 from kazoo.client import KazooClient
 
-from zkpy.recipes import barriers, config, counter, kafka, membership, queue, registry, tasks
+from zkpy.recipes import barriers, config, counter, kafka, locks, membership, queue, registry, tasks
 
 
 @attrs.frozen
@@ -20,7 +20,7 @@ class Settings:
 if __name__ == "__main__":
     client = KazooClient(sys.argv[1])
     client.start(30)
-    modules = (barriers, config, counter, kafka, membership, queue, registry, tasks)
+    modules = (barriers, config, counter, kafka, locks, membership, queue, registry, tasks)
     names = {each.__name__.rpartition(".")[2]: each for each in modules}
     names |= {"client": client, "Settings": Settings}
     for line in sys.stdin:

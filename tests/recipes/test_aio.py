@@ -205,6 +205,16 @@ async def test_task_tries_a_lock_and_writes_with_its_guard(client, root):
         await guard.delete_async(f"{root}/a")
 
 
+async def test_tasks_share_a_block_or_an_election(client, root):
+    async def hold(held):
+        async with held as its:
+            await AsyncClient(client).sync(root)
+            its.check()
+
+    for held in (Lock(client, root)(cancel_on_loss=True), Election(client, root)):
+        await asyncio.gather(*(hold(held) for _ in range(5)))
+
+
 async def test_holder_awaits_its_loss(client, root):
     lock = Lock(client, root)
     await lock.acquire_async()

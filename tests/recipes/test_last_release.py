@@ -9,7 +9,7 @@ from tests.faults.cluster import release_command
 from tests.recipes.faults import until
 from tests.recipes.last_release import Settings
 from zkpy.formats.instances import CLASS, DUBBO
-from zkpy.recipes import barriers, config, counter, kafka, membership, queue, registry, tasks
+from zkpy.recipes import barriers, config, counter, kafka, locks, membership, queue, registry, tasks
 from zkpy.recipes.registry.instance import encode
 from zkpy.recipes.registry.payload import form_of
 from zkpy.testing.proxy import LIMIT_S
@@ -76,6 +76,19 @@ def test_counters_queues_tasks_and_barriers(old, new, spawn):
     entered = spawn(barriers.DoubleBarrier(new, "/b", 2).enter, LIMIT_S)
     old("assert barriers.DoubleBarrier(client, '/b', 2).enter(30)")
     assert entered.result(LIMIT_S)
+
+
+@pytest.mark.parametrize("cleanup", [False, True])
+@pytest.mark.parametrize(("kind", "options"), [("Lock", {}), ("Semaphore", {"leases": 1})])
+def test_locks_and_semaphores(kind, options, cleanup, old, new, spawn):
+    ours = getattr(locks, kind)(new, "/l", cleanup=cleanup, **options)
+    with ours:
+        old(f"theirs = locks.{kind}(client, '/l', **{options}); assert not theirs.acquire(False)")
+    old("assert theirs.acquire(timeout=30)")
+    assert not ours.acquire(blocking=False)
+    acquired = spawn(ours.acquire)
+    old("theirs.release()")
+    assert acquired.result(LIMIT_S)
 
 
 def test_members_that_leave_at_once(old, new, spawn):

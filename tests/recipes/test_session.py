@@ -159,6 +159,8 @@ def test_read_only_connection_is_kept_but_confirms_nothing(far, proxy, root):
 
 async def test_thousand_locks_survive_breaks(far, proxy, root):
     locks = [ReadLock(far, f"{root}/{number % 100}") for number in range(1000)]
+    for each in locks[:100]:
+        far.create(each.path, makepath=True)
     assert all(await asyncio.gather(*(lock.acquire_async() for lock in locks)))
     for _ in range(3):
         cut_off(far, proxy)

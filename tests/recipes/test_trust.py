@@ -63,6 +63,11 @@ def test_read_only_connection_confirms_nothing(trust):
         assert trust.state(now) is state
 
 
+def test_other_answers_of_a_read_only_server_postpone_no_ping(trust):
+    trust.answer(5, confirms=False)
+    assert trust.is_due(6)
+
+
 def test_ended_session_lends_no_trust_to_the_next(trust):
     trust.disconnect(has_ended=True)
     trust.dial(4)

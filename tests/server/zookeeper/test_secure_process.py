@@ -1,5 +1,6 @@
 """TLS with a real server and kazoo: identities, ACLs, and settings that end the start."""
 
+import asyncio
 import re
 import socket
 import subprocess
@@ -8,11 +9,19 @@ from collections.abc import Callable
 
 import pytest
 from kazoo.client import KazooClient
-from kazoo.exceptions import InvalidACLError, NoAuthError, SessionClosedRequireSaslError
+from kazoo.exceptions import (
+    AuthFailedError,
+    InvalidACLError,
+    NoAuthError,
+    SessionClosedRequireSaslError,
+)
 from kazoo.security import CREATOR_ALL_ACL, make_acl
 
 from tests.server.authority import Authority, lines_of
 from tests.server.test_process import LIMIT_S, start
+from tests.server.zookeeper.test_sasl import jaas
+from zkpy.recipes.aio import AsyncClient
+from zkpy.recipes.locks import Lock
 from zkpy.testing.realserver import free_ports
 
 pytestmark = [
@@ -21,7 +30,7 @@ pytestmark = [
     pytest.mark.filterwarnings("ignore:unclosed <ssl.SSLSocket:ResourceWarning"),
 ]
 
-__all__ = ["start"]  # a fixture
+__all__ = ["jaas", "start"]  # fixtures
 
 Serve = Callable[..., "Secure"]
 Connect = Callable[..., KazooClient]
@@ -99,6 +108,26 @@ def connect(authority):
     for client in clients:
         client.stop()
         client.close()
+
+
+async def test_tasks_use_tls_sasl_and_a_chroot(serve, jaas, authority):
+    def make(password):
+        sasl = {"mechanism": "DIGEST-MD5", "username": "bob", "password": password}
+        options = {"use_ssl": True, "ca": str(authority.path), "default_acl": CREATOR_ALL_ACL}
+        return AsyncClient(
+            KazooClient(f"127.0.0.1:{server.port}/shop", sasl_options=sasl, **options)
+        )
+
+    server = serve("ssl.clientAuth=none", jaas)
+    assert server.process.hosts
+    with pytest.raises(AuthFailedError):
+        await make("wrong").start(LIMIT_S)
+    async with make("open-sesame") as zk, Lock(zk.client, "/locks/a", cleanup=True) as guard:
+        assert await guard.create_async("/motto", b"hello") == "/motto"
+        # Many answers share one record of TLS.
+        found = await asyncio.gather(*(zk.get("/motto") for _ in range(500)))
+        assert {data for data, _ in found} == {b"hello"}
+        assert zk.client.get_acls("/locks/a")[0][0].id.id == "bob"
 
 
 def test_x509_acls_match_the_certificates_subject(serve, connect, authority):
