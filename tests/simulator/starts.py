@@ -23,9 +23,9 @@ in the way, an operator first empties the directories that the log would name.
 import attrs
 
 from tests.simulator.machines import ETCD, FILES, RECONFIG, STYLES, Machine, Settings, lines_of
-from zkpy.offline import markers
+from zkpy.offline import markers, start
 from zkpy.replica.membership import configuration_of, founding_set
-from zkpy.simulator.cluster import SimulatedEnsemble
+from zkpy.simulator.cluster import DATA_DIR, SimulatedEnsemble
 from zkpy.simulator.setup import WALL_START_MS, Setup, line_of
 from zkpy.simulator.workload import Client, Mix
 from zkpy.simulator.world import MS, SECOND, Violation, World
@@ -313,9 +313,9 @@ class StartsRun:
 
     def _decide(self):
         """The operator keeps the ensemble that has served, or else one server's data."""
-        served = set(self.written.values())
         ids = {sid: self._cluster_id(machine) for sid, machine in self.machines.items()}
-        kept = [sid for sid in ids if ids[sid] in served] or self.story.holders[:1]
+        chosen = set(self.written.values()) or {ids[self.story.holders[0]]}
+        kept = [sid for sid in ids if ids[sid] in chosen]
         for machine in self.machines.values():
             machine.crash(power=False)
         self._wipe([sid for sid in self.machines if sid not in kept])
@@ -324,8 +324,7 @@ class StartsRun:
             self.ensemble.restart(machine)
 
     def _cluster_id(self, machine):
-        identity = machine.replica.zab.member.durable if machine.alive else None
-        identity = identity or (None if machine.alive else machine.open()[1].identity)
+        identity = start.peek(DATA_DIR, machine.fs).identity
         return identity and identity.cluster_id
 
     def _wait(self, holds, seconds=10):

@@ -57,7 +57,7 @@ from zkpy.offline.markers import (
 from zkpy.replica.membership import alone_in, founding_set, known_to, text_of
 from zkpy.wire.peer import NO_CLUSTER
 from zkpy.zab.bootstrap import Permit
-from zkpy.zab.origin import id_with, origin_for, origin_of
+from zkpy.zab.origin import NO_ORIGIN, id_with, origin_for, origin_of
 from zkpy.zab.quorum import VoterSet
 
 RETURN_MS: Final = 10_000
@@ -305,8 +305,7 @@ def _start_restored(facts: Facts) -> Outcome:
     if facts.answers is None:
         return Ask(facts.others)
     origin = origin_of(identity.cluster_id)
-    has_left = identity.cluster_id == NO_CLUSTER  # it has begun to copy its ensemble's data
-    for at, answer in ({} if has_left else _answered(facts)).items():
+    for at, answer in ({} if _is_under_way(identity) else _answered(facts)).items():
         theirs = origin_of(answer.cluster_id)
         if origin and theirs and theirs != origin:
             return Refusal(
@@ -316,16 +315,27 @@ def _start_restored(facts: Facts) -> Outcome:
             )
         if answer.version and not (origin and theirs):
             return _wait_for_stranger(facts, at)
-    running = _members_of_ensembles(facts).values()
+    running = [
+        answer
+        for answer in _members_of_ensembles(facts).values()
+        if origin_of(answer.cluster_id) and origin in (NO_ORIGIN, origin_of(answer.cluster_id))
+    ]
     return _find_place(facts, running) if running else _plan_restored(facts, identity, is_seed)
+
+
+def _is_under_way(identity: Identity) -> bool:
+    """Whether a founding or a copy has come so far that a restored server can only go on."""
+    return (
+        identity.cluster_id == NO_CLUSTER or VoterSet.decode(identity.proposed_voters).version > 0
+    )
 
 
 def _plan_restored(facts: Facts, identity: Identity, is_seed: bool) -> Plan:
     """Give the data the id and the voters that the settings name."""
     plan, sid = Plan(may_found=False, permit=Permit.TOLD), facts.server_id
+    if _is_under_way(identity):
+        return plan
     before = VoterSet.decode(identity.proposed_voters)
-    if before.version or identity.cluster_id == NO_CLUSTER:
-        return plan  # a founding or a copy has come so far that the server can only go on with it
     members = alone_in(facts.members, sid) if is_seed else facts.members
     is_alone = members.voters in ([], [sid])
     if is_alone:
