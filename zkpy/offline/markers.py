@@ -17,12 +17,12 @@ SEED: Final = "seed"
 """This server's data is that of the ensemble, and the server needs no other one to serve it."""
 FRESH: Final = "has not served yet\n"
 """The content of `SEED` while the server gives way to others with data.  Later, it is empty."""
-RESTORED: Final = "restored"
+RESTORED: Final = "awaits-founding"
 """The data is a restored backup, and has no ensemble yet.  If the members were named to the
 restore, the first line is this server's id, and their lines `server.N` follow."""
 UNNUMBERED: Final = "unnumbered"
 """Earlier releases wrote this file and `SEED` after a restore without a server id."""
-FORCED: Final = "forced"
+FORCED: Final = "forced-new-cluster"
 """`--force-new-cluster` has had its effect, and has none until it is left out once."""
 IMPORTING: Final = "importing"
 """An import or a restore is filling the directory.  Without this file, a server with unfinished
@@ -30,16 +30,18 @@ data would look empty, and could found an ensemble without the data."""
 MOVED: Final = "moved"
 """An import has ended.  The file has the time when ZooKeeper stopped, in ms since 1970."""
 ALL: Final = (INITIALIZE, SEED, RESTORED, UNNUMBERED, FORCED, IMPORTING, MOVED)
-_DISK: Final = OsFileSystem()
+_WITH_TEXT: Final = (SEED, RESTORED, MOVED)
+DISK: Final = OsFileSystem()
+READ_ONLY: Final = OsFileSystem(read_only=True)
 
 
-def read(data_dir: str, fs: FileSystem = _DISK) -> dict[str, str]:
+def read(data_dir: str, fs: FileSystem = READ_ONLY) -> dict[str, str]:
     """The marker files that are there, and their contents."""
     paths = {name: join(data_dir, name) for name in ALL}
     return {
-        name: read_whole(fs, path).decode(errors="replace")
+        name: read_whole(fs, path).decode(errors="replace") if name in _WITH_TEXT else ""
         for name, path in paths.items()
-        if fs.exists(path)
+        if fs.exists(path) and not fs.is_dir(path)
     }
 
 
@@ -47,7 +49,7 @@ def exists(data_dir: str, name: str) -> bool:
     return os.path.exists(join(data_dir, name))
 
 
-def change(data_dir: str, changes: Mapping[str, str | None], fs: FileSystem = _DISK) -> None:
+def change(data_dir: str, changes: Mapping[str, str | None], fs: FileSystem = DISK) -> None:
     """Write the files in this order, and remove those without a text.  Each step is durable."""
     for name, text in changes.items():
         path = join(data_dir, name)

@@ -11,7 +11,7 @@ from zkpy.config import Config
 from zkpy.offline import markers
 from zkpy.offline.data import SERVER_ID
 from zkpy.offline.start_plan import Directory, EtcdStart, Facts, Outcome, Plan, Refusal, Wait
-from zkpy.storage import OsFileSystem, Storage
+from zkpy.storage import Storage
 from zkpy.storage.fs import FileSystem
 from zkpy.storage.identity import read_identity
 from zkpy.zab.member import recovered_voters
@@ -19,16 +19,17 @@ from zkpy.zab.member import recovered_voters
 log = logging.getLogger("zkpy.server")
 
 
-def peek(data_dir: str, fs: FileSystem | None = None) -> Directory:
+def peek(data_dir: str, fs: FileSystem = markers.READ_ONLY) -> Directory:
     """The directory as far as it can be read without its lock and its log."""
-    fs = fs or OsFileSystem(read_only=True)
     try:
         return Directory(data_dir, read_identity(fs, data_dir), markers.read(data_dir, fs))
     except StorageError:  # the start reports the damage, and a leader may repair it
         return Directory(data_dir, None, markers.read(data_dir, fs), is_damaged=True)
 
 
-def describe_directory(data_dir: str, recovered: Recovered, fs: FileSystem) -> Directory:
+def describe_directory(
+    data_dir: str, recovered: Recovered, fs: FileSystem = markers.READ_ONLY
+) -> Directory:
     """The directory once it is open."""
     identity = recovered.identity
     sets = recovered_voters(identity, recovered.snapshot_zxid, recovered.entries)
@@ -63,7 +64,7 @@ def insist(outcome: Outcome) -> Plan:
 
 
 def carry_out(
-    plan: Plan, data_dir: str, storage: Storage, recovered: Recovered, fs: FileSystem
+    plan: Plan, data_dir: str, storage: Storage, recovered: Recovered, fs: FileSystem = markers.DISK
 ) -> None:
     """After a crash between two of the steps, the next start plans the rest."""
     if plan.identity is not None:

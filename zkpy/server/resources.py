@@ -21,7 +21,7 @@ from zkpy.server.disk.space import Space, measure_free, reserve_of
 from zkpy.server.http.admin_ports import Port, bind_http
 from zkpy.server.members.ports import Ports, bind_ports
 from zkpy.server.startup_retry import retry_start
-from zkpy.storage import OsFileSystem, Storage
+from zkpy.storage import Storage
 
 
 @attrs.define
@@ -67,11 +67,10 @@ def _acquire(
         opened_ns = monotonic_ns()
         storage, recovered = open_data(config, space.on_full, space.wait_for_room)
         try:
-            fs = OsFileSystem()
-            directory = start.describe_directory(config.data_dir, recovered, fs)
+            directory = start.describe_directory(config.data_dir, recovered)
             plan = start.insist(plan_start(start.gather_facts(config, directory, etcd)))
             check_data(config, recovered, measure_free((config.log_dir,)))
-            start.carry_out(plan, config.data_dir, storage, recovered, fs)
+            start.carry_out(plan, config.data_dir, storage, recovered)
         except BaseException:
             storage.close()
             raise

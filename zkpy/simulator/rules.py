@@ -54,9 +54,9 @@ RULES: Final = {
     ),
     "A15": (
         "Servers whose files name the same members never become two ensembles, in whatever "
-        "order they start, and whichever of them has data. This does not hold beside "
-        "`db.autocreate=true`, `zkpy init` and `zkpy recover`, by which an operator goes on "
-        "without servers that cannot be asked."
+        "order they start, whichever of them has data, and whichever cannot be reached. This does "
+        "not hold if an operator lets a seed serve alone, or empty servers found an ensemble after "
+        "a majority has lost its disks."
     ),
     "D1": "A member acknowledges an entry only when that entry and all before it are durable.",
     "D2": "A promise to a leader is durable before it is sent.",

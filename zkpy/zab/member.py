@@ -458,6 +458,9 @@ class Member:
         if self.identity is not None and self.origin:
             # The epoch of a restored copy comes from a clock.  No leader of this ensemble knows it.
             self.identity, self.accepted_epoch = replace(self.identity, accepted_epoch=0), 0
+            self.warning = (
+                "an ensemble from the same backup runs already: its data replaces the copy here"
+            )
         if self.identity is None or self.cluster_id != NO_CLUSTER:
             self.write_identity(cluster_id=NO_CLUSTER, founding=True)
 
