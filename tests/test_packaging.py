@@ -17,7 +17,7 @@ import attrs
 import pytest
 import yaml
 
-from tests.pages import example
+from tests.pages import commands, example
 from tests.waiting import until
 from zkpy.base.compiled import COMPILED
 from zkpy.testing.realserver import HOST, RealServer, free_ports, opens_session
@@ -192,7 +192,9 @@ def test_the_first_start_of_the_readme_serves_in_a_fresh_clone(checkout, tmp_pat
     shutil.copytree(ROOT / "scripts", clone / "scripts")
     port, etcd, catalog = free_ports(3)
     line = example("README.md", "scripts/serve -D", {"=2379": f"={etcd}", "=8500": f"={catalog}"})
-    command = [*line.split(), f"--port={port}", "-Dadmin.enableServer=false"]
+    serve, test = commands("README.md", "scripts/test")
+    assert "the quick tier" in run(*test, "--help", cwd=clone)
+    command = [*serve, *line.split()[1:], f"--port={port}", "-Dadmin.enableServer=false"]
     with subprocess.Popen(command, cwd=clone, env=CLEAN | {"ZKPY_NO_EXTENSIONS": "1"}) as server:
         try:
             until(lambda: server.poll() is not None or opens_session(port), 600)

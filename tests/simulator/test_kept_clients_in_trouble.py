@@ -76,6 +76,44 @@ def test_a_member_that_is_sent_a_snapshot_sends_no_write_again():
     settle(stage)
 
 
+def test_a_write_that_the_same_leader_still_holds_is_not_sent_again():
+    stage = begin_with_clients()
+    leader, follower = leader_of(stage).sid, stage.clients["a"].server
+    play(stage, *[f"slow {sid} 30" for sid in (1, 2, 3) if sid != follower], "send a set /x 1")
+    run(stage, 700)
+    (socket,) = [s for s in stage.ensemble.network.sockets_of(follower) if s.remote == leader]
+    stage.ensemble.network.cut(socket)
+    play(stage, "run 3s")
+    assert value_at(stage, "b") == "1 version 1"
+    settle(stage)
+
+
+@pytest.mark.parametrize(("changes", "is_kept"), [(1, True), (2, False)])
+def test_a_member_that_has_missed_a_whole_epoch_disconnects_its_clients(changes, is_kept):
+    stage = begin_with_clients()
+    away = server_of(stage, "a")
+    play(stage, f"isolate {away.sid}")
+    for _ in range(changes):
+        (successor,) = set(followers_of(stage)) - {away.sid}
+        play(stage, f"hand-over leader {successor}", "run 300ms")
+        assert leader_of(stage).sid == successor
+    play(stage, "heal", "run 2s", "ask a set /x 1")
+    assert away.replica.zab.epoch == 1 + changes
+    assert (len(connections_of(stage, "a")) == 1) is is_kept
+    settle(stage)
+
+
+def test_a_doubt_that_is_not_repeated_no_longer_counts():
+    """One follower hears the leader again, and cannot tell the other, which then loses it."""
+    stage = begin_with_clients()
+    leader, first, second = leader_of(stage).sid, server_of(stage, "a"), server_of(stage, "b")
+    play(stage, f"block {leader}>{first.sid}", "run 1500ms")
+    assert first.replica.zab.active.doubts
+    play(stage, f"block {first.sid}>{second.sid}", f"unblock {leader}>{first.sid}", "run 500ms")
+    play(stage, f"block {leader}>{second.sid}", "run 1500ms")
+    assert second.replica.zab.active.doubts and second.replica.zab.leader == leader
+
+
 @pytest.mark.parametrize("second_us", range(0, 6000, 1000))
 def test_two_changes_of_leader_in_a_row(second_us):
     """The second leader dies while the writes that were sent again are under way."""

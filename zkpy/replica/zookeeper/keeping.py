@@ -39,6 +39,23 @@ class Passage(IntEnum):
     """The clients are served again, and the outcome of writes that were sent is unknown."""
 
 
+def choose_passage(left: int, opened: int, entered: int | None, may_resume: bool) -> Passage:
+    """What becomes of the connections when a member's role changes.
+
+    `left` is the epoch in which they were last served, or 0 if they may not outlast it.  `opened`
+    counts the later epochs in the history.  `entered` is the epoch in which the member serves now,
+    if it does.  With `may_resume`, the clients are held, and the new role takes them over.
+
+    If a whole epoch lies in between, its leader may have let sessions move without a record."""
+    if not left or opened > 1:
+        return Passage.CLOSE
+    if entered is None:
+        return Passage.HOLD
+    if not may_resume:
+        return Passage.CLOSE
+    return Passage.SAME_EPOCH if entered == left else Passage.NEW_EPOCH
+
+
 class Keeping:
     """How long the clients of one process have had no answer, and which of them may stay."""
 
