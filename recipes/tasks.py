@@ -23,10 +23,12 @@ import logging
 import uuid
 import zlib
 from collections.abc import Callable, Iterable
+from functools import partial
 from typing import Any, Final, Self
 
 import attrs
 from kazoo.client import KazooClient, TransactionRequest
+from kazoo.exceptions import CancelledError
 
 from zkpy.formats.contenders import NUMBER
 from zkpy.recipes.shared.aio import awaitable, in_task, running_loop
@@ -37,7 +39,8 @@ from zkpy.recipes.shared.loop import Loop
 from zkpy.recipes.shared.nodes import Removal, find_own, name_of
 from zkpy.recipes.shared.once import is_too_large
 from zkpy.recipes.shared.running import Running
-from zkpy.recipes.shared.wait import TimeUp, Wait
+from zkpy.recipes.shared.session import State
+from zkpy.recipes.shared.wait import CheckedWait, TimeUp, Wait
 from zkpy.recipes.shared.watches import Change
 
 log = logging.getLogger(__name__)
@@ -212,7 +215,7 @@ class TaskWorker(Running):
 
     def stop(self, timeout: float | None = None) -> bool:
         """Stop once the current task, if any, is done and reported.  The report waits for a
-        connection.
+        connection until the session has timed out; the task is then handed out again.
 
         Returns False if that takes longer than `timeout` seconds.  The worker then takes no other
         task, and ends after this one, or when the client is stopped."""
@@ -270,8 +273,8 @@ class TaskWorker(Running):
 
     def _do(self, claim: Claim, job: Job) -> None:
         ok, result = self._run(job)
-        # This Wait is separate, so that `stop` does not cancel the report.
-        with Wait(self.client) as wait:
+        # This Wait is separate, so that `stop` does not cancel the report at once.
+        with CheckedWait(self.client, partial(self._check_stop, claim)) as wait:
             if ok or job.token >= self._attempts:
                 try:
                     self.report(wait, job, ok, result)
@@ -280,6 +283,12 @@ class TaskWorker(Running):
                     self.refused += 1
                     log.warning("%s: %s", self.path, why)
             wait.done(claim.give_back())
+
+    def _check_stop(self, claim: Claim) -> None:
+        session = self._loop.session
+        if self._loop.stopping and session.state is State.TIMED_OUT:
+            claim.give_back()
+            raise CancelledError
 
     def _run(self, job: Job) -> tuple[bool, Any]:
         if job.token > self._attempts:

@@ -15,9 +15,16 @@ from kazoo.client import KazooClient, TransactionRequest
 from kazoo.exceptions import ConnectionLoss, NodeExistsError, OperationTimeoutError
 from kazoo.retry import InterruptedError
 
-from zkpy.recipes.shared.callbacks import POLL_S, refuse_async
+from zkpy.recipes.shared.callbacks import refuse_async
 from zkpy.recipes.shared.children import Followed, K, T
-from zkpy.recipes.shared.wait import Found, Wait, raise_first, refuse_forked, session_of
+from zkpy.recipes.shared.wait import (
+    CheckedWait,
+    Found,
+    Wait,
+    raise_first,
+    refuse_forked,
+    session_of,
+)
 
 log = logging.getLogger(__name__)
 
@@ -48,17 +55,6 @@ class Znode:
     czxid: int
     owner: int
     """The session of an ephemeral znode; 0 for others."""
-
-
-class CheckedWait(Wait):
-    """A wait that ends when `check` raises an error."""
-
-    def __init__(self, client: KazooClient, check: Callable[[], None]) -> None:
-        super().__init__(client)
-        self._check = check
-
-    def until(self, condition: Callable[[], object], poll: float | None = None) -> None:
-        super().until(lambda: condition() or self._check(), POLL_S)
 
 
 class Znodes:

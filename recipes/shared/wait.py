@@ -31,6 +31,7 @@ from kazoo.exceptions import (
 )
 
 from zkpy.recipes.shared.aio import Signal
+from zkpy.recipes.shared.callbacks import POLL_S
 from zkpy.recipes.shared.hooks import create_container, is_forked, wake_when_ready
 from zkpy.recipes.shared.hooks import is_closed as is_closed
 from zkpy.recipes.shared.session import Session
@@ -246,6 +247,17 @@ class Wait:
     def commit(self, request: TransactionRequest) -> None:
         """Send a multi.  Raises the error that refused it."""
         raise_first(self.result(request.commit_async()))
+
+
+class CheckedWait(Wait):
+    """A wait that ends when `check` raises an error."""
+
+    def __init__(self, client: KazooClient, check: Callable[[], None]) -> None:
+        super().__init__(client)
+        self._check = check
+
+    def until(self, condition: Callable[[], object], poll: float | None = None) -> None:
+        super().until(lambda: condition() or self._check(), POLL_S)
 
 
 # --- the state of a client --------------------------------------------------------------------

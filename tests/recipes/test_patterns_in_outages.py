@@ -15,6 +15,7 @@ from zkpy.recipes.membership import ClusterMember
 from zkpy.recipes.queue import HoldState, Queue, TimeUp
 from zkpy.recipes.registry import ServiceInstance, ServiceRegistration, ServiceView
 from zkpy.recipes.registry.instance import encode
+from zkpy.recipes.tasks import TaskBoard, TaskWorker
 from zkpy.testing.proxy import LIMIT_S, Fault, Link
 
 SHORT_S = 4
@@ -115,6 +116,18 @@ def test_calls_in_kazoos_threads_are_refused(server, connect, proxy, root, witne
         client.add_listener(partial(attempt, lambda: consumer.commit(WHERE, 1)))
         proxy.cut()
         assert errors.get(timeout=LIMIT_S) is RuntimeError
+
+
+def test_worker_stops_when_its_report_finds_no_server(connect, proxy, root, witness):
+    def work(job):
+        proxy.refuse()
+        proxy.cut()
+
+    worker = TaskWorker(connect(proxy.hosts, SHORT_S), root, "w", work)
+    worker.start()
+    TaskBoard(witness, root).submit(1)
+    proxy.wait_refused()
+    assert worker.stop(LIMIT_S)
 
 
 def test_try_for_an_item_ends_without_a_server(connect, proxy, root):

@@ -13,8 +13,8 @@ Here the transaction also checks that /controller exists, so that nothing is wri
 of a controller's session and the next election.
 
 While the connection is SUSPENDED, the controller's data may be outdated; the server then refuses
-decisions that are based on old versions.  After LOST, or a refused check, it is not the controller
-any more: it forgets its data, and takes part in the next election.
+decisions that are based on old versions.  After the end of its session, or a refused check, it is
+not the controller any more: it forgets its data, and takes part in the next election.
 
 Orders to brokers (leaders, replicas to stop and to delete) belong to Kafka's protocol between
 brokers, not to ZooKeeper's: `tell` gets these orders, `report_deleted` takes the answers.  Without
