@@ -32,7 +32,7 @@ def load(tmp_path, monkeypatch):
         f"{CLIENTS}: {{<<: [{{cert-file: s}}, *tls]}}\n",
         f"{CLIENTS}: {{<<: *tls, cert-file: s, Client-Cert-Auth: no}}\nclient-cert-auth: no\n",
         f"<<: {{{CLIENTS}: {{<<: *tls, cert-file: s}}}}\n",
-        f"{CLIENTS.title()}: {{<<: *tls, Cert-File: s, Client-Cert-Auth: on}}",
+        f"{CLIENTS.title()}:\n Cert-File: s\n Key-File: k\n TRUSTED-CA-FILE: a\n Client-Cert-Auth: y",
     ],
 )
 def test_the_demand_for_certificates_holds_in_every_form(load, section):
