@@ -32,7 +32,8 @@ def load(tmp_path, monkeypatch):
         f"{CLIENTS}: {{<<: [{{cert-file: s}}, *tls]}}\n",
         f"{CLIENTS}: {{<<: *tls, cert-file: s, Client-Cert-Auth: no}}\nclient-cert-auth: no\n",
         f"<<: {{{CLIENTS}: {{<<: *tls, cert-file: s}}}}\n",
-        f"{CLIENTS.title()}:\n Cert-File: s\n Key-File: k\n TRUSTED-CA-FILE: a\n Client-Cert-Auth: y",
+        "Client-Transport-Security:\n"
+        "  {Cert-File: s, Key-File: k, TRUSTED-CA-FILE: a, Client-Cert-Auth: y}",
     ],
 )
 def test_the_demand_for_certificates_holds_in_every_form(load, section):
