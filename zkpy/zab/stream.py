@@ -50,6 +50,10 @@ STAGES: Final[dict[tuple[Stage, Stage], str]] = {
 """(from, to) -> cause. A learner that is out of step loses its link instead."""
 
 
+def _no_terms() -> Terms:
+    return Terms(0, False, False)
+
+
 @dataclass(eq=False, slots=True)
 class Progress:
     """What the leader knows of one learner."""
@@ -89,7 +93,7 @@ class Progress:
     """Times its ACKs, once it is a member that is up to date."""
     failover_ms: int | None = None
     """The learner's own failover time; None until it has sent its Terms."""
-    terms: Terms = field(default_factory=lambda: Terms(0, False, False))
+    terms: Terms = field(default_factory=_no_terms)
     """The terms that it was told last."""
 
     def enter(self, stage: Stage) -> None:
