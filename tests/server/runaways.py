@@ -58,9 +58,6 @@ class Server(Member):
     def has_logged(self, text):
         return any(text in line for line in self.lines[self.mark :])
 
-    def until_logged(self, text):
-        self.until(lambda lines: self.has_logged(text))
-
     def http(self, port, method, path, body=b""):
         with closing(http.client.HTTPConnection("127.0.0.1", port, timeout=LIMIT_S)) as link:
             link.request(method, path, body if isinstance(body, bytes) else json.dumps(body))
@@ -195,14 +192,17 @@ def fill(server):
             server.http(server.consul, "PUT", f"/v1/kv/k{number}", VALUE)
 
 
-def repeat(server, act, refusal=SHORT):
+def repeat(server, act, refusal=SHORT, at_once=5):
     """Until the log tells of a refusal.  A connection may have been dropped already."""
-    for number in range(100 * server.mib):
-        if server.has_logged(refusal):
-            return
+    numbers = count()
+
+    def is_refused():
         with suppress(ConnectionError):
-            act(number)
-    server.until_logged(refusal)
+            for _ in range(at_once):
+                act(next(numbers))
+        return server.has_logged(refusal)
+
+    until(is_refused, explain=lambda: server.text)
 
 
 def unread_znodes(server):
@@ -258,22 +258,26 @@ def watches_of_keys(server):
 
 
 def unread_lists_of_consul(server):
-    for _ in range(30):
-        server.connect(server.consul, b"GET /v1/kv/?recurse HTTP/1.1\r\nHost: localhost\r\n\r\n")
-    server.until_logged(SHORT)
+    def act():
+        query = b"GET /v1/kv/?recurse HTTP/1.1\r\nHost: localhost\r\n\r\n"
+        return [server.connect(server.consul, query) for _ in range(10)][-1].recv(12)
+
+    until(lambda: act() == b"HTTP/1.1 503" or server.has_logged(SHORT))
 
 
 def connections_of_zookeeper(server):
-    repeat(server, lambda _: server.connect(server.client_port), "no memory for more")
+    repeat(server, lambda _: server.connect(server.client_port), "no memory for more", 100)
 
 
 def connections_of_etcd(server):
-    repeat(server, lambda _: server.connect(server.etcd, HELLO), "connections of etcd's clients")
+    repeat(
+        server, lambda _: server.connect(server.etcd, HELLO), "connections of etcd's clients", 100
+    )
 
 
 def blocking_queries(server):
     query = b"GET /v1/kv/q%d?index=999999&wait=5m HTTP/1.1\r\nHost: localhost\r\n\r\n"
-    repeat(server, lambda n: server.connect(server.consul, query % n), "closing idle ones")
+    repeat(server, lambda n: server.connect(server.consul, query % n), "closing idle ones", 100)
 
 
 WRITERS = [znodes, etcds_keys, consuls_keys, services, history_behind_a_frozen_watcher]

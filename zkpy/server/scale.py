@@ -17,6 +17,10 @@ GROWTH: Final = 64
 """A byte from a client may take this much memory, if it belongs to a short watch."""
 LOOKS: Final = 16
 """The scale looks each time the clients' memory may have grown by this part."""
+SHORT_PARTS: Final = 2
+LAST_PARTS: Final = 8
+"""Clients may hold their memory divided by these: when memory is short, and when it is nearly gone.
+Memory that small objects have freed is of no use to large ones, so that happens, too."""
 CONNECTION_BYTES: Final = 8 * 1024
 """An idle connection, or one with a blocking query."""
 TLS_BYTES: Final = 64 * 1024
@@ -39,6 +43,7 @@ class Scale:
         self._short_bytes = limits.short_bytes
         self._left = self.client_bytes // LOOKS
         """The traffic until the next look."""
+        self._is_nearly_gone = False
         self._drops = FailureLog()
         self.sources: list[Callable[[], Iterable[Load]]] = []
         """Each gives the loads of a port."""
@@ -57,9 +62,16 @@ class Scale:
         if self._left > 0:
             return
         self._left = self.client_bytes // LOOKS
-        if not 0 < find_used() < self._short_bytes:
+        used = find_used() or self._short_bytes
+        self._is_nearly_gone = used >= self._short_bytes + self.client_bytes // 2
+        if used >= self._short_bytes:
             loads = [load for source in self.sources for load in source()]
-            self.shed(loads, self.client_bytes // 2, "memory is short, and all clients hold {}")
+            allowed = self.client_bytes // (LAST_PARTS if self._is_nearly_gone else SHORT_PARTS)
+            self.shed(loads, allowed, "memory is short, and all clients hold {}")
+
+    def admits(self, size: int) -> bool:
+        """Whether an answer that is still being made may grow beyond this size."""
+        return not self._is_nearly_gone or size <= self.client_bytes // LAST_PARTS
 
     def shed(self, loads: list[Load], bytes_max: int, what: str) -> None:
         """End the heaviest loads if their sum, which `what` has a place for, is too high."""

@@ -11,6 +11,7 @@ import attrs
 
 from zkpy.base.steps import Steps
 from zkpy.consul.answers import PIECE_BYTES, Answer
+from zkpy.consul.errors import Refusal
 from zkpy.server.http.step_runner import StepRunner
 from zkpy.server.scale import Scale
 
@@ -23,7 +24,8 @@ class LongAnswers:
     _under_way: int = attrs.field(default=0, init=False)
 
     async def make(self, begin: Callable[[], Steps[Answer]]) -> Answer:
-        """An answer of one step waits for no other.  A longer one begins again in its turn."""
+        """An answer of one step waits for no other.  A longer one begins again in its turn.
+        Raises Refusal."""
         if self._under_way:
             try:
                 next(begin())
@@ -38,11 +40,14 @@ class LongAnswers:
             self._under_way -= 1
 
     def _weighed(self, steps: Steps[Answer]) -> Steps[Answer]:
-        while True:
+        size = 0
+        while self._scale.admits(size):
             try:
                 next(steps)
             except StopIteration as end:
                 answer: Answer = end.value
                 return answer
+            size += PIECE_BYTES
             self._scale.note_output(PIECE_BYTES)
             yield
+        raise Refusal(503, "the server has no memory for so long an answer: ask for less")
