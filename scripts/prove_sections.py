@@ -34,6 +34,7 @@ from tests.faults.figures import percentile
 from tests.programs import kubeadm_trial
 from tests.programs.control_plane import find_missing
 from tests.programs.kubernetes_trial import OBJECT_BYTES, Size, run_trial
+from tests.recipes.beliefs import storm
 from tests.simulator.malformed_input import assault
 from tests.simulator.starts import run_starts
 from tests.wire.test_peer import CASES, HELLO
@@ -342,6 +343,22 @@ def keep_calm(task: Task) -> list[Row]:
     return [Row(name, "0; 0", f"{requests} requests; {elections}; {lost}", not elections + lost)]
 
 
+def storm_recipes(task: Task) -> list[Row]:
+    """Each seed plays all faults once, on a new ensemble."""
+    end, seed, terms = time.monotonic() + task.seconds, task.first, 0
+    problems: list[str] = []
+    while not problems and (seed == task.first or time.monotonic() < end):
+        problems, found = storm.run(
+            task.scratch, seed, storm.choose_faults(seed, len(storm.FAULTS))
+        )
+        seed, terms = seed + 1, terms + found
+    if problems:
+        print(*problems, f"python -m {storm.__name__} --seed {seed - 1}", sep="\n", flush=True)
+    rounds = (seed - task.first) * len(storm.FAULTS)
+    name = f"{rounds} rounds of faults, {terms} terms of holders; overlaps and standstills"
+    return [Row(name, "0", str(len(problems)), not problems)]
+
+
 def run_faults(task: Task, what: str, *options: object) -> dict[str, Any]:
     """Run tests/faults/run.py in a process of its own; its output is shown as it comes."""
     report = task.scratch / "figures.json"
@@ -409,15 +426,16 @@ def _kubeadm_row() -> Row:
 
 
 SECTIONS: Final[dict[str, tuple[Section, float, str]]] = {
-    "simulation": (simulate, 0.35, "seeds under faults, with elections and with an oracle"),
+    "simulation": (simulate, 0.30, "seeds under faults, with elections and with an oracle"),
     "starts": (start_in_any_order, 0.05, "empty and old servers in every order: one ensemble"),
     "mutants": (hunt_mutants, 0.15, "old bugs, planted: each must be found"),
     "determinism": (compare_runs, 0.05, "seeds run twice, under different string hashes"),
-    "fuzzing": (fuzz, 0.15, "malformed input: client port, peer link, datagrams"),
+    "fuzzing": (fuzz, 0.10, "malformed input: client port, peer link, datagrams"),
     "faults": (break_processes, 0.12, "three and five real processes killed, stopped, cut off"),
     "failover": (measure_failover, 0.05, "kill -9 of leaders, first sessions; beside ZooKeeper"),
     "rolling": (restart_rolling, 0.03, "members restarted one by one, under load"),
     "calm": (keep_calm, 0.05, "full load on a busy machine: no election"),
+    "recipes": (storm_recipes, 0.10, "locks, leaders and consumers under faults: no overlap"),
     "slow": (run_sweeps, 0.0, "the tests with the marker `sweep`, which are too slow for CI"),
     "kubernetes": (run_kubernetes, 0.0, "its control plane moves from etcd; leaders freeze"),
     "beside": (run_beside, 0.0, "Kafka, Solr and other Java programs, with recipes; needs mvn"),
