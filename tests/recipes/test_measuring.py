@@ -9,6 +9,7 @@ import pytest
 COMMANDS = {
     "locks": "tests.recipes.figures --contenders 3 --rounds 1",
     "queue": "tests.recipes.figures --takers 2 --items 5 --rounds 1 --work 0",
+    "costs": "tests.recipes.costs --rounds 1",
     "faults": "tests.recipes.baseline --only alone",
     "calls": "tests.recipes.calling --only 'all answer 503' --seconds 0.5 --rate 10",
     "choice": "tests.recipes.calling --choice",
