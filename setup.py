@@ -33,7 +33,7 @@ COMPILED = """
 NOT_COMPILED = """
     zkpy/**/__init__.py zkpy/replica/status.py zkpy/replica/elapsed.py
     zkpy/replica/members_in_files.py zkpy/replica/membership.py zkpy/replica/keys/checks.py
-    zkpy/replica/keys/audit.py
+    zkpy/replica/keys/audit.py zkpy/replica/leader/own_changes.py zkpy/zab/origin.py
     zkpy/replica/zookeeper/audit.py zkpy/replica/zookeeper/authentication.py
     zkpy/replica/zookeeper/digest_md5.py zkpy/zab/bootstrap.py zkpy/zab/disk_watch.py
     zkpy/zab/election.py zkpy/zab/stuck_election.py zkpy/zab/sync.py

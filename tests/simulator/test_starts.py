@@ -43,6 +43,7 @@ def test_seeds_that_serve_before_a_majority_has_joined_are_noticed(monkeypatch):
 
 
 @pytest.mark.patches
+@pytest.mark.slow
 def test_a_flag_that_forces_a_new_cluster_at_each_start_is_noticed(monkeypatch):
     honest = start_plan._tidy
 

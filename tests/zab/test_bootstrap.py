@@ -3,7 +3,8 @@
 import pytest
 
 from zkpy.wire.peer import NO_CLUSTER, Standing
-from zkpy.zab.bootstrap import Beginner, Permit
+from zkpy.zab.bootstrap import Beginner, Permit, explain_restore, find_restore
+from zkpy.zab.origin import id_with
 from zkpy.zab.quorum import VoterSet
 from zkpy.zab.stuck_election import Word
 
@@ -65,3 +66,30 @@ def test_a_seed_never_begins_beside_another_ensemble(words, permit, why):
     seed = beginner(OURS, permit)
     assert not seed.may_begin(words, 9 * PATIENCE, 9 * PATIENCE)
     assert why in seed.explain(words, 9 * PATIENCE)
+
+
+def restored(origin, standing=Standing.FOUNDING):
+    return Word(standing, id_with(origin, b""), True)
+
+
+@pytest.mark.parametrize("own", [b"", b"backup"])
+def test_one_backup_is_restored_with_blank_members_and_its_own_copies(own):
+    words = {2: restored(b"backup"), 3: BLANK}
+    assert find_restore(own, words) == b"backup" and explain_restore(1, own, words) is None
+    assert find_restore(own, {3: BLANK}) == own
+
+
+@pytest.mark.parametrize(
+    ("other", "why"),
+    [
+        (restored(b"others"), "different backups (server 1 and server 3; server 2)"),
+        (restored(b"others", Standing.MEMBER), "different backups"),
+        (HOLDS, "server 2 still has the data of another ensemble"),
+        (restored(b"backup", Standing.MEMBER), None),
+    ],
+)
+def test_no_backup_is_restored_beside_other_data(other, why):
+    words = {2: other, 3: restored(b"backup")}
+    assert find_restore(b"backup", words) == b""
+    said = explain_restore(1, b"backup", words)
+    assert said is None if why is None else why in said

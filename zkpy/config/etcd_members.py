@@ -85,11 +85,12 @@ def take_initial_cluster(
     vague = [url for each in urls.values() for url in each if not url.is_reachable]
     if vague and len(urls) > 1:
         raise origin.error(f"the other members cannot connect to {vague[0]}: name a host and port")
-    usable = {member.value: ()} if vague else urls
+    if vague:
+        urls = {member.value: ()}
     has_tls = None
     if cluster is not None:
         has_tls = f"{member.value}=https://" in cluster.value or "http://" not in cluster.value
-    return InitialCluster(member.value, usable, origin, exists, has_tls)
+    return InitialCluster(member.value, urls, origin, exists, has_tls)
 
 
 def number_members(names: Iterable[str]) -> dict[str, int]:

@@ -17,7 +17,7 @@ SEED: Final = "seed"
 """This server's data is that of the ensemble, and the server needs no other one to serve it."""
 FRESH: Final = "has not served yet\n"
 """The content of `SEED` while the server gives way to others with data.  Later, it is empty."""
-RESTORED: Final = "awaits-founding"
+RESTORED: Final = "from-backup"
 """The data is a restored backup, and has no ensemble yet.  If the members were named to the
 restore, the first line is this server's id, and their lines `server.N` follow."""
 UNNUMBERED: Final = "unnumbered"

@@ -1,0 +1,130 @@
+"""`zkpy restore` takes etcdutl's flags, and `zkpy etcd` the directories that etcdutl restores."""
+
+import json
+import shutil
+import struct
+import subprocess
+
+import pytest
+from click.testing import CliRunner
+
+from tests.etcd.stores import Shape, Store
+from zkpy.base.errors import ConfigError
+from zkpy.cli.etcd import find_start, load_config
+from zkpy.cli.main import zkpy
+from zkpy.config.etcd_members import number_members
+from zkpy.offline.backups import etcd_directory as wal
+from zkpy.offline.backups.sources import read_backup
+from zkpy.offline.start import peek
+from zkpy.server.members import joining
+from zkpy.state.keys.keyspaces import ETCD
+from zkpy.zab.origin import origin_of
+
+URLS = {"a": "http://127.0.0.1:1", "b": "http://127.0.0.1:2"}
+BOTH = "--initial-cluster=" + ",".join(f"{name}={url}" for name, url in URLS.items())
+START = ("--name=b", f"--listen-peer-urls={URLS['b']}")
+IDS = number_members(URLS)
+
+
+@pytest.fixture(autouse=True)
+def snapshot(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(joining, "ask_for_members", lambda *_: "no answer")
+    (tmp_path / "saved").write_bytes(Store(Shape(3, revisions=9)).pack())
+
+
+def restore(*flags):
+    return CliRunner().invoke(zkpy, ["restore", "saved", *flags])
+
+
+def members_of(config):
+    return config.server_id, config.membership.voters
+
+
+def test_the_members_that_a_restore_is_told_beat_those_of_the_first_start():
+    assert restore("--name=b", BOTH, "--wal-dir=log", "--bump-revision=1000").exit_code == 0
+    config = load_config((*START, "--wal-dir=log", "--initial-cluster=c=http://c:1"))
+    assert members_of(config) == (IDS["b"], sorted(IDS.values()))
+
+
+def test_the_backup_and_the_token_make_the_origin(tmp_path):
+    for name, flags in {
+        "a": (),
+        "b": ("--bump-epoch=5",),
+        "c": ("--initial-cluster-token=c",),
+    }.items():
+        restore(f"--data-dir={name}", *flags)
+    (tmp_path / "saved").write_bytes(Store(Shape(4, revisions=9)).pack())
+    restore("--data-dir=d")
+    a, b, c, d = (origin_of(peek(name).identity.cluster_id) for name in "abcd")
+    assert a == b and len({a, c, d}) == 3
+
+
+def test_the_revision_grows_by_at_least_the_bump():
+    restore("--data-dir=a", f"--bump-revision={1 << 50}", "--mark-compacted")
+    assert read_backup("a").state.keys.get(ETCD).revision > 1 << 50
+
+
+@pytest.mark.parametrize(
+    ("flags", "said"),
+    [
+        (("--keep-revision", "--mark-compacted"), "contradicts"),
+        (("--name=c", BOTH), 'it has no member "c"'),
+        (("zoo.cfg", BOTH), "names the members"),
+    ],
+)
+def test_flags_that_do_not_fit_are_refused_before_anything_is_written(flags, said, tmp_path):
+    result = restore(*flags)
+    assert result.exit_code and said in result.output + str(result.exception)
+    assert [each.name for each in tmp_path.iterdir()] == ["saved"]
+
+
+def imitate_etcdutl(home, term=1):
+    records = [(1, wal._Metadata(member=2, cluster=77))]
+    for number, (name, url) in enumerate(URLS.items(), start=1):
+        text = json.dumps({"peerURLs": [url], "name": name}).encode()
+        change = wal._Change(member=number, description=text)
+        records.append((2, wal._Entry(term=1, data=change.encode())))
+    records.append((3, wal._State(term=term)))
+    for folder in ("wal", "snap"):
+        (home / "member" / folder).mkdir(parents=True)
+    with (home / "member/wal/0.wal").open("wb") as log:
+        for kind, message in records:
+            record = wal._Record(kind=kind, data=message.encode()).encode()
+            padding = -len(record) % 8
+            field = len(record) | (0x80 | padding if padding else 0) << 56
+            log.write(struct.pack("<Q", field) + record + bytes(padding))
+        log.write(bytes(100))
+    (home / "member/snap/1.snap").touch()
+    (home / wal.DATABASE).write_bytes((home.parent / "saved").read_bytes()[:-32])
+
+
+def run_etcdutl(home):
+    if shutil.which("etcdutl") is None:
+        pytest.skip("etcdutl is missing")
+    flags = [f"--data-dir={home}", "--name=b", BOTH, f"--initial-advertise-peer-urls={URLS['b']}"]
+    subprocess.run(["etcdutl", "snapshot", "restore", "saved", *flags], check=True)
+
+
+@pytest.mark.parametrize("unpack", [imitate_etcdutl, run_etcdutl])
+def test_a_directory_of_etcdutl_is_converted_once_with_its_members(unpack, tmp_path):
+    home = tmp_path / "b.etcd"
+    unpack(home)
+    for _ in range(2):
+        assert members_of(find_start(START)[0]) == (IDS["b"], sorted(IDS.values()))
+    assert read_backup(str(home)).state.keys.get(ETCD).table.count == 3
+    (home / "member.converted").rename(home / "member")
+    with pytest.raises(ConfigError, match="holds zkpy's data, and a snapshot"):
+        find_start(START)
+
+
+@pytest.mark.parametrize("is_cut", [False, True])
+def test_a_directory_whose_log_may_have_more_is_refused_and_stays_as_it_is(is_cut, tmp_path):
+    home = tmp_path / "b.etcd"
+    imitate_etcdutl(home, term=1 if is_cut else 2)
+    if is_cut:
+        log = home / "member/wal/0.wal"
+        log.write_bytes(log.read_bytes()[:60])
+    with pytest.raises(ConfigError, match="holds etcd's data"):
+        find_start(START)
+    assert [each.name for each in home.iterdir()] == ["member"]
