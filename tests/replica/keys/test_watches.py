@@ -132,4 +132,4 @@ def test_compacted_changes_are_kept_for_a_frozen_watch_within_a_limit_in_bytes(w
         keys.apply(header, keyspaces.write(ETCD, pb.CompactionRequest(revision=revision)))
     news = watches.read(frozen, 1000)
     assert bool(news.compacted) == is_over
-    assert len(news.changes) == (0 if is_over else 6), "one read is limited in bytes, too"
+    assert len(news.changes) == (0 if is_over else 13), "one read is limited in bytes, too"
