@@ -71,8 +71,8 @@ def _send(call: Call, keys: Keyspace, users: dict[bytes, bytes]) -> Part:
 
 def _catch_up(api: EtcdService, call: Call, request: SnapshotRequest) -> Part:
     """Wait for a state that has all acknowledged writes and permits the call.  Returns False if no
-    leader confirms one."""
-    while not api.status.leader:
+    leader confirms one.  An empty member waits as long as for any read: it may be joining."""
+    while not api.status.leader and api.status.index:
         if api.is_long_without_leader:
             return False
         yield Tick()

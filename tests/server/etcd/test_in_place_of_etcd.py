@@ -48,7 +48,7 @@ def test_only_the_ports_in_the_flags_are_open(member):
     until(lambda: find_listening_ports(member.process.pid) == expected)
     warnings = re.findall(r"WARNING +(.*)", member.log.read_text())
     (warning,) = [each for each in warnings if not re.match(SLOW_MACHINE, each)]
-    assert "--snapshot-count" in warning
+    assert warning.endswith("no effect on zkpy: --feature-gates")
 
 
 def test_a_client_without_a_certificate_gets_probes_alone(member):
