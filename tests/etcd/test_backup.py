@@ -195,6 +195,7 @@ def test_a_member_without_a_quorum_gives_protected_keys_to_no_stranger(scene, is
 
 
 def test_a_member_with_neither_quorum_nor_keys_gives_no_empty_file(scene):
+    scene.ask("LeaseGrant", LeaseGrantRequest(TTL=60))
     assert save_at_survivor(scene)[0].status == NO_DATA
     empty = Scene(voters=(1, 2, 3))
     call = empty.start("Snapshot")
