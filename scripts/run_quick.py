@@ -50,7 +50,8 @@ def run(jobs: dict[str, list[str]], scratch: Path, name: str) -> Counter[str]:
     began = time.monotonic()
     done = subprocess.run(
         [*command, *report],
-        env=os.environ | {"TMPDIR": str(folder)},
+        # Without bytecode files, each process would compile all that it imports.
+        env=os.environ | {"TMPDIR": str(folder), "PYTHONDONTWRITEBYTECODE": ""},
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
