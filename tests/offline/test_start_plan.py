@@ -48,6 +48,7 @@ OURS, THEIRS = b"o" * 16, b"t" * 16
 BACKUP, ANOTHER = b"backup", b"others"
 ALL = founding_set(THREE, 0).at(1)
 ALONE = VoterSet.of([2]).at(1)
+CHOSEN = ALL.join(ALL.members, ALL.note).at(1).leave().at(1)
 JOINT = ALL.join(founding_set(WITHOUT_B, 0).members, founding_set(WITHOUT_B, 0).note).at(2)
 REMOVED = JOINT.leave().at(3)
 
@@ -118,7 +119,9 @@ def test_a_joining_server_waits_for_an_answer_and_until_it_is_added():
 # --- a member's data
 
 
-@pytest.mark.parametrize("sets", [(ALL, JOINT), (JOINT, JOINT), (JOINT, REMOVED)])
+@pytest.mark.parametrize(
+    "sets", [(ALL, JOINT), (JOINT, JOINT), (JOINT, REMOVED), (CHOSEN, JOINT), (CHOSEN, REMOVED)]
+)
 def test_a_member_starts_while_its_removal_may_still_need_its_vote(sets):
     assert isinstance(plan(record(*sets), answers=None), Plan)
 

@@ -17,6 +17,12 @@ def server_of(stage, name):
     return stage.ensemble.members[stage.clients[name].server]
 
 
+def cut_link_to_leader(stage, sid):
+    network, leader = stage.ensemble.network, leader_of(stage).sid
+    (socket,) = [each for each in network.sockets_of(sid) if each.remote == leader]
+    network.cut(socket)
+
+
 @pytest.mark.parametrize("setup", [{"failover_ms": 0}, {"failover_ms": 9000}, {"opted_out": 4}])
 def test_a_member_that_is_cut_off_disconnects_its_clients_within_synclimit(setup):
     """The leader lives on, and lets their sessions expire."""
@@ -78,13 +84,24 @@ def test_a_member_that_is_sent_a_snapshot_sends_no_write_again():
 
 def test_a_write_that_the_same_leader_still_holds_is_not_sent_again():
     stage = begin_with_clients()
-    leader, follower = leader_of(stage).sid, stage.clients["a"].server
+    follower = stage.clients["a"].server
     play(stage, *[f"slow {sid} 30" for sid in (1, 2, 3) if sid != follower], "send a set /x 1")
     run(stage, 700)
-    (socket,) = [s for s in stage.ensemble.network.sockets_of(follower) if s.remote == leader]
-    stage.ensemble.network.cut(socket)
+    cut_link_to_leader(stage, follower)
     play(stage, "run 3s")
     assert value_at(stage, "b") == "1 version 1"
+    settle(stage)
+
+
+def test_a_write_that_no_leader_can_have_got_keeps_its_connection():
+    stage = begin_with_clients()
+    member = server_of(stage, "a")
+    play(stage, f"isolate {member.sid}")
+    cut_link_to_leader(stage, member.sid)
+    stage.world.run_until(stage.world.now + SECOND, stop=lambda: member.replica.withheld)
+    play(stage, "send a set /x 1", "run 100ms", "heal", "run 2s")
+    assert value_at(stage, "b") == "1 version 1"
+    assert len(connections_of(stage, "a")) == 1
     settle(stage)
 
 
@@ -111,6 +128,17 @@ def test_a_doubt_that_is_not_repeated_no_longer_counts():
     assert first.replica.zab.active.doubts
     play(stage, f"block {first.sid}>{second.sid}", f"unblock {leader}>{first.sid}", "run 500ms")
     play(stage, f"block {leader}>{second.sid}", "run 1500ms")
+    assert second.replica.zab.active.doubts and second.replica.zab.leader == leader
+
+
+def test_a_doubt_that_is_taken_back_no_longer_counts():
+    """The second follower begins to doubt just after the first one has heard the leader again."""
+    stage = begin_with_clients()
+    leader, first, second = leader_of(stage).sid, server_of(stage, "a"), server_of(stage, "b")
+    play(stage, f"block {leader}>{first.sid}", "run 600ms", f"block {leader}>{second.sid}")
+    play(stage, "run 900ms")
+    assert first.replica.zab.active.doubts and not second.replica.zab.active.doubts
+    play(stage, f"unblock {leader}>{first.sid}", "run 500ms")
     assert second.replica.zab.active.doubts and second.replica.zab.leader == leader
 
 
@@ -178,8 +206,7 @@ def test_a_reader_reports_the_sessions_that_it_has_heard_from_while_they_were_he
     stage = begin_with_clients(readers=1)
     leader, member, client = leader_of(stage), server_of(stage, "a"), stage.clients["a"]
     play(stage, "run 1s", f"isolate {member.sid}")
-    (socket,) = [s for s in stage.ensemble.network.sockets_of(member.sid) if s.remote == leader.sid]
-    stage.ensemble.network.cut(socket)
+    cut_link_to_leader(stage, member.sid)
     stage.world.run_until(stage.world.now + SECOND, stop=lambda: member.replica.withheld)
     asked_ms = leader.clock.now_ms()
     play(stage, "send a get /x", "run 600ms", "heal", "until serving", "run 1s")

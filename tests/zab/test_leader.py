@@ -26,6 +26,7 @@ from zkpy.wire.peer import (
     SnapChunk,
     SnapEnd,
     Standing,
+    Terms,
     Trunc,
     UpToDate,
 )
@@ -773,6 +774,38 @@ def test_a_leader_that_stood_still_asks_its_quorum_before_it_serves():
     assert not driver.is_paused()
     driver.pass_time(OPTIONS.beat_ms)
     assert driver.zab.serving
+
+
+def serving_with_failover(own_ms, learners_ms):
+    driver = leading(options=replace(OPTIONS, failover_ms=own_ms))
+    call(driver, 2)
+    driver.save()
+    driver.tell(2, Terms(learners_ms, False, False))
+    promise(driver, 2)
+    driver.save()
+    driver.tell(2, Ack(FIRST))
+    assert driver.zab.serving
+    return driver
+
+
+@pytest.mark.parametrize(
+    ("own_ms", "learners_ms", "agreed_ms"), [(1200, 3000, 3000), (3000, 1200, 3000), (1200, 0, 0)]
+)
+def test_the_longest_failover_time_of_all_members_applies(own_ms, learners_ms, agreed_ms):
+    assert serving_with_failover(own_ms, learners_ms).zab.active.failover_ms == agreed_ms
+
+
+def test_a_leader_that_was_held_up_for_the_failover_time_trusts_no_old_answer():
+    """Its learner may have elected another leader since it sent that answer."""
+    driver = serving_with_failover(1200, 1200)
+    driver.pass_time(200)
+    old = [m for m in driver.sent(2) if isinstance(m, Ping)][-1]
+    driver.now += 1500
+    driver.tell(2, old)
+    driver.zab.handle_timer(driver.now)
+    assert driver.is_paused()
+    driver.tell(2, *[m for m in driver.sent(2) if isinstance(m, Ping)])
+    assert not driver.is_paused()
 
 
 def test_a_leader_that_stood_still_too_long_resigns():

@@ -2,18 +2,20 @@
 
 import pytest
 
-from tests.offline.backups.states import LOCK_LEASE, NOW_MS, PLAIN_LEASE, filled
+from tests.offline.backups.states import LOCK_LEASE, NOW_MS, PLAIN_LEASE, create, filled, write
 from zkpy.base.errors import ConfigError
 from zkpy.base.zxid import epoch_of
 from zkpy.consul.catalog.model import find_pzxid
 from zkpy.offline.backups import archive
 from zkpy.offline.backups.advance import advance
+from zkpy.offline.restore import find_origin
 from zkpy.state import znode as zn
 from zkpy.state.apply import ReplicatedState
 from zkpy.state.keys import consul_rules
 from zkpy.state.keys.keyspaces import CONSUL, ETCD, ETCD_AUTH
 from zkpy.state.keys.row import key_of, value_of
 from zkpy.wire.consul import ConsulRequest, Operation, Verb
+from zkpy.wire.etcd import PutRequest
 
 
 def through_a_backup(state):
@@ -57,6 +59,17 @@ def test_each_restore_is_above_the_one_before_whichever_backup_it_takes():
     second = restored(first, NOW_MS + 60_000)
     third = restored(oldest, NOW_MS + 61_000)
     assert is_above(first, oldest) and is_above(second, first) and is_above(third, second)
+
+
+def test_the_epoch_is_above_one_that_was_only_promised():
+    assert epoch_of(restored(filled(), promised_epoch=1_000_000_000).zxid) > 1_000_000_000
+
+
+def test_only_restores_of_one_backup_with_one_token_have_the_same_origin():
+    first, later = filled(), filled()
+    create(later, "/later")
+    assert find_origin(first, "a") == find_origin(filled(), "a")
+    assert len({find_origin(first, "a"), find_origin(first, "b"), find_origin(later, "a")}) == 3
 
 
 def test_a_protocol_that_was_not_used_yet_goes_ahead_too():
@@ -107,6 +120,12 @@ def test_etcds_keys_and_leases_stay_but_its_locks_and_history_end():
     ]
     assert [*keys.leases] == [PLAIN_LEASE]
     assert keys.compacted == keys.revision and not keys.history
+
+
+def test_a_lease_that_holds_a_lock_ends_although_it_has_other_keys():
+    state = filled()
+    write(state, ETCD, PutRequest(key=b"holder", lease=LOCK_LEASE))
+    assert [*restored(state).keys.get(ETCD).leases] == [PLAIN_LEASE]
 
 
 def test_the_revision_can_be_kept_with_history_and_locks():

@@ -185,6 +185,20 @@ def test_consuls_keys_can_be_changed_and_released_but_not_added(world):
     assert not is_refused(Verb.DELETE, key=b"lock")
 
 
+def test_a_transaction_of_consul_is_refused_if_any_of_its_operations_adds(world, client):
+    operations = [Operation(verb=Verb.DELETE, key=b"old"), Operation(verb=Verb.SET, key=b"new")]
+    answer = KeysClient(world).write(ConsulRequest(operations=operations), space=CONSUL)
+    assert isinstance(answer, Refusal)
+
+
+@pytest.mark.parametrize(("room", "is_full"), [(0, True), (1, False)])
+def test_the_bound_is_reached_when_no_byte_is_left(room, is_full):
+    state = states.filled()
+    bound = DataBound(state, 1, stored_bytes(state) + room, lambda is_warning, line: None)
+    bound.measure(0)
+    assert bound.is_full is is_full
+
+
 def test_etcds_clients_get_the_alarm_until_they_have_deleted():
     scene = Scene(data=LIMITS)
     lease = scene.ask("LeaseGrant", pb.LeaseGrantRequest(TTL=60)).ID
