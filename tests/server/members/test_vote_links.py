@@ -1,6 +1,7 @@
 """Votes over TCP on loopback sockets: which votes count, and what is known of other members."""
 
 import asyncio
+import gc
 import logging
 import socket
 from contextlib import ExitStack, asynccontextmanager
@@ -15,7 +16,7 @@ from zkpy.base.limits import Limits
 from zkpy.config import parse_server
 from zkpy.config.tls import MEMBERS
 from zkpy.server.certificates.contexts import Certificates
-from zkpy.server.members import vote_links
+from zkpy.server.members import links, vote_links
 from zkpy.server.members.addresses import JOINERS_MAX, Directory
 from zkpy.server.members.links import Peers
 from zkpy.server.members.links_tls import PeerSecurity
@@ -27,6 +28,8 @@ from zkpy.wire.votes import encode_notification
 
 HOST = "127.0.0.1"
 KEY = b"k" * 32
+OF_ASYNCIO = {"_SelectorSocketTransport", "TransportSocket", "socket", "method", "dict", "tuple"}
+"""Each connection of asyncio's own loop is a cycle."""
 
 
 @pytest.fixture(autouse=True)
@@ -290,3 +293,34 @@ async def test_a_removed_member_is_dialled_no_longer():
         one.now += vote_links.ASKING_MS + 1
         await until(lambda: not one.links._tasks)
         assert one.links.describe_failures() == ""
+
+
+@pytest.mark.parametrize("other", ["down", "silent", "without TLS", "of version 3", "refusing"])
+async def test_attempts_to_connect_leave_no_cycles(tls, monkeypatch, other):
+    """A server collects no garbage, and a member may be unreachable for weeks."""
+    monkeypatch.setattr(vote_links, "REDIAL_MAX_S", 0.01)
+    async with scene() as it:
+        one = Member(it, 1, tls=tls)
+        two = Member(it, 2, tls=None if other == "without TLS" else tls)
+        if other == "silent":
+            monkeypatch.setattr(links, "CONNECT_S", 0)
+        elif other != "down":
+            await two.listen()
+        two.hello.version = 3 if other == "of version 3" else PROTOCOL_VERSION
+        if other == "refusing":
+            one.hello.sid = 9
+        attempts, connect = [], one.peers.connect
+        one.peers.connect = lambda link: attempts.append(None) or connect(link)
+        one.votes.send(2, vote(1))
+        await until(lambda: len(attempts) > 2)
+        gc.collect()
+        gc.disable()
+        try:
+            await until(lambda: len(attempts) > 22)
+            gc.set_debug(gc.DEBUG_SAVEALL)
+            gc.collect()
+            assert {type(each).__name__ for each in gc.garbage} <= OF_ASYNCIO
+        finally:
+            gc.set_debug(0)
+            gc.garbage.clear()
+            gc.enable()
