@@ -76,7 +76,7 @@ SCENARIOS = {
     "335": partial(elections.test_a_crash_at_any_call_of_an_election_loses_nothing, 9, "heir"),
     "1208": partial(
         sessions.test_a_write_beside_the_expiry_of_its_session_leaves_nothing,
-        630,
+        450,
         (OpCode.CLOSE_SESSION, None),
     ),
     "710": sessions.test_a_session_can_move_back_to_its_first_server,

@@ -79,7 +79,7 @@ def assert_nothing_is_left(stage):
     [create("/e", CreateMode.EPHEMERAL), (OpCode.CLOSE_SESSION, None)],
     ids=["create", "close"],
 )
-@pytest.mark.parametrize("after", range(590, 730, 10))
+@pytest.mark.parametrize("after", range(390, 530, 10))
 def test_a_write_beside_the_expiry_of_its_session_leaves_nothing(after, last):
     """1208: within these times the end of the session is proposed, and takes 50 ms to reach slow
     disks; meanwhile the create, or another close, arrives."""
