@@ -41,7 +41,7 @@ from kazoo.exceptions import NodeExistsError, NoNodeError
 from zkpy.formats.contenders import NUMBER, distance
 from zkpy.recipes.locks.hold import Event, Hold, HoldState, OnChange
 from zkpy.recipes.locks.lock import Lock
-from zkpy.recipes.shared.aio import awaitable, nothing
+from zkpy.recipes.shared.aio import awaitable
 from zkpy.recipes.shared.callbacks import awaited, scheduled
 from zkpy.recipes.shared.claims import NOT_MINE, Claim, GiveBack
 from zkpy.recipes.shared.gate import ThreadGate
@@ -113,6 +113,10 @@ def check_put(values: Sequence[bytes], priority: int, path: str) -> None:
     each_besides = OVERHEAD + len(path.encode())
     if sum(len(value) + each_besides for value in values) > MOST_BYTES:
         raise ValueError(f"the values are too large for one request of {MOST_BYTES} bytes")
+
+
+def nothing(*ignored: object) -> None:
+    """Do nothing."""
 
 
 # --- the loop ----------------------------------------------------------------------------------

@@ -161,11 +161,13 @@ class TaskBoard:
             data = wait.persist(lambda: self._await(wait, path))
             # From here on the result must reach the caller: a task, which could be cancelled, does
             # not wait for the deletion.
+            is_deleted = False
             if not in_task():
                 with contextlib.suppress(TimeUp):
                     wait.persist(lambda: wait.delete(path))
-                    return decode_outcome(data)[0]
-        Removal(self.client, f"{self.path}/results", task)
+                    is_deleted = True
+        if not is_deleted:
+            Removal(self.client, f"{self.path}/results", task)
         return decode_outcome(data)[0]
 
     submit_async = awaitable(submit)

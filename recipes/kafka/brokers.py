@@ -23,11 +23,12 @@ from kazoo.client import KazooClient
 from zkpy.recipes.kafka import paths
 from zkpy.recipes.kafka.fields import FormatError, is_number
 from zkpy.recipes.kafka.formats import Broker, decode_broker, encode_broker
-from zkpy.recipes.kafka.worker import Worker
+from zkpy.recipes.kafka.worker import LOSSES, Worker
 from zkpy.recipes.kafka.znodes import SomebodyElse, Znode, Znodes
 from zkpy.recipes.shared.aio import awaitable, nothing, start
 from zkpy.recipes.shared.callbacks import scheduled
 from zkpy.recipes.shared.running import LEAVE_S
+from zkpy.recipes.shared.session import State
 
 log = logging.getLogger(__name__)
 
@@ -139,8 +140,9 @@ class BrokerRegistration(Worker):
         else:
             self._set_epoch(found.czxid, losses)
 
-    def _on_loss(self) -> None:
-        self._set_epoch(None, self.losses)
+    def on_state(self, state: State) -> None:
+        if state in LOSSES:
+            self._set_epoch(None, self.losses)
 
     def _set_rival(self, session: int | None) -> None:
         with self._loop.change():

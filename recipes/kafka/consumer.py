@@ -39,7 +39,7 @@ from zkpy.recipes.kafka.fields import dump_number
 from zkpy.recipes.kafka.formats import Subscription, ThreadId, decode_offset, encode_subscription
 from zkpy.recipes.kafka.group import GroupReader, plan_change, wanted_by
 from zkpy.recipes.kafka.paths import TopicPartition
-from zkpy.recipes.kafka.worker import Worker
+from zkpy.recipes.kafka.worker import LOSSES, Worker
 from zkpy.recipes.kafka.znodes import MOST_OPERATIONS, UNKNOWN_OUTCOME, Znodes, chunks
 from zkpy.recipes.shared.aio import awaitable, nothing
 from zkpy.recipes.shared.callbacks import POLL_S, awaited, scheduled
@@ -235,11 +235,12 @@ class Consumer(Worker):
     def _forget(self) -> None:
         self._reader.forget()
 
-    def _on_loss(self) -> None:
-        has_ended = self._loop.session.state is State.ENDED
+    def on_state(self, state: State) -> None:
+        if state not in LOSSES:
+            return
         with self._lock:
             lost, self._owned = list(self._owned), {}
-            if has_ended:
+            if state is State.ENDED:
                 self._sent = {}
         self._tell(self._lost, lost)
 

@@ -26,6 +26,9 @@ from zkpy.recipes.shared.wait import TimeUp, Wait
 
 log = logging.getLogger(__name__)
 
+LOSSES: Final = (State.TIMED_OUT, State.ENDED)
+"""The states in which a worker owns nothing.  A session that has timed out may yet be alive."""
+
 _LEFT: Final = weakref.WeakKeyDictionary[KazooClient, dict[str, dict[str, bytes]]]()
 """Znodes that a `stop` could not delete in time, with their data, by the worker's name.  Their
 session continues, so without this the next worker of that name would take them for another's."""
@@ -67,9 +70,8 @@ class Worker(Running):
         """Forget the znodes that were read, with their watches.  Called between two steps after a
         lost connection, and after the last step."""
 
-    def _on_loss(self) -> None:
-        """Called when the session has ended, or has timed out and may yet be alive.  This method
-        must not block."""
+    def on_state(self, state: State) -> None:
+        """Called with each new state of the session: it must not block."""
 
     def on_stop(self) -> None:
         """Called when the worker is stopped, in the thread that stops it."""
@@ -176,9 +178,8 @@ class Worker(Running):
         return self._loop.stopping
 
     def _listen(self, state: State) -> None:
-        if state in (State.TIMED_OUT, State.ENDED):
-            self.losses += 1
-            self._on_loss()
+        self.losses += state in LOSSES
+        self.on_state(state)
 
     # --- the thread ---------------------------------------------------------------------------
 

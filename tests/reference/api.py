@@ -29,7 +29,7 @@ MODULES["docs/reference/python/calls.md"] += [
 MODULES["docs/reference/python/embedded.md"] = ["zkpy.embedded"]
 MODULES["docs/reference/python/testing.md"] = ["zkpy.testing"]
 INTERNAL = """
-    *.families *.role *.holding *.PAUSE_S *.step *.own *.on_stop *.wake *.is_stopping
+    *.families *.role *.holding *.PAUSE_S *.step *.own *.on_state *.on_stop *.wake *.is_stopping
     Ejection.[cfiks]* Controller.note Controller.leave Consumer.leave ClusterView.leave
     BrokerRegistration.leave TaskWorker.report Guard.__init__ GuardedTransaction.__init__
     Item.__init__ *.check_begun *.entrance Server.litter Server.command Server.more Server.process
