@@ -19,7 +19,7 @@ from typing import Any
 from xml.etree import ElementTree
 
 TOX = Path(".tox")
-LANES = 3
+LANES = 4
 Results = dict[str, dict[str, Any]]
 """What tox reports about each environment."""
 

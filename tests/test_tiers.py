@@ -7,6 +7,7 @@ import subprocess
 
 import pytest
 
+from scripts import run_tox
 from tests import tiers
 from tests.markers import find_markers
 from tests.pages import ROOT
@@ -41,6 +42,7 @@ def test_each_test_runs_in_the_full_tier_unless_it_is_a_sweep():
 def test_environments_of_a_lane_wait_for_each_other():
     pairs = [f"{later}: {first}" for lane in LANES for first, later in itertools.pairwise(lane)]
     assert TOX["testenv"]["depends"].strip().splitlines() == pairs
+    assert len(LANES) == run_tox.LANES
 
 
 def test_no_two_environments_run_ensembles_at_a_time():

@@ -36,10 +36,6 @@ class Process:
         self.process = None
         self._log_begins = 0
 
-    @property
-    def child(self):
-        return self.process
-
     def spawn(self, command):
         """A server that starts in this way ends with the tests, even if they are killed."""
         if self.process is not None and self.process.poll() is not None:
