@@ -161,7 +161,6 @@ NOT_SERVING = "This ZooKeeper instance is not currently serving requests"
         (["Mode: read-only"], False),
         ([NOT_SERVING], False),
         ([NOT_SERVING, "no leader can be elected: ..."], False),
-        ([NOT_SERVING, "learning from server 2: not serving: this server is not in ..."], True),
         ([], False),
     ],
 )

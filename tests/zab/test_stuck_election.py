@@ -164,7 +164,6 @@ def test_a_leader_ends_the_alarm():
 
 
 def test_voters_are_silent_until_a_datagram_comes():
-    """A firewall that was made for ZooKeeper blocks UDP."""
     voter = Voter()
     silent = voter.zab.election.silent
     assert silent and voter.zab.member.me not in silent

@@ -33,9 +33,6 @@ NO_DATA_VERSION: Final = 2**31 - 1
 """No `/zookeeper/config` has this version, so a write that expects it always fails."""
 MEMBER_MODES: Final = ("leader", "follower", "observer")
 """Modes of servers that follow a leader; the others cannot be synchronised with it."""
-LEARNS: Final = "learning from server "
-"""The beginning of the line by which a synchronised server of the release before says that it is
-not a member yet."""
 
 
 class Refusal(Exception):
@@ -292,6 +289,4 @@ def read_answer(lines: list[str]) -> Answer:
         mode = line.removeprefix("Mode: ")
         if mode != line:
             return Answer(f"serves as {mode}", mode in MEMBER_MODES)
-        if line.startswith(LEARNS):
-            return Answer("is synchronised, and will serve once it is a member", True)
     return Answer("is running, but not serving")

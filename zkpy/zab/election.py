@@ -1,4 +1,6 @@
-"""Fast leader election over datagrams. It is only a hint: epochs and promises give safety.
+"""Fast leader election. It is only a hint: epochs and promises give safety.
+
+Its messages are called datagrams here, since it relies on no more, whichever transport they take.
 
 A member that looks for a leader votes, first for itself, then for the best candidate that it has
 heard of: greatest last zxid, then greatest server id. Votes are compared within a *round*; a later

@@ -48,8 +48,9 @@ def test_a_new_client_port_that_zoo_cfg_does_not_have_brings_a_warning(tmp_path)
     try:
         member.start()
         member.until_serving()
-        member.client_port = new
-        servers.connect(1).reconfig(servers.line(1), None, None)
+        client = servers.connect(1)
+        member.hosts = f"127.0.0.1:{new}"
+        client.reconfig(servers.line(1), None, None)
         member.until(partial(is_told, f"still says client port {old}: change it"))
     finally:
         servers.end()

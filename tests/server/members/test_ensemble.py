@@ -274,8 +274,7 @@ def test_a_taken_port_of_members_is_waited_for(tmp_path, kind):
 
 
 @pytest.mark.served
-def test_a_member_that_hears_no_other_names_them_and_udp(tmp_path, monkeypatch):
-    """A firewall that was made for ZooKeeper lets no datagrams through."""
+def test_a_member_that_hears_no_other_names_them(tmp_path, monkeypatch):
     members = Members(tmp_path, 3)
     alone = members.all[0]
     command = [sys.executable, "-c", QUICK, str(alone.config)]
