@@ -92,7 +92,6 @@ def note_map(_: click.Context, __: click.Parameter, given: int | None) -> None:
 @click.option(
     "--bump-revision",
     type=click.IntRange(0, 1 << 52),
-    default=0,
     metavar="N",
     help="Raise etcd's revision by at least N. It continues above all earlier ones in any case.",
 )
@@ -100,7 +99,12 @@ def note_map(_: click.Context, __: click.Parameter, given: int | None) -> None:
     "--mark-compacted", is_flag=True, help="End etcd's history. This is the default anyway."
 )
 @click.option(
-    "--initial-memory-map-size", type=int, hidden=True, expose_value=False, callback=note_map
+    "--initial-memory-map-size",
+    type=int,
+    hidden=True,
+    expose_value=False,
+    callback=note_map,
+    help="Has no effect.",
 )
 def restore(
     paths: tuple[str, ...],
@@ -114,7 +118,7 @@ def restore(
     initial_advertise_peer_urls: str | None,
     initial_cluster_token: str,
     wal_dir: str | None,
-    bump_revision: int,
+    bump_revision: int | None,
     mark_compacted: bool,
 ) -> None:
     """Restore a backup into an empty data directory.
@@ -150,7 +154,7 @@ def restore(
         settings += (f"serverId={proposed.server_id}",)
         data_dir = data_dir or f"{initial.name}.etcd"
     options = RestoreOptions(
-        keep_revision, bump_epoch or 0, bump_revision, members, initial_cluster_token
+        keep_revision, bump_epoch or 0, bump_revision or 0, members, initial_cluster_token
     )
     config = load_config(zoo_cfg, None, data_dir, settings)
     restore_backup(config, paths[-1], options, skip_hash_check, logs_from)
