@@ -170,12 +170,8 @@ def services(server):
 def history_behind_a_frozen_watcher(server):
     watch = pb.WatchRequest(create_request=pb.WatchCreateRequest(key=b"state"))
     server.connect(server.etcd, HELLO + call(1, "Watch/Watch") + say(1, watch))
-    link, put = server.connect(server.etcd, HELLO), pb.PutRequest(key=b"state", value=10 * VALUE)
-    writes = server.mib * 3 // 2
-    for stream in range(1, 2 * writes, 2):
-        link.sendall(call(stream, "KV/Put") + say(stream, put, ends=True))
-        link.recv(65536)
-    until(lambda: b'"revision":"%d"' % (writes + 1) in server.ask_etcd("range", key=b"none")[1])
+    for _ in range(server.mib * 3 // 2):
+        assert server.ask_etcd("put", key=b"state", value=10 * VALUE)[0] == 200
 
 
 # --- clients that hold memory without end, at a server that is nearly full

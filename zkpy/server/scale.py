@@ -7,6 +7,7 @@ high, as for an answer that thousands of clients share, does no harm while there
 """
 
 import os
+import resource
 from collections.abc import Callable, Iterable
 from typing import Final, NamedTuple
 
@@ -93,11 +94,13 @@ def _size_of(load: Load) -> int:
 
 
 def find_used() -> int:
-    """The memory of this process as a cgroup or `ulimit -d` counts it, whichever is more; 0 where
-    the system does not tell."""
+    """The memory of this process; 0 where the system does not tell.  Under `ulimit`, pages count
+    that were never touched, such as most of a thread's stack."""
     try:
         with open("/proc/self/statm", "rb") as file:
             pages = file.read().split()
     except OSError:
         return 0
-    return max(int(pages[1]), int(pages[5])) * os.sysconf("SC_PAGE_SIZE")
+    limits = [resource.getrlimit(kind)[0] for kind in (resource.RLIMIT_DATA, resource.RLIMIT_AS)]
+    resident, mapped = int(pages[1]), int(pages[5])
+    return (mapped if max(limits) > 0 else resident) * os.sysconf("SC_PAGE_SIZE")

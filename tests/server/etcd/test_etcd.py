@@ -308,7 +308,7 @@ def test_a_long_answer_leaves_in_several_passes():
     connection = EtcdConnection(port)
     connection._transport = transport
     connection._grpc = Mock(
-        slow={}, http2=Mock(broken="", take=Mock(side_effect=[b"a"] * 3 + [b""]))
+        slow={}, http2=Mock(broken="", queued=0, take=Mock(side_effect=[b"a"] * 3 + [b""]))
     )
     for writes in (WRITES_AT_ONCE, 3):
         connection.flush()

@@ -36,7 +36,10 @@ right ones would take longer."""
 _PERMISSION_DENIED: Final = 7
 _NOTHING: Final = ConsulRequest()
 _WORDS: Final = {
-    refusals.NO_SPACE: (507, "the store is full: delete keys, or give the server more space"),
+    refusals.NO_SPACE: (
+        507,
+        "the store is full: delete keys, or raise maxDataBytes, or free the disk",
+    ),
     refusals.TOO_MANY_REQUESTS: (429, "too many requests are under way: try again later"),
     refusals.TOO_LARGE: (413, "Request body is too large for one entry of the log"),
     refusals.MAY_BE_DONE: (500, "leadership lost while committing log: the write may be done"),
