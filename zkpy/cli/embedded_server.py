@@ -6,7 +6,6 @@ which belong to the program.  `zkpy.embedded.server` describes what the two proc
 
 import json
 import logging
-import os
 import sys
 from functools import partial
 from typing import TYPE_CHECKING
@@ -52,7 +51,6 @@ async def tell_parent(server: "Server") -> None:
 def main() -> None:
     order = json.loads(sys.stdin.buffer.readline())
     settings = [Setting(key.removeprefix(PREFIX), *rest) for key, *rest in order["settings"]]
-    os.environ.pop("NOTIFY_SOCKET", None)  # systemd waits for the program, not for its server
 
     def run() -> int:
         configure_log(Log(logging.INFO, "json"))

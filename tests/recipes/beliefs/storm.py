@@ -12,6 +12,7 @@ import argparse
 import contextlib
 import json
 import logging
+import os
 import random
 import re
 import shutil
@@ -83,7 +84,7 @@ class Program:
         hosts = ",".join(f"{HOST}:{each.tcp_port}" for each in self._links.values())
         self.log = storm.directory / f"believer-{number}.log"
         command = [storm.python, "-P", believer.__file__, hosts, str(number)]
-        command += [str(storm.seed)] if storm.python == sys.executable else []
+        command += [str(storm.seed)] if storm.has_tasks else []
         with self.log.open("wb") as log:
             pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": log}
             self.process = stack.enter_context(subprocess.Popen(command, **pipes))
@@ -104,8 +105,8 @@ class Program:
         return all(f"{group}/{name}" in self.beliefs for group in GROUPS for name in names)
 
     def give_way(self):
-        self.process.stdin.write(b"\n")
-        self.process.stdin.flush()
+        with contextlib.suppress(BrokenPipeError):  # the next wait says why it has ended
+            os.write(self.process.stdin.fileno(), b"\n")
 
     def block(self, *, requests=True, answers=True):
         ways = [(PROGRAM, each) for each in self._links if requests]
@@ -127,7 +128,8 @@ class Program:
 class Storm:
     def __init__(self, stack, directory, seed, python):
         self.directory, self.python, self.random = directory, python, random.Random(seed)
-        self.seed, self.in_force = seed, []
+        self.seed, self.has_tasks = seed, python == sys.executable
+        self.in_force = []
         """The values of the configuration that the next publish replaces."""
         self.checker, self.news, self.published = Checker(), threading.Condition(), 0
         self.ensemble = stack.enter_context(Ensemble(3, SETTINGS, keeps_clients=True))
@@ -194,12 +196,23 @@ class Storm:
 
     def await_recovery(self):
         def is_balanced():
-            return all(
-                str(each.beliefs).count("partition") == len(GROUPS) for each in self.programs
-            )
+            counts = (sum("partition" in name for name in each.beliefs) for each in self.programs)
+            return set(counts) == {len(GROUPS)}
 
         self.watch(0)
         self.wait("all have recovered", lambda: self.have_all(self.programs) and is_balanced())
+
+    def await_tasks(self):
+        """Wait until the tasks of each program have had each of their resources once more."""
+
+        def have_all_had_it():
+            missing.difference_update(
+                (each.number, name) for each in self.programs for name in each.beliefs
+            )
+            return not missing
+
+        missing = {(each.number, f"tasks/{name}") for each in self.programs for name in HELD}
+        self.wait("all tasks go on", have_all_had_it)
 
     def await_turnover(self):
         """A znode that a cancelled task has left behind would stay as long as its session."""
@@ -219,18 +232,13 @@ class Storm:
             self.watch(0.1)
 
     def favour_victim(self):
-        def has_all():
-            if self.victim.has(HELD):
-                return True
-            nonlocal next_order
-            if time.monotonic() > next_order:
-                next_order = time.monotonic() + 0.2
-                for each in self.others:
-                    each.give_way()
-            return False
-
-        next_order = 0.0
-        self.wait("the victim holds everything", has_all)
+        end = time.monotonic() + LIMIT_S
+        while not self.victim.has(HELD):
+            if time.monotonic() > end:
+                raise Stuck(f"program {self.victim.number} does not get its turn")
+            for each in self.others:
+                each.give_way()
+            self.watch(0.2)
 
     def tie_victim_to(self, server):
         """Leave the victim no other server."""
@@ -266,7 +274,9 @@ class Storm:
                 each.heal()
         self.publish()
         self.await_recovery()
-        self.await_turnover()
+        if self.has_tasks:
+            self.await_tasks()
+            self.await_turnover()
 
 
 # --- the faults -----------------------------------------------------------------------------------
