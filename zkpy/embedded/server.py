@@ -133,7 +133,7 @@ def _spell(key: str, value: object) -> str:
     if isinstance(value, bool):
         return str(value).lower()
     if isinstance(value, os.PathLike):
-        return os.path.abspath(value)
+        return str(os.path.abspath(value))
     if isinstance(value, str | int):
         return str(value)
     kind = type(value).__name__

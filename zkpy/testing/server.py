@@ -52,7 +52,7 @@ class Server(ZooKeeper, RealServer):
         ZooKeeper.__init__(self)
         given = {each.key: each.value for each in read_properties(settings, "settings")}
         port, self.etcd_port = (
-            int(given[key]) if key in given else free_ports(1)[0]
+            int(given[key]) if given.get(key, "").isdecimal() else free_ports(1)[0]
             for key in ("clientPort", "etcdPort")
         )
         more = f"{SETTINGS}etcdPort={self.etcd_port}\n{settings}\n"
