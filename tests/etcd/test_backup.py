@@ -9,13 +9,16 @@ import pytest
 
 from tests.etcd import stores
 from tests.etcd.scene import Scene
+from tests.etcd.test_auth import DENIED, INVALID, anna, cheap_passwords  # noqa: F401
 from zkpy.etcd.backup import NO_DATA, TOO_MANY
 from zkpy.etcd.bolt_format import StoredLease
 from zkpy.etcd.users import USER_EMPTY
+from zkpy.state.keys.keyspaces import ETCD_AUTH
 from zkpy.state.keys.row import key_of
 from zkpy.wire.etcd import (
     DeleteRangeRequest,
     LeaseGrantRequest,
+    LeaseRevokeRequest,
     PutRequest,
     RangeRequest,
     RequestOp,
@@ -27,6 +30,7 @@ from zkpy.wire.etcd_admin import (
     AlarmType,
     AuthRoleAddRequest,
     AuthUserAddRequest,
+    AuthUserChangePasswordRequest,
     AuthUserGrantRoleRequest,
 )
 from zkpy.zab.quorum import VoterSet
@@ -157,13 +161,13 @@ def test_a_store_of_any_shape_keeps_the_rules_of_bbolt(shape):
     assert dict(buckets[b"zkpyAuth"]) == store.users
 
 
-def save_at_survivor(before):
+def save_at_survivor(before, token=""):
     """The call at that member after a restart, as one of three voters without the others.  Its log
     does not say that the last write is committed."""
     disk, three = before.solo.recovered(), VoterSet.of([1, 2, 3]).encode()
     identity = dataclasses.replace(disk.identity, voters=three, proposed_voters=three)
     scene = Scene(recovered=dataclasses.replace(disk, identity=identity), voters=(1, 2, 3))
-    call = scene.start("Snapshot")
+    call = scene.start("Snapshot", token=token)
     scene.advance(4000)
     assert not scene.api.status.leader
     return call, scene
@@ -192,6 +196,25 @@ def test_a_member_without_a_quorum_gives_protected_keys_to_no_stranger(scene, is
     assert scene.ask("Snapshot") == USER_EMPTY
     call, _ = save_at_survivor(scene)
     assert (call.status, call.messages) == (USER_EMPTY, [])
+
+
+def test_a_member_without_a_quorum_takes_the_token_of_root(scene, anna):  # noqa: F811
+    scene.ask("Put", PutRequest(key=b"secret"))
+    assert save_at_survivor(scene, anna)[0].status == DENIED
+    assert len(unpack(save_at_survivor(scene, scene.token)[0])[b"key"]) == 1
+
+
+@pytest.mark.parametrize("end", ["password", "lease"])
+def test_a_member_without_a_quorum_refuses_a_token_that_its_log_ends(scene, anna, end):  # noqa: F811
+    scene.ask("Put", PutRequest(key=b"secret"))
+    if end == "password":
+        scene.ask("UserChangePassword", AuthUserChangePasswordRequest(name="root", password="new"))
+    else:
+        lease = scene.api.tokens.lease_for(scene.token).ID
+        scene.api.keys.write(LeaseRevokeRequest(ID=lease), scene.solo.now, ETCD_AUTH)
+        scene.run()
+    call, _ = save_at_survivor(scene, scene.token)
+    assert (call.status, call.messages) == (INVALID, [])
 
 
 def test_a_member_with_neither_quorum_nor_keys_gives_no_empty_file(scene):

@@ -99,13 +99,15 @@ def _read_whole_log(
             header, change = txn.decode(entry.data)
             if isinstance(change, txn.KeysTxn) and change.space in copy.spaces:
                 copy.apply(header, change)
-    users = Users()
-    users.load(copy.get(ETCD_AUTH).table)
+    keys, auth, users = copy.get(ETCD), copy.get(ETCD_AUTH), Users()
+    users.load(auth.table)
     if users.enabled:
-        users.require_root(call.user or call.subject)
-    if copy.get(ETCD).revision == Keyspace().revision:
+        token = call.token
+        call.user = api.tokens.find_user(token, users, auth.leases) if token else call.subject
+        users.require_root(call.user)
+    if keys.revision == Keyspace().revision:
         raise Refusal(*NO_DATA)
-    return copy.get(ETCD), copy.get(ETCD_AUTH)
+    return keys, auth
 
 
 def _fork(keys: Keyspace) -> Keyspace:

@@ -19,7 +19,7 @@ in use at a process.  Earlier releases treat every token in that way.
 import base64
 import hashlib
 import hmac
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from typing import Final
 
 from zkpy.etcd.users import Users
@@ -39,6 +39,16 @@ _LEASE_DIGITS: Final = 15
 def _pad(token: str) -> str:
     name, dot, rest = token.partition(".")
     return name + "=" * (-len(name) % 4) + dot + rest
+
+
+def _sign(text: str, secret: bytes) -> str:
+    return hmac.new(secret, text.encode(), hashlib.sha256).hexdigest()
+
+
+def _check_signature(token: str, secret: bytes) -> None:
+    text, _, signature = _pad(token).rpartition(".")
+    if not (secret and token.isascii() and hmac.compare_digest(signature, _sign(text, secret))):
+        raise Refusal(*INVALID_TOKEN)
 
 
 class _Token:
@@ -74,14 +84,11 @@ class Tokens:
         expiry = self._wall_clock() + self.lifetime_ms
         coded = base64.urlsafe_b64encode(name.encode()).decode()
         text = f"{coded}.{born}.{'0' * has_lease}{expiry}"
-        return f"{text.replace('=', '') if is_alone else text}.{self._sign(text)}"
+        return f"{text.replace('=', '') if is_alone else text}.{_sign(text, self._users.secret)}"
 
     def lease_for(self, token: str) -> LeaseGrantRequest:
         """The write that makes a new token valid."""
         return LeaseGrantRequest(ID=_Token(token).lease, TTL=self.lifetime_ms // 1000 + RENEWAL_S)
-
-    def _sign(self, text: str) -> str:
-        return hmac.new(self._users.secret, text.encode(), hashlib.sha256).hexdigest()
 
     def use(self, token: str, now: int) -> str:
         """The name of the token's user; raises Refusal if the token is not valid."""
@@ -91,6 +98,15 @@ class Tokens:
         known.used_until = now + self.lifetime_ms
         if known.lease:
             self._used[known.lease] = None
+        return known.name
+
+    def find_user(self, token: str, users: Users, leases: Container[int]) -> str:
+        """Like `use`, but by the users and leases of another state than the present one."""
+        _check_signature(token, users.secret)
+        known = _Token(token)
+        is_alive = known.lease in leases if known.lease else self._wall_clock() <= known.expiry
+        if users.born_of(known.name) != known.born or not is_alive:
+            raise Refusal(*INVALID_TOKEN)
         return known.name
 
     def _is_alive(self, known: _Token, now: int) -> bool:
@@ -103,10 +119,7 @@ class Tokens:
             self._secret, self._verified = self._users.secret, {}
         known = self._verified.get(token)
         if known is None:
-            text, _, signature = _pad(token).rpartition(".")
-            is_signed = token.isascii() and hmac.compare_digest(signature, self._sign(text))
-            if not self._secret or not is_signed:
-                raise Refusal(*INVALID_TOKEN)
+            _check_signature(token, self._secret)
             self._verified[token] = known = _Token(token)
         return known
 
