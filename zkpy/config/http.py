@@ -153,8 +153,9 @@ class Catalog:
     them."""
     token_file: str = key("catalogTokenFile", config_values.string, unset="")
     """A file that ties Consul's tokens to users. Each line has a token, a space, and
-    `user:password`; `#` begins a comment, unless it stands within a word. A token that is not
-    listed, and is not `user:password` itself, counts as no token. The server reads the file when it
+    `user:password`. A `#` begins a comment at the start of a line, or between spaces. The server
+    warns of a `#` after a space, since that may be meant either way. A token that is not listed,
+    and is not `user:password` itself, counts as no token. The server reads the file when it
     starts."""
     tokens: Mapping[str, str] = attrs.field(factory=dict, repr=False)
     """Token -> `user:password`, if that file was read (`zkpy.config.tokens`)."""

@@ -6,8 +6,9 @@ from tests.server.consul.test_catalog import ANN, CLOSE, serving
 from tests.server.fakes import until
 from zkpy.base.errors import ConfigError, ZkError
 from zkpy.base.web import Request
+from zkpy.config import load
 from zkpy.config.given import SASL_PROVIDER
-from zkpy.config.tokens import parse_tokens
+from zkpy.config.tokens import UNCLEAR, parse_tokens, with_tokens
 from zkpy.consul.errors import Refusal
 from zkpy.consul.query import parse_query
 from zkpy.consul.tokens import Tokens
@@ -53,9 +54,15 @@ async def test_a_token_of_consuls_is_anonymous_unless_it_is_tied_to_a_user(tmp_p
         assert (await port.put("kv/a", 2, **tied))[0] == 200
 
 
-def test_a_comment_in_the_token_file_is_no_part_of_a_password():
-    text = " # all\none shop:secret  # second machine\ntwo shop:a b#c\t#\n"
-    assert parse_tokens(text, "tokens") == {"one": "shop:secret", "two": "shop:a b#c"}
+def test_a_comment_in_the_token_file_is_no_part_of_a_password_and_gets_a_warning(tmp_path):
+    file = tmp_path / "tokens"
+    file.touch(0o600)
+    file.write_text(" #all # of them\na s:pw  # second machine\nb s:x\t#\nc s:my #1\nd s:a b#c\n")
+    lines = f"dataDir={tmp_path}\nclientPort=2181\ncatalogPort=8500\ncatalogTokenFile={file}\n"
+    (tmp_path / "zoo.cfg").write_text(lines)
+    config = with_tokens(load(str(tmp_path / "zoo.cfg")))
+    assert config.catalog.tokens == {"a": "s:pw", "b": "s:x", "c": "s:my #1", "d": "s:a b#c"}
+    assert config.warnings == tuple(f"{file}:{number}: {UNCLEAR}" for number in (2, 3, 4))
 
 
 @pytest.mark.parametrize("line", ["lonely", "token secret", "token :secret", "a b:c\na d:e"])
