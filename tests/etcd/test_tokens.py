@@ -10,7 +10,6 @@ from tests.etcd.test_auth import INVALID, anna, cheap_passwords, login  # noqa: 
 from zkpy.etcd.api import EtcdService
 from zkpy.state.keys.refusals import Refusal
 from zkpy.wire.etcd import RangeRequest
-from zkpy.wire.etcd_admin import Member
 
 LIFETIME_MS = 10_000
 SLACK_MS = 3000
@@ -77,7 +76,7 @@ def test_a_damaged_token_is_invalid(scene, token, damage):
 
 def test_a_token_fits_into_the_subprotocol_of_a_websocket(scene, token):
     assert re.fullmatch(r"[\w.-]+", token) and is_valid(scene, token)
-    scene.api.members = lambda: [Member(), Member()]  # the other one may run the last release
+    scene.api.has_old_member = lambda: True
     padded = login(scene, "anna")
     assert padded.startswith("YW5uYQ==.")
     assert is_valid(scene, padded) and is_valid(scene, padded.replace("=", ""))

@@ -240,6 +240,7 @@ def test_tls_names_the_user(tmp_path):
         client.ask(PutRequest(key=b"a"))
         (member,) = client.ask(MemberListRequest()).members
         assert member.clientURLs[0].startswith("https://")
+        assert member.peerURLs == ["http://localhost:2380"]
         with socket.create_connection((HOST, number), LIMIT_S) as plain:
             plain.sendall(b"GET /version HTTP/1.1\r\nHost: localhost\r\n\r\n")
             assert b"HTTP" not in plain.recv(100)
