@@ -15,7 +15,7 @@ sys.path.append(str(Path(__file__).resolve().parents[2]))
 
 from tests.differential import servers
 from tests.moving.holders import Holder, wait_for
-from tests.moving.run import ZKPY, parse, wait_for_line
+from tests.moving.run import PYTHON, parse, wait_for_line
 from zkpy.testing.realserver import HOST, RealServer, free_ports
 
 SIZE = 3
@@ -49,7 +49,7 @@ def main():
         holders = [Holder(",".join(each.hosts for each in zookeeper), t) for t in TIMEOUTS_S]
         for holder in holders:
             stack.callback(holder.stop)
-        seed = make(new, 1, *ZKPY, "migrate", "--from", str(old / "data-1"))
+        seed = make(new, 1, *PYTHON, "zkpy", "migrate", "--from", str(old / "data-1"))
         seed.start(wait=False)
         wait_for_line(seed, "stop ZooKeeper on other machines")
         zookeeper[2].stop()
@@ -63,7 +63,7 @@ def main():
         print(f"--- zkpy serves after {time.monotonic() - begun:.1f} s", flush=True)
         reports = [holder.report() for holder in holders]
         print(*reports, sep="\n", flush=True)
-        others = [make(new, number, *ZKPY, "serve") for number in (2, 3)]
+        others = [make(new, number, *PYTHON, "zkpy", "serve") for number in (2, 3)]
         for server in others:
             server.start()
         wait_for_line(seed, "configuration changed")
