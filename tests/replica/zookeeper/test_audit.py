@@ -4,6 +4,7 @@ import pytest
 
 from tests.simulator.single_server import Solo
 from zkpy.base.membership import Configuration, parse_server
+from zkpy.replica.leader.backend import CONNECTING_MS
 from zkpy.replica.leader.prepare import Rules
 from zkpy.replica.zookeeper.identities import digest_id
 from zkpy.replica.zookeeper.local import LocalSessionRules
@@ -129,6 +130,7 @@ def test_writes_of_local_sessions_are_audited():
 def test_a_reconfig_has_a_line():
     membership = Configuration.of([parse_server(1, "10.0.0.1:2888:3888;10.0.0.1:2181")])
     world = Solo(audited=True, membership=membership)
+    world.advance(CONNECTING_MS)
     client = world.connect()
     client.ask(
         OpCode.RECONFIG,
