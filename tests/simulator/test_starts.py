@@ -12,6 +12,11 @@ def test_one_history_comes_of_any_order_of_starts(number, seed):
     assert run_starts(1000 * seed + number) == ""
 
 
+@pytest.mark.parametrize("number", [14, 46, 613])
+def test_a_founding_that_crashes_have_interrupted_is_completed(number):
+    assert run_starts(number) == ""
+
+
 def seeds_of(kind, holders=1):
     stories = ((seed, StartsRun(seed).story) for seed in range(1000))
     return (seed for seed, each in stories if each.kind == kind and len(each.holders) >= holders)

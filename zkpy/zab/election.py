@@ -144,7 +144,7 @@ class Election:
         self.doubts.forget()
         self.why_stuck = None
         self._began = now
-        self._find_restore()
+        self._find_founding()
         self._restart(now)
 
     def _restart(self, now: int) -> None:
@@ -242,14 +242,21 @@ class Election:
         self._words[n.sid] = word, now
         if self._is_stranger(word):
             self._tell_of_stranger(n)
-        self._find_restore()
+        self._find_founding()
         if self.looking and before != (member.may_found, member.restores):
             self._restart(now)
 
-    def _find_restore(self) -> None:
+    def _find_founding(self) -> None:
+        """Which founding this member can take part in, by what it hears at present."""
         member = self.member
-        if member.standing in FOUNDERS:
-            member.restores = find_restore(member.origin, self._heard_of_listed)
+        if member.standing not in FOUNDERS:
+            return
+        words = self._heard_of_listed
+        member.restores = find_restore(member.origin, words)
+        kin = {sid: word for sid, word in words.items() if word.cluster_id == member.cluster_id}
+        is_behind = any(w.leader in kin and w.zxid > member.window.last for w in kin.values())
+        has_quorum = member.standing is Standing.FOUNDING and member.voters.won([member.me, *kin])
+        member.resumes = is_behind and has_quorum
 
     @property
     def _heard_of_listed(self) -> dict[int, Word]:
@@ -303,7 +310,8 @@ class Election:
         which votes it counts.
         """
         if self._is_kin(n):
-            return True
+            # A vote that is told to found beats a longer log, which it would find again and again.
+            return not (n.is_told and self.member.voters.version)
         voters = self.member.voters
         blank = self.member.may_found and n.standing in FOUNDERS
         known = n.leader == NO_VOTE or voters.is_voter(n.leader)
@@ -406,10 +414,10 @@ class Election:
         if self.looking and now >= self._resend_at:
             cap = self.member.options.resend_cap_ms
             self._interval = min(2 * self._interval, cap)
-            before = self.member.restores
+            before = self.member.may_found, self.member.restores
             self._forget(now)
-            self._find_restore()
-            if self.member.restores == before:
+            self._find_founding()
+            if before == (self.member.may_found, self.member.restores):
                 self._broadcast(now)
             else:
                 self._restart(now)

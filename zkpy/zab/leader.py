@@ -409,16 +409,22 @@ class Leading(ActiveRole):
         The cluster id is always a new one. With the id of an earlier attempt, a member of that
         attempt that is away now would later have its log cut silently; with a new id it is refused,
         and says why.
+
+        Callers from this member's own earlier attempt are no part of the quorum, since they may
+        have its voter set, and then refuse.  Losing schedule otherwise: 1 and 3 have that set, and
+        4 gives the attempt up with 2 and 3; neither attempt has three of the four voters any more.
         """
         member = self.member
         if not member.may_found:
             return False
         callers = [sid for sid, p in self.progress.items() if p.standing in FOUNDERS]
         present = dict.fromkeys([member.me, *callers])
+        kin = self._kin()
+        willing = [member.me, *[sid for sid in callers if sid not in kin]]
         waited = member.voters.unanimous(present) or (
             member.permit > Permit.NONE and now >= self._found_at
         )
-        return member.voters.won(present) and waited
+        return member.voters.won(willing) and waited
 
     def _choose_epoch(self, cluster_id: bytes) -> None:
         member = self.member
@@ -460,9 +466,6 @@ class Leading(ActiveRole):
             # This check gives A6 and A9, not the election. It is only for members that count:
             # otherwise one that comes to be repaired could make leaders resign for ever.
             self.fail("a voter has a longer log")
-            if self.member.may_found:
-                # A vote that is told to found beats a longer log, and would do so again and again.
-                self.member.back_at = now + self.member.options.init_ms
             return
         if progress.counts and ack.fresh:
             self._promise(sid)

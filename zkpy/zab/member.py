@@ -252,6 +252,9 @@ class Member:
         self.restores = NO_ORIGIN
         """The origin of the ensemble that this member can found from a backup, with the servers
         that it hears at present.  The election sets it."""
+        self.resumes = False
+        """This member hears a quorum of its unfinished founding, and one of them has got further.
+        It helps to complete that founding, and begins no other.  The election sets it."""
         self.yield_at = 0
         self.links: dict[int, None] = {}
         self.out: list[tuple[int, object]] = []
@@ -330,7 +333,7 @@ class Member:
         clients: such a founding can only be resumed.
         """
         blank = self.standing in FOUNDERS
-        unset = self.voters.version == 0
+        unset = self.voters.version == 0 and not self.resumes
         may_be_empty = self.options.autocreate and not self.vetoed and not self.origin
         return blank and unset and (may_be_empty or self.restores != NO_ORIGIN)
 
