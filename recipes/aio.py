@@ -8,6 +8,7 @@ async with AsyncClient(KazooClient("zk1:2181")) as zk:
 
 import contextlib
 from collections.abc import AsyncIterator, Callable, Sequence
+from concurrent.futures import Future
 from functools import partial
 from typing import Any, Final, Self, TypeVar
 
@@ -39,6 +40,7 @@ class AsyncClient:
         self.client = client
         """The KazooClient, which the recipes take."""
         self._session = Session.of(client)
+        self._stopping: Future[None] | None = None
 
     async def start(self, timeout: float | None = 15) -> None:
         """Start the client, and wait for its connection.  Raises TimeUp after `timeout` seconds,
@@ -79,7 +81,9 @@ class AsyncClient:
             self.client.stop()
             self.client.close()
 
-        ended, outcome = Signal(), start(end)
+        if self._stopping is None or self._stopping.done():
+            self._stopping = start(end)
+        ended, outcome = Signal(), self._stopping
         outcome.add_done_callback(lambda its: ended.set())
         if await ended.wait_async(timeout):
             outcome.result()

@@ -4,7 +4,7 @@ import asyncio
 import collections
 import threading
 
-from zkpy.recipes.shared.aio import in_task
+from zkpy.recipes.shared.aio import in_task, running_loop
 from zkpy.recipes.shared.wait import Wait
 
 
@@ -21,7 +21,8 @@ class ThreadGate:
         """How often the caller inside has to leave."""
         self._owner: object = None
         self._mutex = threading.Lock()
-        self._waits = collections.OrderedDict[Wait, None]()
+        self._waits = collections.OrderedDict[Wait, object]()
+        """The waits, each with its caller."""
 
     @property
     def is_mine(self) -> bool:
@@ -37,9 +38,15 @@ class ThreadGate:
             return True
 
     def wait(self, wait: Wait) -> None:
-        """Enter as soon as possible, within the timeout of `wait`."""
+        """Enter as soon as possible, within the timeout of `wait`.  Raises RuntimeError where
+        that would never be."""
         with self._mutex:
-            self._waits[wait] = None
+            if not wait.has_timeout and self._halts_an_earlier_task():
+                raise RuntimeError(
+                    "a task of this event loop uses this object, and cannot go on while this call "
+                    "blocks the loop: use `async with`, or await the method that ends in `_async`"
+                )
+            self._waits[wait] = caller()
         try:
             wait.until(lambda: self.enter(wait))
         finally:
@@ -47,6 +54,13 @@ class ThreadGate:
                 del self._waits[wait]
             # The gate may have woken this caller just when it gave up.
             self._wake_next()
+
+    def _halts_an_earlier_task(self) -> bool:
+        loop = None if in_task() else running_loop()
+        return loop is not None and any(
+            isinstance(each, asyncio.Task) and each.get_loop() is loop and not each.done()
+            for each in (self._owner, *self._waits.values())
+        )
 
     def leave(self) -> None:
         with self._mutex:

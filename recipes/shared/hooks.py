@@ -1,4 +1,4 @@
-"""All use of kazoo's private parts.  Each was checked against kazoo 2.11.
+"""All use of kazoo's private parts.  Each was checked against the release in `CHECKED`.
 
 kazoo tells neither when a server last answered nor which timeout it granted.  It also writes one
 byte for each request to a socket that wakes its connection's thread.  That socket takes about 270,
@@ -16,6 +16,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable
 from typing import Any, Final
 
+import kazoo.version
 from kazoo.client import KazooClient
 from kazoo.handlers.threading import AsyncResult, SequentialThreadingHandler
 from kazoo.protocol.paths import _prefix_root
@@ -23,10 +24,24 @@ from kazoo.protocol.serialization import Auth, Create, Sync
 from kazoo.protocol.states import KeeperState
 from kazoo.security import OPEN_ACL_UNSAFE
 
+CHECKED: Final = "2.11"
+"""Read kazoo's `client.py` and `connection.py` before you raise this and the bound in setup.cfg."""
 MOST_IN_FLIGHT: Final = 100
 """The number of requests that may lack their answer.  A heartbeat waits behind no more."""
 CREATE_CONTAINER: Final = 19
 CONTAINER_FLAG: Final = 4
+
+
+def hookable(client: KazooClient) -> KazooClient:
+    """The client that kazoo's threads use, since a program may pass a wrapper of it.  Raises
+    RuntimeError for another release of kazoo, in which the hooks could fail without a sign."""
+    found = kazoo.version.__version__
+    if not found.startswith(f"{CHECKED}."):
+        raise RuntimeError(
+            f"the recipes need kazoo {CHECKED}, but {found} is installed: "
+            f"run `pip install 'kazoo=={CHECKED}.*'`"
+        )
+    return client._connection.client
 
 
 class Bell:
@@ -82,11 +97,14 @@ class Hooks(ABC):
     def on_change(self, state: str) -> contextlib.AbstractContextManager[None]:
         """The block in which kazoo takes a new KeeperState, and calls its listeners."""
 
-    def ring(self) -> None:
-        """Have the connection's thread call `on_turn`.  Any thread may call this method."""
+    def ring(self, *, anew: bool = False) -> None:
+        """Have the connection's thread call `on_turn`.  Any thread may call this method.  `anew`
+        also sends a byte if the bell counts as rung: KeyboardInterrupt may have hit its sender."""
         # The program may close the client at any time.
         with contextlib.suppress(OSError):
             if bell := self._bell():
+                if anew:
+                    bell.is_rung = False
                 bell.send(b"\0")
 
     def _bell(self) -> Bell | None:

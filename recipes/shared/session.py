@@ -16,7 +16,7 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import ConnectionDropped
 from kazoo.protocol.states import KeeperState
 
-from zkpy.recipes.shared.hooks import Hooks, is_closed, is_forked, is_stopping, threads_of
+from zkpy.recipes.shared.hooks import Hooks, hookable, is_closed, is_forked, is_stopping, threads_of
 from zkpy.recipes.shared.listeners import tell
 from zkpy.recipes.shared.trust import State, Trust
 
@@ -40,9 +40,10 @@ class Session(Hooks):
     @classmethod
     def of(cls, client: KazooClient) -> "Session":
         """The client's only Session."""
-        if "_zkpy_session" not in vars(client):
+        if not hasattr(client, "_zkpy_session"):
+            client = hookable(client)
             with _MUTEX:
-                if "_zkpy_session" not in vars(client):
+                if not hasattr(client, "_zkpy_session"):
                     client._zkpy_session = cls(client)
         session: Session = client._zkpy_session
         return session
@@ -102,10 +103,13 @@ class Session(Hooks):
         trust, moment = self._trust, now()
         if trust.is_silent(moment):
             raise ConnectionDropped("the server has not answered a heartbeat")
-        if trust.is_due(moment) and not is_stopping(self.client):
+        if trust.is_due(moment):
             trust.timeout = timeout
             trust.beat(moment)
             self._alarm.set()
+            if is_stopping(self.client):
+                # The request that closes the session stands for the heartbeat.
+                return
             if self.is_read_only:
                 self.ping(timeout)
             else:
@@ -130,11 +134,14 @@ class Session(Hooks):
     def on_change(self, state: str) -> Iterator[None]:
         # Before kazoo calls the program's listeners, which may ask whether a lock is held.
         self._trust.disconnect(has_ended=state in ENDS)
-        self._heartbeat = None
+        self._heartbeat, timer = None, self._timer
         yield
         self._tell(again=state in ENDS)
         self._wake_waits()
         self._alarm.set()
+        if timer is not None and is_closed(self.client):
+            # After `client.stop()`, a program may fork, and start the client again in the child.
+            timer.join()
 
     def _tell(self, *, again: bool = False) -> None:
         with self._mutex:
@@ -166,7 +173,7 @@ class Session(Hooks):
             moment = now()
             self._tell()
             if self._trust.is_due(moment) or self._trust.is_silent(moment):
-                self.ring()
+                self.ring(anew=True)
             pause = self._trust.pause(moment)
             self._alarm.wait(None if pause is None else max(0, moment + pause - now()))
 

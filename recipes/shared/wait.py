@@ -93,6 +93,10 @@ class Wait:
         wait._is_try = True
         return wait
 
+    @property
+    def has_timeout(self) -> bool:
+        return self._deadline is not None
+
     def __enter__(self) -> "Wait":
         self.session.waits[self.wake] = None
         return self

@@ -10,6 +10,7 @@ from kazoo.protocol.states import KeeperState
 
 from tests.recipes.conftest import TIMEOUT_S
 from tests.recipes.faults import until, until_children
+from zkpy.recipes.aio import AsyncClient
 from zkpy.recipes.election import Election, LeaderWatch
 from zkpy.recipes.locks import HoldState, Lock, LockLostError, LockSuspendedError, ReadLock
 from zkpy.recipes.shared import session as module
@@ -58,6 +59,39 @@ def test_busy_client_drops_a_silent_connection(far, proxy, jump, root):
     assert not lock.held
     proxy.flow()
     until(lambda: lock.held)
+
+
+def test_stop_ends_on_a_silent_network(far, proxy, jump, spawn):
+    """The timer's turns postpone kazoo's pings, so kazoo alone would never notice."""
+    proxy.stall()
+    stopped = spawn(far.stop)
+    until(lambda: far._pending)
+    jump(0.3)
+    until(lambda: Session.of(far)._trust._sent)
+    jump(0.4)
+    stopped.result(LIMIT_S)
+
+
+async def test_task_may_stop_a_client_that_is_still_stopping(far, proxy):
+    zk = AsyncClient(far)
+    proxy.stall()
+    await zk.stop(timeout=0)
+    until(lambda: far._pending)
+    again = asyncio.create_task(zk.stop(timeout=LIMIT_S))
+    await asyncio.sleep(0)
+    proxy.flow()
+    await again
+    assert far.client_state == KeeperState.CLOSED
+
+
+def test_client_goes_on_after_an_interrupt_in_the_bell(far, jump):
+    """KeyboardInterrupt may come after the bell counts as rung, and before its byte is sent."""
+    bell = far._connection._write_sock
+    until(lambda: not bell.is_rung)
+    bell.is_rung = True
+    asked = far.exists_async("/")
+    jump(0.3)
+    assert asked.get(timeout=LIMIT_S)
 
 
 def test_paused_process_knows_without_an_event(far, proxy, jump, root):
@@ -203,9 +237,25 @@ def test_timer_lives_as_long_as_the_client_runs(server, root):
             guard.check()
         timer = session._timer
         client.stop()
-        client.close()
-        timer.join(LIMIT_S)
+        # At once, since the program may fork now, and start the client again in the child.
         assert not timer.is_alive() and not session.confirms
+        client.close()
+
+
+def test_wrapper_of_a_client_has_the_session_of_that_client(client):
+    class Wrapper:
+        def __getattr__(self, name):
+            return getattr(client, name)
+
+    assert Session.of(Wrapper()) is Session.of(client)
+    assert Session.of(client).client is client
+
+
+@pytest.mark.parametrize("version", ["2.10.0", "2.12.0", "2.110"])
+def test_other_kazoo_is_refused(monkeypatch, version):
+    monkeypatch.setattr("kazoo.version.__version__", version)
+    with pytest.raises(RuntimeError, match=f"need kazoo 2.11, but {version} is installed"):
+        Lock(KazooClient(), "/lock").acquire()
 
 
 def test_recipe_with_a_thread_refuses_greenlets_without_patching(monkeypatch):

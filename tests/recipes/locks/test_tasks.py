@@ -71,6 +71,20 @@ async def test_a_lock_that_halts_the_event_loop_is_logged(client, root, caplog, 
     )
 
 
+async def test_call_that_would_halt_the_loop_for_ever_is_refused(client, root):
+    lock = Lock(client, root)
+    async with lock:
+        with pytest.raises(RuntimeError, match="a task of this event loop"):
+            lock.acquire()
+    await asyncio.to_thread(lock.acquire)
+    waiter = asyncio.create_task(lock.acquire_async())
+    await asyncio.sleep(0)
+    with pytest.raises(RuntimeError, match="a task of this event loop"):
+        lock.acquire()
+    lock.release()
+    assert await waiter
+
+
 def test_tasks_cannot_hold_a_reentrant_lock(client, root):
     async def main():
         async with Lock(client, root, reentrant=True):
