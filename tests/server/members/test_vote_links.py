@@ -206,6 +206,26 @@ async def test_with_tls_a_datagram_counts_only_while_its_member_is_of_version_3(
         assert one.heard == [vote(2, 2)]
 
 
+async def test_with_tls_a_member_of_version_3_is_heard_although_it_was_never_sent_a_vote(tls):
+    """A server with a leader sends none to a member that is added."""
+    async with scene() as it:
+        one, two = Member(it, 1, tls=tls), await Member(it, 2, tls=tls).listen()
+        two.hello.version = 3
+        tell = await one.open_udp()
+        await tell(vote(2, 1))
+        await until(lambda: one.links.is_old(2))
+        await tell(vote(2, 2))
+        assert one.heard == [vote(2, 2)]
+
+
+async def test_with_tls_the_datagrams_of_a_joiner_count_for_nothing(tls, caplog):
+    async with scene() as it:
+        one = Member(it, 1, tls=tls, joiners=True)
+        tell = await one.open_udp()
+        await tell(vote(9))
+        assert one.heard == [] and one.links._tasks == {} and caplog.messages == []
+
+
 async def test_a_member_of_version_3_that_has_stopped_leaves_no_opening(tls):
     async with scene() as it:
         one, two = Member(it, 1, tls=tls), await Member(it, 2, tls=tls).listen()

@@ -104,10 +104,9 @@ class VoteLinks:
         link = self._dialled.get(sid) or self._accepted.get(sid)
         if link is not None:
             link.write(link.wire.send(Vote(data)))
-        if sid in self._directory and not self._peers.stopped:
+        self.dial(sid)
+        if sid in self._tasks:
             self._last[sid] = self._clock(), None if link else data
-            if sid not in self._tasks:
-                self._tasks[sid] = self._peers.begin(self._keep_link(sid))
         return link is not None
 
     def take(self, link: PeerLink, messages: Iterable[object]) -> None:
@@ -116,6 +115,12 @@ class VoteLinks:
             self.receive(link, message.data)
 
     # --- links ------------------------------------------------------------------
+
+    def dial(self, sid: int) -> None:
+        """Begin to connect to that server, if it has an address."""
+        if sid in self._directory and sid not in self._tasks and not self._peers.stopped:
+            self._last[sid] = self._clock(), None
+            self._tasks[sid] = self._peers.begin(self._keep_link(sid))
 
     def add(self, sid: int, link: PeerLink) -> None:
         """The link is up.  It replaces an older one, and any link to an earlier process."""

@@ -164,6 +164,7 @@ class Votes:
         if self._trusts_datagrams:
             return self._keyring is None or self._keyring.admits(sid, data)
         if not self._links.is_old(sid):
+            self._links.dial(sid)  # to learn its version: it may be new, and waits for an answer
             return False
         self._complain(f"votes in the name of server {sid} are not protected until it is updated")
         return True
