@@ -21,9 +21,10 @@ from zkpy.config.tls import DIALLING, MEMBERS
 from zkpy.server.certificates.contexts import Certificates
 from zkpy.server.members import links_tls as peer_tls
 from zkpy.server.members.addresses import Directory
-from zkpy.server.members.links import STRANGERS_MAX, Peers
+from zkpy.server.members.links import STRANGERS_MAX, PeerLink, Peers
 from zkpy.server.members.links_tls import SHOWN_MAX, PeerSecurity, show
 from zkpy.server.sockets import bind_everywhere
+from zkpy.wire.link import Side
 from zkpy.wire.peer import NO_CLUSTER, PROTOCOL_VERSION, Hello, LeaderInfo, encode_message
 
 HOSTS = {1: "127.0.0.1", 2: "127.0.0.2", 3: "127.0.0.3"}
@@ -181,6 +182,22 @@ async def test_a_member_with_http_turns_to_tls_for_one_with_https(authority):
         it.members[1].dial(2)
         await it.members[2].inputs.until(("up", 1))
         assert it.members[2].peers.up[1].is_authenticated
+
+
+async def test_a_member_with_http_does_not_stay_with_tls_where_its_certificate_fails(authority):
+    """The other member has http too, and has closed one connection before its greeting."""
+    one, two = (
+        Setting(member_of(authority, n), (), False, True, joiners=True, tries_tls=True)
+        for n in (3, 2)
+    )
+    async with scene(authority, one, two) as it:
+        learner, leader = it.members[1], it.members[2]
+        leader.peers.stopped = True
+        assert not await learner.peers.connect(PeerLink(learner.peers, Side.LEARNER, 2))
+        leader.peers.stopped = False
+        learner.dial(2)
+        await it.log.until("its certificate names no host of server 1")
+        await leader.inputs.until(("up", 1))
 
 
 def with_two_certificates(authority, number, hosts, *lines):

@@ -12,7 +12,7 @@ With `portUnification` a server also accepts links without TLS: the first byte o
 no Hello.  `sslQuorum` decides whether it uses TLS for its own connections.
 
 etcd's members change from http to https one by one.  One with https uses only TLS.  One with http
-and a certificate accepts both, and connects in the other way whenever one way has failed.
+and a certificate accepts both, and connects with TLS after a plain connection has failed.
 """
 
 import asyncio
@@ -54,17 +54,21 @@ class PeerSecurity:
         self.follow = enter or (lambda peers, link: link)
         self._dials_tls = dials_tls
         self._tries_tls = tries_tls
-        self._by_tls: dict[int, bool] = {}
-        """Member -> whether the next connection to it tries TLS."""
+        self._unheard: set[tuple[int, bool]] = set()
+        """Member and `carries_votes` of each link whose plain connection has just failed.  Only the
+        next attempt uses TLS: that member may have http too, and refuse the certificate."""
 
     def enter(self, peers: Peers, link: PeerLink) -> asyncio.Protocol:
         """Return the protocol of a new connection."""
         if link.sid is None or self._dials_tls:
             return PeerEntrance(self, peers, link)
-        by_tls = self._by_tls.get(link.sid, False)
+        which = link.sid, link.carries_votes
+        if which in self._unheard:
+            self._unheard.remove(which)
+            return PeerEntrance(self, peers, link)
         if self._tries_tls:
-            link.on_unheard = partial(self._by_tls.update, {link.sid: not by_tls})
-        return PeerEntrance(self, peers, link) if by_tls else self.follow(peers, link)
+            link.on_unheard = partial(self._unheard.add, which)
+        return self.follow(peers, link)
 
     def proves(self, names: frozenset[Host], sid: int) -> bool:
         """Whether a certificate with these names can be that server's."""
