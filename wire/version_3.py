@@ -1,11 +1,12 @@
 """The forms of protocol version 3, which the release before speaks.  The next release deletes this
-file and its callers, `wire.link` and `wire.votes`.
+file, and the calls to it in `wire.link` and `wire.votes`.  Version 3 has no links for votes, so
+`VOTES_VERSION`, `VoteLinks.is_old` and the divided greeting in `PeerLink` go with it.
 
 Version 3 hides its signals in other fields:
 
     Ping.bytes_max          the ping's bytes begin with the id of a session that cannot exist
     Ping.wants_lines        they begin with "servers?"
-    (stores keys)           they end with one more byte; it is always sent, and never read
+    (stores keys)           they end with one more byte, which this release does not read
     (asks for Terms)        a leader's first message is a Ping with the round -1
     Notification.doubts     the zxid is -1
     Notification.is_told    bit 62 of the zxid is set
@@ -57,6 +58,8 @@ class OldLink:
 
     def encode(self, message: object) -> list[bytes]:
         if isinstance(message, Ping):
+            if message.bytes_max is None and not self._is_leader:
+                return [_encode_ping(message.round, b"")]  # any byte would say: there is no bound
             bound = _SESSION.pack(_NO_SERVER + message.bytes_max) if message.bytes_max else b""
             first = _WANTS_LINES if message.wants_lines else bound
             return [_encode_ping(message.round, first + message.sessions + _STORES_KEYS)]

@@ -36,6 +36,7 @@ PINGS = [
     (Side.LEADER, Ping(5, SESSION, 0), SESSION + b"\1"),
     (Side.LEADER, Ping(5, b"", 0), b"\1"),
     (Side.LEADER, Ping(5, SESSION, 1 << 50), bytes.fromhex("ff04000000000000") + SESSION + b"\1"),
+    (Side.LEADER, Ping(5), b""),  # a learner that is being synchronised tells no bound
     (Side.LEARNER, Ping(5), b"\1"),
     (Side.LEARNER, Ping(5, wants_lines=True), b"servers?\1"),
 ]
@@ -46,10 +47,6 @@ def test_pings_are_translated_both_ways(receiver, ping, data):
     (sender,) = set(Side) - {receiver}
     assert link_with_old_member(sender).send(ping) == old_ping(5, data)
     assert link_with_old_member(receiver).receive_data(old_ping(5, data)) == [ping]
-
-
-def test_a_learner_that_is_being_synchronised_tells_no_bound():
-    assert link_with_old_member(Side.LEADER).receive_data(old_ping(5, b"")) == [Ping(5)]
 
 
 def test_the_question_for_terms_comes_before_the_leaders_first_message():
