@@ -17,6 +17,7 @@ from zkpy.config.etcd_settings import load_flags
 THREE = "--name=b --initial-cluster=a=http://a:2380,b=http://b:2380,c=http://c:2380"
 LISTEN = "--listen-peer-urls=http://0.0.0.0:2380"
 ADVERTISE = "--initial-advertise-peer-urls=http://a:2380"
+PUBLISHED = "--listen-peer-urls=https://a:1 --initial-cluster=default=https://a:2"
 PEER_FILES = "--peer-cert-file=p.crt --peer-key-file=p.key --peer-trusted-ca-file=ca.crt"
 SECURE = "--listen-client-urls=https://10.0.0.1:2379 --cert-file=s.crt --key-file=s.key"
 
@@ -93,6 +94,10 @@ def test_members_become_server_lines():
         (ADVERTISE, False),
         (f"{LISTEN} --initial-cluster=default=http://0.0.0.0:2380", False),
         (f"{LISTEN} --initial-cluster=default=http://a:12380", True),
+        (f"{LISTEN} --initial-cluster=default=http://a:12380 --peer-client-cert-auth", False),
+        (f"{LISTEN},http://b:2380 --initial-cluster=default=http://a:12380", False),
+        (PUBLISHED, False),
+        (f"{PUBLISHED} {PEER_FILES}", True),
         (f"{LISTEN} --initial-cluster=default=https://a:2380", False),
         (f"{LISTEN},http://0.0.0.0:7001 {ADVERTISE}", False),
     ],
@@ -101,7 +106,7 @@ def test_a_single_member_opens_its_peer_port_if_others_could_find_it(flags, has_
     config = load(flags)
     assert config.is_ensemble == config.etcd.manages_members == has_peer_port
     assert ("--listen-peer-urls" in "".join(config.warnings)) == (
-        LISTEN in flags and not has_peer_port
+        "--listen-peer-urls" in flags and not has_peer_port
     )
 
 

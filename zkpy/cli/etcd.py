@@ -8,6 +8,7 @@ import attrs
 import click
 
 from zkpy import __version__
+from zkpy.base.errors import ConfigError
 from zkpy.cli.serve import add_logins, run_and_leave, run_server
 from zkpy.config import Config
 from zkpy.config.etcd_flags import Flags, read_flags
@@ -89,7 +90,7 @@ def read_arguments(arguments: tuple[str, ...]) -> Flags:
 
 def load_members(flags: Flags, listed: MemberList | None) -> Config:
     """The flags say where this member listens, and the list where the others look for it."""
-    config = load_flags(flags, listed)
+    config = load_with_certificate(flags, listed)
     spec = None if listed is None else listed.members.servers.get(listed.server_id)
     if spec is None or config.own is None or set(spec.addresses) == set(config.own.addresses):
         return config
@@ -102,6 +103,24 @@ def load_members(flags: Flags, listed: MemberList | None) -> Config:
         "flags, or run `etcdctl member update`"
     )
     return attrs.evolve(config, warnings=(*config.warnings, warning))
+
+
+def load_with_certificate(flags: Flags, listed: MemberList | None) -> Config:
+    """A member with an http URL starts without its peer certificate if that cannot be used."""
+    from zkpy.server.boot import read_certificates
+
+    try:
+        config = load_flags(flags, listed)
+        read_certificates(None if config.ssl_quorum else config.members_tls)
+    except ConfigError as why:
+        others = {name: flag for name, flag in flags.known.items() if name != "peer-cert-file"}
+        try:
+            config = load_flags(attrs.evolve(flags, known=others), listed)
+        except ConfigError:  # the URL has https, or the mistake is another one
+            raise why from None
+        warning = f"this member cannot reach members with https: {why}"
+        return attrs.evolve(config, warnings=(warning, *config.warnings))
+    return config
 
 
 def show(config: Config) -> None:

@@ -121,7 +121,7 @@ class _Translation:
         elif len(initial.urls) > 1:
             yield origin.to_setting("db.autocreate", "true")
         is_alone = len(initial.urls) == 1 and set(listed.members.servers) <= {listed.server_id}
-        if not own or (is_alone and not _can_stand_for(read_urls(listen), own)):
+        if not own or (is_alone and not self._opens_alone(read_urls(listen), own)):
             return  # no member needs the port, and the flags name none that fits
         self._left.pop("listen-peer-urls", None)
         yield from write_lines(listed, to_peer_addresses(own), origin)
@@ -129,10 +129,22 @@ class _Translation:
         has_tls = self._has_tls(own, "peer-", origin)
         if has_tls:
             yield origin.to_setting("sslQuorum", "true")
-        if has_tls or all(f"peer-{name}" in self._left for name in _FILES):
+        if has_tls or self._has_peer_files():
             yield from self._secure(MEMBERS, "peer-", origin)
             yield from self._dial_securely()
             yield origin.to_setting("sslQuorumReloadCertFiles", "true")
+
+    def _has_peer_files(self) -> bool:
+        return all(f"peer-{name}" in self._left for name in _FILES)
+
+    def _opens_alone(self, listen: tuple[Url, ...], own: tuple[Url, ...]) -> bool:
+        """Whether a single member opens its peer port.  Where that port is published under another
+        number, flags that do not fit leave it closed, and do not stop the start."""
+        if _list_ports(listen) == _list_ports(own):
+            return True
+        asked = self._left.get("peer-client-cert-auth")
+        fits = self._has_peer_files() if own[0].tls else asked is None or not asked.is_on
+        return fits and len(listen) == len(own) == 1 and _can_stand_for(listen, own)
 
     def _dial_securely(self) -> Iterator[Setting]:
         skips = self._left.pop("peer-skip-client-san-verification", None)

@@ -2,8 +2,12 @@
 
 from contextlib import closing
 
+import pytest
+
 from tests.server.etcd.members import HOST, Cluster
 from tests.waiting import until
+from zkpy.base.errors import ConfigError
+from zkpy.cli.etcd import load_config
 from zkpy.testing.relays import Proxy, RelayThread
 
 PLAIN = "--peer-client-cert-auth=false"
@@ -44,3 +48,36 @@ def test_members_change_to_https_one_by_one(tmp_path):
             for member in members:
                 until(lambda member=member: member.refusal("kv/put", key="YQ==") is None)
                 assert member.list_members().keys() == urls
+
+
+def test_a_member_with_http_joins_members_with_https(tmp_path):
+    with Cluster(tmp_path, 2) as cluster:
+        first, second = cluster.members
+        first.forget_the_others()
+        first.start()
+        first.wait()
+        first.add(second)
+        https, second.peer_url = second.peer_url, second.peer_url.replace("https", "http")
+        second.first_flags = [each.replace(https, second.peer_url) for each in second.first_flags]
+        second.start(PLAIN, "--peer-cert-file=")
+        second.until(lambda _: any("does it take only TLS?" in line for line in second.lines))
+        second.stop()
+        second.start(PLAIN)
+        second.wait()
+
+
+@pytest.mark.parametrize("mistake", ["--peer-key-file=absent", "--peer-client-key-file=alone"])
+def test_a_member_with_http_does_without_a_certificate_that_it_cannot_use(tmp_path, mistake):
+    (member,) = Cluster(tmp_path, 1).members
+    member.peer_url = member.peer_url.replace("https", "http")
+    assert load_config((*member.flags, PLAIN)).members_tls is not None
+    config = load_config((*member.flags, PLAIN, mistake))
+    assert config.is_ensemble and config.members_tls is None
+    assert "cannot reach members with https" in config.warnings[0]
+    assert mistake.partition("=")[0] in config.warnings[0]
+
+
+def test_a_member_with_https_does_not(tmp_path):
+    (member,) = Cluster(tmp_path, 1).members
+    with pytest.raises(ConfigError, match="name both --peer-client-cert-file"):
+        load_config((*member.flags, "--peer-client-key-file=alone"))

@@ -162,10 +162,9 @@ class OtherMembers:
         is_kin = self._facts.hello().cluster_id in (cluster_id, NO_CLUSTER)
         if self._peers.up or spec is None or not is_kin:
             return
-        certificates = self._certificates if self._config.ssl_quorum else None
         mechanism = self._mechanism if self._config.members_access.authenticates else None
         for address in spec.addresses:
-            ask = partial(ask_for_members, certificates, mechanism, address)
+            ask = partial(ask_for_members, self._config, self._certificates, mechanism, address)
             answer = await aside(ask, "zkpy-inquiry")
             if isinstance(answer, Answer):
                 self.membership.hear_of(answer.members)

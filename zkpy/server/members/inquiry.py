@@ -14,6 +14,7 @@ from contextlib import ExitStack
 from typing import IO, TYPE_CHECKING, Final
 
 from zkpy.base.membership import PeerAddress, parse_configuration, version_in
+from zkpy.config import Config
 from zkpy.offline.start_plan import Answer
 from zkpy.replica.zookeeper.digest_md5 import SaslError
 from zkpy.server.members.links import GREETING_S, QUESTION
@@ -26,15 +27,32 @@ if TYPE_CHECKING:
 
 ANSWER_BYTES_MAX: Final = 1024 * 1024
 NO_LIST: Final = "the server there does not list its members"
+NO_GREETING: Final = "the server there closes the connection: does it take only TLS?"
 
 
 def ask_for_members(
+    config: Config,
+    certificates: "Certificates | None",
+    mechanism: Mechanism | None,
+    address: PeerAddress,
+) -> Answer | str:
+    """The answer of the member at that address, or why there is none.  The call blocks.
+
+    As on a link, a server with an http URL turns to TLS where a plain connection is closed."""
+    answer = _ask(certificates if config.ssl_quorum else None, mechanism, address)
+    if answer == NO_GREETING and certificates is not None and config.etcd.manages_members:
+        return _ask(certificates, mechanism, address)
+    return answer
+
+
+def _ask(
     certificates: "Certificates | None", mechanism: Mechanism | None, address: PeerAddress
 ) -> Answer | str:
-    """The answer of the member at that address, or why there is none.  The call blocks."""
     try:
         with ExitStack() as stack:
             return _exchange(stack, certificates, mechanism, address)
+    except (EOFError, ConnectionResetError):
+        return NO_GREETING if certificates is None else NO_LIST
     except (OSError, ValueError, RemoteProtocolError, SaslError) as why:
         return str(why)
 
@@ -88,7 +106,10 @@ def _log_in(link: socket.socket, incoming: IO[bytes], mechanism: Mechanism, host
 
 def _read_message(incoming: IO[bytes]) -> object:
     """A Login or a Hello."""
-    length, number = FRAME.unpack(incoming.read(FRAME.size).ljust(FRAME.size, b"\0"))
+    head = incoming.read(FRAME.size)
+    if len(head) < FRAME.size:
+        raise EOFError
+    length, number = FRAME.unpack(head)
     if TYPES.get(number) not in (Login, Hello) or not 0 < length <= ANSWER_BYTES_MAX:
         raise ValueError(NO_LIST)
     return DECODERS[TYPES[number]](incoming.read(length - 1))

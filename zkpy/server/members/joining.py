@@ -77,8 +77,8 @@ def _prepare(config: Config, work: Prepare) -> None:
 
 
 def _ask(config: Config, addresses: Sequence[PeerAddress]) -> Answers:
-    certificates = read_certificates(config.members_tls if config.ssl_quorum else None)
+    certificates = read_certificates(config.members_tls)
     mechanism = read_member_logins(config) if config.members_access.authenticates else None
     with ThreadPoolExecutor(len(addresses), "zkpy-joining") as threads:
-        results = threads.map(partial(ask_for_members, certificates, mechanism), addresses)
+        results = threads.map(partial(ask_for_members, config, certificates, mechanism), addresses)
         return dict(zip(addresses, results, strict=True))
