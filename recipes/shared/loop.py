@@ -231,6 +231,7 @@ class Loop:
         self._event.set()
 
     def _run(self) -> None:
+        self._event.clear()  # the first turn sees all that has happened since the start
         try:
             while not self.stopping:
                 pause = self._turn()

@@ -9,6 +9,7 @@ from tests.recipes.faults import until
 from tests.recipes.locks.contest import surely
 from zkpy.recipes.election import Election, LeaderWatch
 from zkpy.recipes.locks import LockError, LockLostError, LockSuspendedError
+from zkpy.recipes.shared.session import Session, State
 from zkpy.testing.proxy import LIMIT_S
 
 
@@ -183,7 +184,11 @@ def test_candidates_do_not_wake_observers(connect, proxy, root, spawn):
     election, words = Election(connect(), root, "a"), Words()
     led = spawn(election.run, until_over)
     until(lambda: election.leads)
-    LeaderWatch(connect(proxy.hosts), root, words)
+    observer = connect(proxy.hosts)
+    # A session that is confirmed during the first step would cause another.
+    session = Session.of(observer)
+    until(lambda: session.state is State.CONFIRMED)
+    LeaderWatch(observer, root, words)
     words.wait("a")
     assert [each.operation for each in proxy.seen] == ["get_children", "get"]
     other = Election(connect(), root, "b")
