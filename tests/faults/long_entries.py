@@ -7,7 +7,8 @@ uses only names that this release has.
 import json
 import sys
 
-from tests.simulator.single_server import Solo
+from zkpy.simulator.single_server import Solo
+
 from zkpy.state.keys.keyspaces import CONSUL, ETCD
 from zkpy.state.snapshot import SnapshotWriter
 from zkpy.wire import etcd as pb

@@ -1,7 +1,8 @@
 """An earlier release applied long entries in parts, and this one applies them whole.  Both must
-reach the same state: from the same log, from a snapshot, and side by side in one ensemble.
+reach the same state, from the same log and from a snapshot.  The neighbouring release must reach it
+side by side with this one, in one ensemble.
 
-The source of that release comes out of git's history; without that the tests are skipped.
+The source of both releases comes out of git's history; without that the tests are skipped.
 """
 
 import asyncio
@@ -21,23 +22,24 @@ from zkpy.state.apply import ReplicatedState
 from zkpy.state.snapshot import load
 from zkpy.testing.realserver import HOST, free_ports
 
-RELEASE = "05ba7302"
+IN_PARTS = "05ba7302"
+NEIGHBOUR = "c056f484"
 HERE = Path(__file__).parent
 
 
-@pytest.fixture(scope="module")
-def older(tmp_path_factory):
-    command = ["git", "archive", RELEASE, "zkpy", "wire", "recipes"]
+def check_out(release, tmp_path_factory):
+    command = ["git", "archive", release, "zkpy", "wire", "recipes"]
     archive = subprocess.run(command, cwd=HERE.parents[1], capture_output=True, check=False)
     if archive.returncode:
-        pytest.skip(f"git's history has no {RELEASE}: {archive.stderr.decode().strip()}")
+        pytest.skip(f"git's history has no {release}: {archive.stderr.decode().strip()}")
     source = tmp_path_factory.mktemp("older")
     subprocess.run(["tar", "x", "-C", source], input=archive.stdout, check=True)
     return source
 
 
 @pytest.fixture(scope="module")
-def written(older):
+def written(tmp_path_factory):
+    older = check_out(IN_PARTS, tmp_path_factory)
     return json.loads(subprocess.check_output([*release_command(older), HERE / "long_entries.py"]))
 
 
@@ -62,8 +64,8 @@ def test_its_log_and_snapshots_give_the_same_digests(written, snapshot):
 
 
 @pytest.mark.slow
-def test_members_of_both_releases_agree_under_a_leader_of_either(older, tmp_path):
-    asyncio.run(lead_in_turn(older, tmp_path))
+def test_members_of_both_releases_agree_under_a_leader_of_either(tmp_path_factory, tmp_path):
+    asyncio.run(lead_in_turn(check_out(NEIGHBOUR, tmp_path_factory), tmp_path))
 
 
 async def lead_in_turn(older, directory):

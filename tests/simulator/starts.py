@@ -269,7 +269,7 @@ class StartsRun:
 
     def _attend(self, client, machine, path, write, looks):
         if write is None and client.server is not None and machine.alive:
-            request = CreateRequest(path, b"", OPEN_ACL, 0)
+            request = CreateRequest(path, b"", list(OPEN_ACL), 0)
             write = client.request(OpCode.CREATE, request), machine.replica.hello().cluster_id
         if write is not None and write[0] is not None and write[0].is_known:
             looks = 0

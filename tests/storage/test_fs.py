@@ -171,6 +171,7 @@ def test_a_log_opens_again_on_a_file_system_without_locks(tmp_path, monkeypatch)
     file.close()
 
 
+@pytest.mark.skipif(not hasattr(os, "RWF_NOWAIT"), reason="this Python cannot ask the kernel")
 @pytest.mark.parametrize(
     ("code", "dropped"), [(errno.EAGAIN, True), (errno.EOPNOTSUPP, False), (0, False)]
 )
