@@ -12,7 +12,7 @@ def test_one_history_comes_of_any_order_of_starts(number, seed):
     assert run_starts(1000 * seed + number) == ""
 
 
-@pytest.mark.parametrize("number", [14, 46, 613])
+@pytest.mark.parametrize("number", [14, 46, 613, 1946])
 def test_a_founding_that_crashes_have_interrupted_is_completed(number):
     assert run_starts(number) == ""
 

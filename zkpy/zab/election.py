@@ -256,6 +256,9 @@ class Election:
         kin = {sid: word for sid, word in words.items() if word.cluster_id == member.cluster_id}
         is_behind = any(w.leader in kin and w.zxid > member.window.last for w in kin.values())
         has_quorum = member.standing is Standing.FOUNDING and member.voters.won([member.me, *kin])
+        if is_behind and has_quorum and not member.resumes and self.looking:
+            # Within one round, its vote to found would come back from those that have adopted it.
+            self.round = min(self.round + 1, ROUND_MAX)
         member.resumes = is_behind and has_quorum
 
     @property
