@@ -24,7 +24,7 @@ interaction tests).
     crash-in-batch N [K]                                power cut within the K-th batch from now
     block A>B ... | unblock A>B ... | isolate N | heal
     slow N FACTOR                                       its disk
-    client NAME N [super]                               connect to server N
+    client NAME N [super] [short]                       connect to server N
     ask NAME OP PATH [DATA] [version=V] [watch]         and wait for the reply
     ask NAME reconfig [+N[:observer]] [-N] [=N[:observer]] ... [from=V]
                                                         join, leave, or all members
@@ -252,15 +252,16 @@ class Stage:
 
     # --- clients
 
-    def do_client(self, name: str, member: str, *rights: str) -> list[str]:
+    def do_client(self, name: str, member: str, *traits: str) -> list[str]:
         server = self.member(member).sid
-        mix = Mix({"get": 1}, timeout_ms=20 * self.ensemble.setup.tick_ms)
+        ticks = 2 if "short" in traits else 20
+        mix = Mix({"get": 1}, timeout_ms=ticks * self.ensemble.setup.tick_ms)
         number = len(self.clients) + 1
         client = Client(
             number, self.world, self.ensemble.network, [server], mix, self.connections.append
         )
         client.asks = False
-        client.credential = SUPERUSER if "super" in rights else None
+        client.credential = SUPERUSER if "super" in traits else None
         client.start()
         self.clients[name] = client
         self._wait(lambda: client.server is not None)

@@ -79,6 +79,37 @@ def test_a_short_silence_of_the_leader_disconnects_no_client():
     assert len(stage.connections) == 1
 
 
+@pytest.mark.parametrize("settings", SETTINGS, ids=str)
+def test_a_session_that_is_too_short_for_the_network_holds_up_no_other_client(settings):
+    """A probe takes 120 ms, and the short session of 400 ms trusts it for 100 ms."""
+    stage = begin("run 1s", **LIMITS, **settings, delay=30 * MS)
+    sid = followers_of(stage)[0]
+    play(stage, f"client a {sid}", "ask a create /x", f"client b {sid} short")
+    assert stage.clients["b"].server is None
+    for _ in range(40):
+        asked = stage.world.now
+        play(stage, "ask a get /x")
+        assert stage.world.now - asked < 70 * MS
+    session = stage.clients["a"].session
+    assert [each.session for each in stage.connections].count(session) == 1
+
+
+@pytest.mark.parametrize("settings", SETTINGS[:2], ids=str)
+def test_each_client_is_disconnected_by_its_own_timeout(settings):
+    stage = begin("run 1s", **LIMITS, **settings)
+    sid = followers_of(stage)[0]
+    play(stage, f"client a {sid}", f"client b {sid} short", "ask a create /x", f"isolate {sid}")
+    play(stage, "run 300ms")
+    assert stage.clients["b"].server is None
+    asked = stage.world.now
+    play(stage, "ask a get /x")
+    assert stage.world.now - asked < 10 * MS
+    play(stage, "run 1800ms")
+    assert stage.clients["a"].server == sid
+    play(stage, "run 400ms")
+    assert stage.clients["a"].server is None
+
+
 @pytest.mark.parametrize(("member_heard", "expires"), [(1000, 4100), (1900, 5000), (2000, 3100)])
 def test_the_leader_waits_for_a_member_that_may_have_heard_the_client(member_heard, expires):
     expiry = SessionExpiry(100)

@@ -14,6 +14,7 @@ from zkpy.base.effects import Ready, Recovered
 from zkpy.replica.readers.moving import pack_client, unpack_client
 from zkpy.replica.readers.reader import (
     ALIVE,
+    CONTACT,
     PAGE_SIZE,
     READER_BITS,
     READY,
@@ -21,7 +22,7 @@ from zkpy.replica.readers.reader import (
     Copy,
     Reader,
 )
-from zkpy.replica.readers.relaying import EVERY, TEMPLATE, find_alive, open_relay
+from zkpy.replica.readers.relaying import EVERY, TEMPLATE, find_alive, find_contact, open_relay
 from zkpy.simulator.cluster import Clock, Member, SimulatedEnsemble
 from zkpy.simulator.network import Socket
 from zkpy.simulator.world import MS, SECOND, exponential
@@ -325,6 +326,7 @@ class ReadingMember(Member):
     def _share(self) -> None:
         """As `zkpy.server.readers.supervisor` does after each pass."""
         self.page[ALIVE] = find_alive(self.replica, self.clock.now_ms())
+        self.page[CONTACT] = find_contact(self.replica)
         self.page[READY] = self.replica.backend.keys.ready
         relay = self._relay
         renewed, relay.renewed = relay.renewed, False

@@ -27,7 +27,7 @@ def pack_client(clients: Clients, link_id: int) -> Packed | None:
     link = clients.links.by_id.get(link_id)
     if (
         link is None
-        or clients.keeping.withheld_since is not None
+        or clients.keeping.withholds
         or not (link.session or link_id in clients.handshakes.silent)
         or (link.queue or link.held or link.barred or link.bodies)
         or (link.sasl is not None and not link.sasl.over)

@@ -23,7 +23,7 @@ from zkpy.replica.core import Replica
 from zkpy.replica.keys.requests import Place
 from zkpy.replica.keys.roles import FIRST_KEYS_NUMBER, KeysRole
 from zkpy.replica.readers.reader import READER_BITS, SILENCED, Copy
-from zkpy.replica.zookeeper.contact import Contact
+from zkpy.replica.zookeeper.contact import NEVER, Contact
 from zkpy.replica.zookeeper.keeping import Passage
 from zkpy.replica.zookeeper.links import ClientLink
 from zkpy.replica.zookeeper.local import LocalSessions
@@ -55,13 +55,17 @@ def open_relay(replica: Replica) -> "Relay":
 
 def find_alive(replica: Replica, now: int) -> int:
     """The value of ALIVE after a pass.  Readers answer until it is one tick old.  If the other
-    members would replace a frozen leader earlier, or if the contact with them would be lost
-    earlier, it is dated back by the difference (C13)."""
+    members would replace a frozen leader earlier, it is dated back by the difference (C13)."""
     if replica.withheld:
         return SILENCED
     tick_ms, failover_ms = replica.options.limits.tick_ms, replica.zab.active.failover_ms
-    until = now + (failover_ms if 0 < failover_ms < tick_ms else tick_ms)
-    return min(until, replica.contact_lost_at - 1) - tick_ms
+    return now - (tick_ms - failover_ms) if 0 < failover_ms < tick_ms else now
+
+
+def find_contact(replica: Replica) -> int:
+    """The value of CONTACT after a pass."""
+    contact = replica.clients.contact
+    return contact.confirmed if contact is not None and replica.needs_contact else NEVER
 
 
 class Relay(ReaderProcesses):

@@ -118,8 +118,10 @@ class Clients:
         if backend is self._backend:  # it goes on expiring their sessions
             for link in self.links.by_session.values():
                 self._upstream.left(link)
+        if self.keeping.out_of_contact_since is not None:
+            self.links.discard_output()
         self.keeping.end()
-        self.keeping.withheld_since = None
+        self.keeping.withheld_since = self.keeping.out_of_contact_since = None
         self._former.extend(self.links.drop_all())
         if self.audit is not None:
             self.audit.lose()
@@ -186,10 +188,7 @@ class Clients:
         """Send a probe if one is due.  Call it in each pass of a member that serves."""
         contact = self.contact
         if contact is not None and now >= contact.probe_at:
-            if now >= contact.lost_at:  # the clients that stay may have more time
-                self._find_shortest(contact)
-            if contact.shortest_ms != NEVER:
-                backend.sync(contact.probe(now))
+            backend.sync(contact.probe(now))
 
     def _find_shortest(self, contact: Contact) -> None:
         timeouts = [link.timeout_ms for link in self.links.by_session.values() if not link.is_own]
@@ -199,11 +198,19 @@ class Clients:
         contact.review(min(timeouts, default=NEVER))
 
     def take_output(
-        self, is_withheld: bool, now: int
+        self, is_withheld: bool, needs_contact: bool, now: int
     ) -> tuple[list[tuple[int, bytes]], list[int], list[int]]:
-        """As `LinkTable.take_output`; call it once in a pass."""
-        self.keeping.note_output(is_withheld, now)
-        return ([], [], self.links.take_closes()) if is_withheld else self.links.take_output()
+        """As `LinkTable.take_output`; call it once in a pass.  With `is_withheld`, no client gets
+        output.  With `needs_contact`, a client gets none while `contact` is too old for it."""
+        links, contact, least_timeout_ms = self.links, self.contact, 0
+        if needs_contact and contact is not None and now >= contact.lost_at:
+            least_timeout_ms = contact.least_timeout_ms(now)
+        self.keeping.note_output(is_withheld, least_timeout_ms > 0, now)
+        if is_withheld:
+            return [], [], links.take_closes()
+        if least_timeout_ms or links.withheld:
+            links.withhold_below(least_timeout_ms)
+        return links.take_output()
 
     def _close_former(self) -> None:
         """The newest first: a health check must not wait until thousands of sessions are closed."""
@@ -239,9 +246,8 @@ class Clients:
         return self._is_overloaded(link)
 
     def _is_overloaded(self, link: ClientLink) -> bool:
-        is_withheld = self.keeping.withheld_since is not None
         return self.requests.is_overloaded(link) or (
-            is_withheld and len(link.out) > self._withheld_max
+            len(link.out) > self._withheld_max and self.keeping.withholds
         )
 
     def overloaded(self, link_id: int, now: int) -> bool:
@@ -288,7 +294,7 @@ class Clients:
         due = handshakes.deadline() if handshakes.silent else None
         if self.links.blocked and (due is None or self._tidy_at < due):
             due = self._tidy_at
-        if self.keeping.withheld_since is not None and (due is None or self.keeping.sweep_at < due):
+        if self.keeping.withholds and (due is None or self.keeping.sweep_at < due):
             due = self.keeping.sweep_at
         if self._refusals and (due is None or self._refusals[0][0] < due):
             due = self._refusals[0][0]

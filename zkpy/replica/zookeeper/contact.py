@@ -7,8 +7,9 @@ sent, and has heard this member since.  No session of the member expires within 
 that time: a later leader begins each timeout anew, and this one waits for a member that has fallen
 silent (`zkpy.replica.leader.expiry`).
 
-The member withholds its output when the last answered probe is older than a quarter of the shortest
-session here.  `keeping` disconnects each client after another third of its timeout.
+The member withholds a client's output when the last answered probe is older than a quarter of that
+client's timeout, and `keeping` disconnects the client after another third.  So a session that is
+too short for the network does no harm to the others.
 """
 
 from typing import Final
@@ -26,7 +27,7 @@ class Contact:
         self.shortest_ms = NEVER
         """The shortest timeout of the sessions that are connected here, or were a moment ago."""
         self.probe_at = NEVER
-        self._confirmed = -NEVER
+        self.confirmed = -NEVER
         """When the last answered probe was sent."""
 
     def note(self, timeout_ms: int) -> None:
@@ -57,7 +58,7 @@ class Contact:
         return ~now
 
     def confirm(self, number: int) -> None:
-        self._confirmed = max(self._confirmed, ~number)
+        self.confirmed = max(self.confirmed, ~number)
 
     def deadline(self, now: int) -> int | None:
         """When the next pass is due."""
@@ -66,7 +67,13 @@ class Contact:
 
     @property
     def lost_at(self) -> int:
-        """From this time on, no client may be answered."""
-        if self.shortest_ms == NEVER:
-            return NEVER
-        return self._confirmed + self.shortest_ms // TRUST_SHARE + 1
+        """From this time on, the client with the shortest session may not be answered."""
+        return NEVER if self.shortest_ms == NEVER else self.lost_for(self.shortest_ms)
+
+    def lost_for(self, timeout_ms: int) -> int:
+        """From this time on, a client with that session timeout may not be answered."""
+        return self.confirmed + timeout_ms // TRUST_SHARE + 1
+
+    def least_timeout_ms(self, now: int) -> int:
+        """The shortest session whose client may be answered now."""
+        return (now - self.confirmed) * TRUST_SHARE

@@ -12,15 +12,15 @@ A client may have left for another member without this one noticing.  Its write 
 again (C12), so the log records each such move (`zkpy.replica.leader.moves`).
 
 A client that gets no answer for a third of its session timeout is disconnected, which leaves it
-time to try another server.  That also holds while zab is paused, and while the member has no
-`contact` with a majority.
+time to try another server.  That also holds while zab is paused, and while the member's last
+`contact` with a majority is too old for the client's session.
 """
 
 from collections.abc import Callable
 from enum import IntEnum
 from typing import Final
 
-from zkpy.replica.zookeeper.links import LinkTable
+from zkpy.replica.zookeeper.links import ClientLink, LinkTable
 
 PATIENCE_SHARE: Final = 3
 SWEEP_MS: Final = 100
@@ -65,6 +65,9 @@ class Keeping:
         self.hold_ms = hold_ms
         self.is_holding = False
         self.withheld_since: int | None = None
+        """Since when no client gets output."""
+        self.out_of_contact_since: int | None = None
+        """Since when the last contact is too old for the shortest session."""
         self.sweep_at = 0
         self._last_sent = 0
         """The number of the last write that a leader may have got."""
@@ -80,12 +83,23 @@ class Keeping:
         self.is_holding = False
         self.moved.clear()
 
-    def note_output(self, is_withheld: bool, now: int) -> None:
+    @property
+    def withholds(self) -> bool:
+        """Whether any client may be waiting for output that is withheld."""
+        return self.withheld_since is not None or self.out_of_contact_since is not None
+
+    def note_output(self, is_withheld: bool, is_out_of_contact: bool, now: int) -> None:
         """Call this in each pass."""
+        if (is_withheld or is_out_of_contact) and not self.withholds:
+            self.sweep_at = now + self._sweep_ms
         if not is_withheld:
             self.withheld_since = None
         elif self.withheld_since is None and self._links.contact is not None:
-            self.withheld_since, self.sweep_at = now, now + self._sweep_ms
+            self.withheld_since = now
+        if not is_out_of_contact:
+            self.out_of_contact_since = None
+        elif self.out_of_contact_since is None:
+            self.out_of_contact_since = now
 
     @property
     def _sweep_ms(self) -> int:
@@ -99,16 +113,29 @@ class Keeping:
 
     def handle_timer(self, now: int) -> None:
         """Disconnect the clients that have waited long enough."""
-        if self.withheld_since is None or now < self.sweep_at:
+        if not self.withholds or now < self.sweep_at:
             return
-        waited_ms = now - self.withheld_since
-        late = [
+        late = [link for link in self._links.by_session.values() if self._is_late(link, now)]
+        late += [  # a slow network may never allow their last output
             link
-            for link in self._links.by_session.values()
-            if waited_ms >= link.timeout_ms // PATIENCE_SHARE or 0 < self.hold_ms <= waited_ms
+            for link in self._links.withheld
+            if link.closed and now - link.heard_ms >= link.timeout_ms // PATIENCE_SHARE
         ]
         self._links.abandon(late[:CLOSED_AT_ONCE])
         self.sweep_at = now if len(late) > CLOSED_AT_ONCE else now + self._sweep_ms
+
+    def _is_late(self, link: ClientLink, now: int) -> bool:
+        patience_ms = link.timeout_ms // PATIENCE_SHARE
+        if self.withheld_since is not None:
+            waited_ms = now - self.withheld_since
+            if waited_ms >= patience_ms or 0 < self.hold_ms <= waited_ms:
+                return True
+        since, contact = self.out_of_contact_since, self._links.contact
+        if since is None or contact is None or link.is_own:
+            return False
+        # The contact is also old after a standstill, or a time without clients.  So the wait begins
+        # no earlier than the member has noticed that.
+        return now - max(since, contact.lost_for(link.timeout_ms)) >= patience_ms
 
     def close_unsafe(self, passage: Passage, may_stay: Callable[[int], bool]) -> None:
         """Before the clients are served again.  `may_stay` judges a session."""

@@ -219,6 +219,9 @@ class LinkTable:
         self.by_id: dict[int, ClientLink] = {}
         self.by_session: dict[int, ClientLink] = {}
         self._dirty: list[ClientLink] = []
+        self.withheld: list[ClientLink] = []
+        """Links with output that are not in `_dirty`: see `withhold_below`."""
+        self._least_timeout_ms = 0
         self._closes: list[int] = []
         self.delayed = False
         """Output was left behind when it was taken last: another pass is due."""
@@ -323,6 +326,7 @@ class LinkTable:
             link.bodies, link.pieces = _NO_BODIES, 0
             self.close(link)
         self._dirty = [link for link in self._dirty if link.out]
+        self.withheld = [link for link in self.withheld if link.out]
 
     def refuse(self, link: ClientLink, why: object) -> None:
         """Close a connection because of an error of its client."""
@@ -352,12 +356,25 @@ class LinkTable:
 
     def discard_output(self) -> None:
         """Drop the output of all links, but not the closes."""
-        for link in self._dirty:
+        for link in self._dirty + self.withheld:
             link.out.clear()
             link.bodies, link.pieces = _NO_BODIES, 0
             link.wrote = False
-        self._dirty = []
+        self._dirty, self.withheld = [], []
         self.delayed = self.blocked = False
+
+    def withhold_below(self, least_timeout_ms: int) -> None:
+        """Call it before `take_output`: clients with a shorter session get no output, until a later
+        call lets them."""
+        links, self._dirty = self._dirty, []
+        if least_timeout_ms < self._least_timeout_ms:
+            links, self.withheld = self.withheld + links, []
+        self._least_timeout_ms = least_timeout_ms
+        for link in links:
+            if 0 < link.timeout_ms < least_timeout_ms and not link.is_own:
+                self.withheld.append(link)
+            else:
+                self._dirty.append(link)
 
     def take_closes(self) -> list[int]:
         """In place of `take_output` while output is withheld: the links to close that have none."""
@@ -397,7 +414,7 @@ class LinkTable:
         if waiting:
             later[:0] = waiting
         self._dirty, self._closes = later, []
-        if self._dirty or self._large_taken or self.delayed:
+        if self._dirty or self._large_taken or self.delayed or self.withheld:
             self.blocked = bool(waiting) and self._unread_bytes >= LARGE_BYTES_UNREAD
             if self.blocked:
                 self.delayed = any(not link.bodies for link in later)
@@ -414,7 +431,7 @@ class LinkTable:
 
     def _leave(self, closes: list[int]) -> list[int]:
         """Keep the closes of links that still have output; returns the others."""
-        stay = {link.id for link in self._dirty}
+        stay = {link.id for link in self._dirty + self.withheld}
         self._closes = [number for number in closes if number in stay]
         return [number for number in closes if number not in stay]
 
