@@ -6,6 +6,7 @@ import h2.events
 import h2.settings
 import pytest
 
+from tests.etcd.scene import BY_NAME, Caller
 from zkpy.etcd.deadlines import parse_timeout
 from zkpy.etcd.grpc import (
     DROPPED,
@@ -15,7 +16,7 @@ from zkpy.etcd.grpc import (
     RESUMED_AT_ONCE,
     GrpcConnection,
 )
-from zkpy.etcd.leases import LISTED_AT_ONCE
+from zkpy.etcd.leases import LISTED_AT_ONCE, LISTS_MAX
 from zkpy.state.keys.keyspaces import ETCD
 from zkpy.wire.etcd import (
     LeaseGrantRequest,
@@ -229,6 +230,20 @@ def test_many_leases_are_listed_in_several_passes(scene):
     scene.run()
     before, response = scene.passes, scene.ask("LeaseLeases", LeaseLeasesRequest())
     assert scene.passes - before >= 4 and [each.ID for each in response.leases] == leases
+
+
+def test_only_a_few_long_lists_of_leases_grow_at_a_time(scene):
+    for lease in range(1, 4 * LISTED_AT_ONCE):
+        scene.api.keys.write(LeaseGrantRequest(ID=lease, TTL=100), scene.solo.now)
+    scene.run()
+    method = BY_NAME["LeaseLeases"]
+    calls = [Caller(scene, method) for _ in range(2 * LISTS_MAX)]
+    for call in calls:
+        scene.api.start(call, method.handler, LeaseLeasesRequest())
+    scene.run()
+    assert len([call for call in calls if call.messages]) == LISTS_MAX
+    scene.advance(500)
+    assert all(call.messages[0].leases == calls[0].messages[0].leases for call in calls)
 
 
 def test_many_keys_of_a_lease_are_listed_and_deleted_in_order(scene):

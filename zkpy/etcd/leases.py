@@ -5,7 +5,7 @@ from typing import Any, Final
 
 from zkpy.base.steps import batched
 from zkpy.etcd.api import EtcdService
-from zkpy.etcd.calls import Call, Pass, Procedure, Stream, Waiter
+from zkpy.etcd.calls import Call, Pass, Procedure, Stream, Tick, Waiter
 from zkpy.replica.keys.requests import LeaseTime
 from zkpy.state.keys.keyspaces import ETCD
 from zkpy.state.keys.refusals import Refusal
@@ -26,6 +26,8 @@ from zkpy.wire.etcd import (
 ID_BITS: Final = 62
 LISTED_AT_ONCE: Final = 500
 """The leases that one pass lists.  With a look at the rights to their keys, that takes 2 ms."""
+LISTS_MAX: Final = 2
+"""A further list of leases waits while this many long answers are being made: each takes memory."""
 
 
 def grant(api: EtcdService, call: Call, request: LeaseGrantRequest) -> int:
@@ -53,6 +55,8 @@ def time_to_live(api: EtcdService, call: Call, request: LeaseTimeToLiveRequest) 
 
 def list_leases(api: EtcdService, call: Call, request: LeaseLeasesRequest) -> Procedure:
     yield api.confirm(call, request)
+    while len(api.passing) >= LISTS_MAX:
+        yield Tick()
     header = ResponseHeader(revision=api.status.revision)
     found: list[LeaseStatus] = []
     for leases in batched(api.keys.leases(), LISTED_AT_ONCE):

@@ -8,7 +8,7 @@ import pytest
 
 from tests.consul.catalog.test_model import instance
 from tests.consul.trees import ENSEMBLE, Tree
-from zkpy.consul.catalog.dns import UDP_BYTES_MAX, Zone, find_datacenter
+from zkpy.consul.catalog.dns import UDP_BYTES_MAX, Zone, _name_of, find_datacenter
 from zkpy.consul.catalog.model import Catalog
 from zkpy.consul.catalog.view import View
 
@@ -127,6 +127,14 @@ def test_only_instances_that_may_be_called_are_found(server):
     assert texts(server.ask("orders.service.consul.").answer) == ["10.0.0.5", "10.0.0.6"]
     server.add("idle", "a", "10.0.0.9", 1, instance_status="OUT_OF_SERVICE")
     assert server.ask("idle.service.consul.").rcode() == dns.rcode.NXDOMAIN
+
+
+@pytest.mark.parametrize("kind", ["A", "SRV"])
+def test_an_address_that_is_too_long_for_a_host_is_not_kept(server, kind):
+    server.add("db", "1", "x" * 10_000, 5432)
+    before = _name_of.cache_info()
+    assert not server.ask("db.service.consul.", kind).answer
+    assert _name_of.cache_info() == before
 
 
 def test_a_service_that_has_a_host_name_is_an_alias(server):

@@ -16,16 +16,20 @@ from dns.message import make_query
 from tests.server.fakes import until
 from tests.server.test_garbage import collect
 from zkpy.base.errors import ZkError
+from zkpy.base.membership import ClientAddress
+from zkpy.base.web import Request
 from zkpy.config import option_setting, standalone
 from zkpy.config.sasl import with_users
 from zkpy.config.tokens import with_tokens
 from zkpy.consul.catalog import definitions, queries
+from zkpy.consul.errors import Refusal
 from zkpy.offline.data import open_storage
 from zkpy.replica.status import Tables, status_of
 from zkpy.server.app import Server
 from zkpy.server.boot import bind_clients, build_replica
 from zkpy.server.consul import catalog_reads, short_connections
 from zkpy.server.consul.checks import Calls
+from zkpy.server.consul.datacenters import Datacenters
 from zkpy.server.consul.short_connections import Login, send_requests
 from zkpy.server.http.admin_ports import CATALOG, DNS, bind_http
 from zkpy.state.znode import data_of
@@ -635,7 +639,7 @@ async def test_a_check_follows_no_redirect_to_another_host():
 
 async def test_a_service_that_stays_critical_is_deregistered(tmp_path, quick):
     async with serving(tmp_path) as port:
-        check = {"TTL": "10s", "DeregisterCriticalServiceAfter": "50ms"}
+        check = {"TTL": "1h", "DeregisterCriticalServiceAfter": "50ms"}
         await port.register(ID="a", Check=check)
         await port.register(ID="b", Check={**check, "Status": "passing"})
         await port.until(lambda: has_only_b(port))
@@ -694,6 +698,18 @@ async def test_two_ensembles_find_each_others_services(tmp_path):
         question = make_query("web.service.dc3.consul.", "A")
         answer = await udp(question, "127.0.0.1", port=here.dns, timeout=20)
         assert answer.rcode() == rcode.SERVFAIL
+
+
+async def test_answers_of_another_data_centre_share_a_limit_on_memory(tmp_path):
+    async with serving(tmp_path) as there:
+        others = Datacenters({"dc2": [ClientAddress("127.0.0.1", there.port)]}, 1000)
+        request = Request("GET", "/v1/kv/a?raw", {}, False)
+        await there.put("kv/a", "x" * 1000)
+        with pytest.raises(Refusal, match="no memory"):
+            await others.pass_on("dc2", request, 0)
+        await there.put("kv/a", "x" * 900)
+        for _ in range(2):
+            assert (await others.pass_on("dc2", request, 0)).status == 200
 
 
 async def test_instances_are_found_by_dns_until_they_are_critical(tmp_path):

@@ -38,7 +38,7 @@ import dns.rdata
 import dns.rdataclass
 from dns.rdatatype import RdataType
 
-from zkpy.base.hosts import check_host, is_address
+from zkpy.base.hosts import NAME_MAX, check_host, is_address
 from zkpy.consul.catalog.definitions import CRITICAL, PASSING
 from zkpy.consul.catalog.entries import Entry
 from zkpy.consul.catalog.view import View
@@ -290,7 +290,7 @@ def _show(entries: Iterable[Entry], kind: RdataType, datacenter: str) -> Iterabl
         return _show_addresses((each.service.address for each in entries), kind)
     found = {}
     for each in entries:
-        if _name_of(each.service.address, datacenter):
+        if _is_short(each.service.address) and _name_of(each.service.address, datacenter):
             found[each.service.address, each.service.port] = each
     return map(_point_to, _shuffle(found.values()))
 
@@ -305,12 +305,17 @@ def _point_to(entry: Entry) -> Record:
 def _show_addresses(hosts: Iterable[str], kind: RdataType) -> Iterable[Record]:
     """A host name is shown as an alias if there is no address: a name may have one alias, and
     nothing beside it."""
-    distinct = dict.fromkeys(hosts)
+    distinct = dict.fromkeys(filter(_is_short, hosts))
     addresses = [record for each in distinct if (record := _address(each)) is not None]
     if addresses:
         return _shuffle(each for each in addresses if kind in (each.kind, RdataType.ANY))
     names = [name for each in distinct if (name := _name_of(each))]
     return [_record(RdataType.CNAME, random.choice(names))] if names else []
+
+
+def _is_short(host: str) -> bool:
+    """A longer text is no host, and would take memory in the caches."""
+    return len(host) <= NAME_MAX
 
 
 def _kind_of(address: str) -> RdataType:

@@ -24,6 +24,7 @@ from zkpy.server.http.client import NoAnswerError, send
 AT_ONCE: Final = 1000
 """Requests under way; most are long polls.  Further ones are refused."""
 ANSWER_BYTES_MAX: Final = 64 * 1024 * 1024
+NO_MEMORY: Final = "the server has no memory for the answer of the other data centre: ask for less"
 CONNECT_S: Final = 3.0
 ANSWER_S: Final = 10.0
 """How long an answer may take, beyond the time that the client wants to wait for a change."""
@@ -47,10 +48,15 @@ class _Answer:
 
 
 class Datacenters:
-    def __init__(self, others: Mapping[str, Sequence[ClientAddress]]) -> None:
+    def __init__(
+        self, others: Mapping[str, Sequence[ClientAddress]], bytes_max: int = ANSWER_BYTES_MAX
+    ) -> None:
+        """`bytes_max` is the memory for all answers that have begun to arrive."""
         self._others = {name: [*members] for name, members in others.items()}
         """Name -> its members; the one that answered last comes first."""
         self._asked = 0
+        self._arrived = 0
+        self._arrived_max = bytes_max
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -108,7 +114,7 @@ class Datacenters:
                 async with asyncio.timeout(CONNECT_S):
                     link = await asyncio.open_connection(member.host, member.port)
                 is_sent = True
-                answer = await _exchange(*link, member, request, headers)
+                answer = await self._exchange(*link, member, request, headers)
             except (OSError, NoAnswerError, h11.ProtocolError):  # a TimeoutError is an OSError
                 if member is last or (is_sent and request.method not in ("GET", "HEAD")):
                     raise
@@ -118,22 +124,26 @@ class Datacenters:
                 return answer
         raise NoAnswerError("it has no members")
 
-
-async def _exchange(
-    reader: asyncio.StreamReader,
-    writer: asyncio.StreamWriter,
-    member: ClientAddress,
-    request: Request,
-    headers: Mapping[str, str],
-) -> _Answer:
-    headers = {**headers, "host": str(member), PASSED_ON: "1"}
-    try:
-        reply = await send(reader, writer, request.method, request.target, headers, request.body)
-        body = bytearray()
-        async for piece in reply.body:
-            body += piece
-            if len(body) > ANSWER_BYTES_MAX:
-                raise NoAnswerError(f"its answer has more than {ANSWER_BYTES_MAX} bytes")
-        return _Answer(reply.status, reply.headers, bytes(body))
-    finally:
-        writer.close()
+    async def _exchange(
+        self,
+        reader: asyncio.StreamReader,
+        writer: asyncio.StreamWriter,
+        member: ClientAddress,
+        request: Request,
+        headers: Mapping[str, str],
+    ) -> _Answer:
+        headers = {**headers, "host": str(member), PASSED_ON: "1"}
+        method, body = request.method, bytearray()
+        try:
+            reply = await send(reader, writer, method, request.target, headers, request.body)
+            async for piece in reply.body:
+                body += piece
+                self._arrived += len(piece)
+                if len(body) > ANSWER_BYTES_MAX:
+                    raise NoAnswerError(f"its answer has more than {ANSWER_BYTES_MAX} bytes")
+                if self._arrived > self._arrived_max:
+                    raise Refusal(503, NO_MEMORY)
+            return _Answer(reply.status, reply.headers, bytes(body))
+        finally:
+            self._arrived -= len(body)
+            writer.close()

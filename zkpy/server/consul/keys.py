@@ -69,13 +69,17 @@ class Keys:
         response = ConsulResponse(errors=kv.find_keyless(operations))
         if not response.errors:
             response = await self._store.transact(call, operations, is_read=is_read)
-        return await self._step_runner.finish(self._show_txn(call, response, is_read))
+        show = partial(self._show_txn, call, response, is_read)
+        if is_read:  # the answer to a write that has been carried out must not be refused
+            answer = await self._long_answers.make(show)
+        else:
+            answer = await self._step_runner.finish(show())
+        return attrs.evolve(answer.response, headers=answers.FRESH)
 
-    def _show_txn(self, call: Call, response: ConsulResponse, is_read: bool) -> Steps[Response]:
+    def _show_txn(self, call: Call, response: ConsulResponse, is_read: bool) -> Steps[Answer]:
         access = self._store.access(call.identities)
         entries = map(consul_rules.unpacked, response.entries)
         readable = (each if access.may_read(each.key) else None for each in entries)
         pieces = yield from kv.encode_txn(readable, response.errors, is_read=is_read)
         status = HTTPStatus.CONFLICT if response.errors else HTTPStatus.OK
-        answer = yield from answers.show(call.query, pieces, 0, status)
-        return attrs.evolve(answer.response, headers=answers.FRESH)
+        return (yield from answers.show(call.query, pieces, 0, status))

@@ -58,7 +58,9 @@ BODY_BYTES_MAX: Final = 512 * 1024
 """The longest body of a request, as in Consul."""
 JSON_PARTS: Final = 4
 KEPT_PARTS: Final = 8
-"""The clients' memory, divided by these, is for the JSON of instances and for whole answers."""
+PASSED_PARTS: Final = 4
+"""The clients' memory, divided by these, is for the JSON of instances, for whole answers, and for
+the answers that are arriving from other data centres."""
 FOR_PROGRAMS: Final = "requests that change something are refused to browsers"
 NO_RESTORE: Final = (
     "zkpy does not restore into a running server: stop the servers, and run `zkpy restore`, see "
@@ -95,7 +97,7 @@ class CatalogSite:
         """What the description of the ensemble depends on, and that description."""
         self._tokens = Tokens(replica.options.authenticator, settings.tokens)
         self._machines = Machines(self._describe)
-        self._datacenters = Datacenters(settings.datacenters)
+        self._datacenters = Datacenters(settings.datacenters, scale.client_bytes // PASSED_PARTS)
         catalog = Catalog(settings.path, settings.datacenter, scale.client_bytes // JSON_PARTS)
         self._watch = watch = CatalogWatch(driver, replica, step_runner, catalog)
         long_answers, kept_bytes = LongAnswers(step_runner, scale), scale.client_bytes // KEPT_PARTS
@@ -103,7 +105,7 @@ class CatalogSite:
             replica, watch, step_runner, long_answers, self._describe, kept_bytes
         )
         self._store = KeyStore(driver, replica, step_runner)
-        sessions = Sessions(self._store, watch, step_runner, self._describe)
+        sessions = Sessions(self._store, watch, step_runner, long_answers, self._describe)
         key = SigningKey(watch, is_secret=not config.access.skip_acl)
         watch.before_loaded.append(key.make)
         watch.on_loaded.append(self._machines.look_up_own_address)

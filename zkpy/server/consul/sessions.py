@@ -24,6 +24,7 @@ from zkpy.consul.query import Query
 from zkpy.server.consul.callers import Call, Caller
 from zkpy.server.consul.catalog_watch import CatalogWatch
 from zkpy.server.consul.key_store import KeyStore
+from zkpy.server.consul.long_answers import LongAnswers
 from zkpy.server.http.step_runner import StepRunner
 from zkpy.server.log_limits import Complaints
 from zkpy.state import registration_paths
@@ -47,6 +48,7 @@ class Sessions:
     _store: KeyStore
     _watch: CatalogWatch
     _step_runner: StepRunner
+    _long_answers: LongAnswers
     _describe: Callable[[], Servers]
     _complaints: Complaints = attrs.field(factory=Complaints, init=False)
 
@@ -128,8 +130,11 @@ class Sessions:
 
     async def _look(self, query: Query, id: str, node: str) -> Answer:
         await self._store.catch_up(query)
+        return await self._long_answers.make(partial(self._begin_answer, query, id, node))
+
+    def _begin_answer(self, query: Query, id: str, node: str) -> Steps[Answer]:
         index, rows = self._look_up(id)
-        return await self._step_runner.finish(_show(query, rows, index, node))
+        return _show(query, rows, index, node)
 
     def _look_up(self, id: str) -> tuple[int, list[bytes]]:
         """The index and the rows of one session, or of all for an empty id."""
