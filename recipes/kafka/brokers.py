@@ -25,7 +25,7 @@ from zkpy.recipes.kafka.fields import FormatError, is_number
 from zkpy.recipes.kafka.formats import Broker, decode_broker, encode_broker
 from zkpy.recipes.kafka.worker import LOSSES, Worker
 from zkpy.recipes.kafka.znodes import SomebodyElse, Znode, Znodes
-from zkpy.recipes.shared.aio import awaitable, nothing, start
+from zkpy.recipes.shared.aio import awaitable, nothing
 from zkpy.recipes.shared.callbacks import scheduled
 from zkpy.recipes.shared.running import LEAVE_S
 from zkpy.recipes.shared.session import State
@@ -80,7 +80,7 @@ class BrokerRegistration(Worker):
         try:
             self.wait_until(is_decided)
         except asyncio.CancelledError:
-            start(self.stop)
+            self.stop(0)
             raise
         if rival is not None:
             super().stop()
@@ -89,14 +89,16 @@ class BrokerRegistration(Worker):
     def stop(self, timeout_s: float | None = LEAVE_S) -> None:
         """Stop, and delete the registration.
 
-        If that takes longer than `timeout_s`, the registration ends with the session.  A `start`
-        that still waits in another thread returns, too."""
+        If that takes longer than `timeout_s`, the registration is deleted in the background.  A
+        `start` that still waits in another thread returns, too."""
         self.leave(self._deregister, timeout_s)
+
+    def _disown(self) -> None:
         self._set_epoch(None, self.losses)
 
     def _deregister(self, zk: Znodes) -> None:
         """Delete the registration.  The sync shows a create whose answer was lost."""
-        self._set_epoch(None, self.losses)
+        self._disown()
         zk.sync(self.path)
         zk.remove_own(self.path)
 

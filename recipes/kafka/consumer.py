@@ -149,17 +149,23 @@ class Consumer(Worker):
         """Release all partitions, and leave the group, in at most `timeout_s` seconds; None sets no
         limit.
 
-        A partition that is not released in time, for example because the connection broke, stays
-        claimed until the end of the session; another `stop` tries again.  A request that was
-        already sent, such as a commit in `on_revoked`, may be carried out later, but no further
-        request is sent."""
+        A partition that is not released in time, for example because the connection broke, is
+        released in the background, without a call of `on_revoked`.  A commit that was already sent
+        may be carried out later, but no further commit is sent."""
         self.leave(self._resign, timeout_s)
+
+    def _disown(self) -> None:
         with self._lock:
             self._owned = {}
 
     def own(self) -> dict[str, bytes]:
-        """Without those of partitions: the next consumer of that name recognises them itself."""
+        """Without those of partitions."""
         return {self.path: encode_subscription(self.subscription)}
+
+    def _sweep(self, zk: Znodes) -> None:
+        zk.sync(paths.CONSUMERS)
+        self._clear_up(zk, {})
+        super()._sweep(zk)
 
     def _resign(self, zk: Znodes) -> None:
         """Release everything.  The sync shows claims whose answer was lost.  The consumer's thread
@@ -167,7 +173,7 @@ class Consumer(Worker):
         self.zk = zk
         zk.sync(paths.CONSUMERS)
         self._give_back(list(self.owned))
-        self._clear_up({})
+        self._clear_up(zk, {})
         zk.remove_own(self.path)
 
     # Offsets.
@@ -257,7 +263,7 @@ class Consumer(Worker):
         self._rebalance(wanted_by(self.consumer_id, view, self._strategy))
 
     def _rebalance(self, wanted: Owners | None) -> None:
-        self._clear_up(wanted or {})
+        self._clear_up(self.zk, wanted or {})
         change = plan_change(self.owned, wanted)
         if not change.release and not change.claim:
             return
@@ -269,14 +275,20 @@ class Consumer(Worker):
         if change.release or claimed:
             self.rebalances.append(Rebalance(len(change.release), claimed, len(held), pause_ms))
 
-    def _clear_up(self, wanted: Owners) -> None:
+    def _clear_up(self, zk: Znodes, wanted: Owners) -> None:
         """Delete owner znodes that an interrupted step may have left."""
         owned = self.owned
         stray = [where for where in self._sent if where not in owned and where not in wanted]
         for where in stray:
-            # Another member may have claimed it since, so `remove_own` checks the owner first.
-            self.zk.remove_own(paths.owner(self.group, where), self._mark)
+            self._remove_claim(zk, paths.owner(self.group, where))
             self._sent.pop(where, None)
+
+    def _remove_claim(self, zk: Znodes, path: str) -> None:
+        """Delete an owner znode, unless another member has claimed the partition since.  That
+        member may share our session, and its id may begin with ours."""
+        found = zk.read(path)
+        if found is not None and found.data.removeprefix(self._mark).isdigit():
+            zk.remove_own(path, self._mark)
 
     # Releasing.
 
@@ -322,7 +334,7 @@ class Consumer(Worker):
             why = lost
         if why is not None:
             for name in names:
-                self.zk.remove_own(name, self._mark)
+                self._remove_claim(self.zk, name)
 
     # Claiming.
 
@@ -398,13 +410,15 @@ class Consumer(Worker):
                 continue
             elif node.owner == session and where in self._sent:
                 # Another of our streams may have had it before the session timed out.
-                self.zk.remove_own(names[where], self._mark)
+                self._remove_claim(self.zk, names[where])
             self._sent.pop(where, None)
 
     def _note_owned(self, claimed: Mapping[TopicPartition, ThreadId], losses: int) -> None:
-        """Add claims to `owned`, unless their session has ended since."""
+        """Add claims to `owned`, unless their session has ended since, or this is stopping."""
         self._sent |= dict.fromkeys(claimed)
         with self._lock:
+            if self.is_stopping():
+                return
             if losses == self.losses:
                 self._owned |= claimed
                 return

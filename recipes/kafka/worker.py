@@ -11,16 +11,17 @@ import weakref
 from abc import abstractmethod
 from collections.abc import Callable
 from concurrent.futures import Future
+from concurrent.futures import wait as wait_for_futures
 from typing import Final, Self
 
 from kazoo.client import KazooClient
-from kazoo.exceptions import CancelledError, ConnectionClosedError
+from kazoo.exceptions import CancelledError, ConnectionClosedError, KazooException
 
 from zkpy.recipes.kafka.znodes import Znodes
 from zkpy.recipes.shared.aio import awaitable, start
 from zkpy.recipes.shared.callbacks import POLL_S, waits_for_caller
 from zkpy.recipes.shared.loop import RETRY_S, Loop
-from zkpy.recipes.shared.running import LEAVE_S, Running
+from zkpy.recipes.shared.running import LEAVE_S, Running, patience
 from zkpy.recipes.shared.session import State
 from zkpy.recipes.shared.wait import TimeUp, Wait
 
@@ -29,9 +30,9 @@ log = logging.getLogger(__name__)
 LOSSES: Final = (State.TIMED_OUT, State.ENDED)
 """The states in which a worker owns nothing.  A session that has timed out may yet be alive."""
 
-_LEFT: Final = weakref.WeakKeyDictionary[KazooClient, dict[str, dict[str, bytes]]]()
-"""Znodes that a `stop` could not delete in time, with their data, by the worker's name.  Their
-session continues, so without this the next worker of that name would take them for another's."""
+_SWEEPS: Final = weakref.WeakKeyDictionary[KazooClient, dict[str, Future[None]]]()
+"""By a worker's name, the removal of the znodes that a `stop` could not delete in time.  The next
+worker of that name waits for it, since its znodes have the same paths and the same session."""
 
 
 class Worker(Running):
@@ -63,8 +64,17 @@ class Worker(Running):
     def step(self) -> None: ...
 
     def own(self) -> dict[str, bytes]:
-        """The worker's ephemeral znodes, with their data, for the next worker of its name."""
+        """The worker's ephemeral znodes, with their data."""
         return {}
+
+    def _disown(self) -> None:
+        """Stop telling the program that the worker owns anything: its znodes may go now."""
+
+    def _sweep(self, zk: Znodes) -> None:
+        """Delete the worker's znodes, without a call of the program's callbacks."""
+        for path, data in self.own().items():
+            zk.sync(path)
+            zk.remove_own(path, data)
 
     def _forget(self) -> None:
         """Forget the znodes that were read, with their watches.  Called between two steps after a
@@ -114,7 +124,7 @@ class Worker(Running):
         return self
 
     def __exit__(self, kind: type[BaseException] | None, *failure: object) -> None:
-        self.stop()
+        self.stop(patience(kind))
 
     def _end(self, timeout_s: float | None) -> bool:
         """Stop the thread.  False if it has not ended in time."""
@@ -129,7 +139,7 @@ class Worker(Running):
         worker, and its ephemeral znodes with it.
 
         This takes at most `timeout_s` seconds, whatever the connection does.  Znodes that remain
-        after that, or if the client is stopped, are deleted with the session.
+        after that, or after a cancellation, are deleted in the background.
 
         `give_back` runs in its own thread, since it may call a callback that blocks.  It sends no
         request after the timeout."""
@@ -145,19 +155,47 @@ class Worker(Running):
                 if not self._end(timeout_s):
                     raise TimeUp
                 self._await_leaver(wait)
+                self._await_sweep(wait)
                 self._leaving = given = start(run)
                 self._await_leaver(wait)
                 if given.done():
                     given.result()
-        except (TimeUp, ConnectionClosedError) as why:
+        except ConnectionClosedError as why:
+            log.info("%s: its znodes end with its session: %r", self.name, why)
+        except (TimeUp, asyncio.CancelledError) as why:
+            log.info("%s: its znodes are deleted in the background: %r", self.name, why)
             zk.close()
             its_wait.cancel()
-            _LEFT.setdefault(self.client, {}).setdefault(self.name, {}).update(self.own())
-            log.info("%s: its znodes remain until its session ends: %r", self.name, why)
-        except asyncio.CancelledError:
-            start(lambda: self.stop(timeout_s))
-            raise
-        self._loop.session.remove_listener(self._listen)
+            self._disown()
+            self._start_sweep()
+            if not isinstance(why, TimeUp):
+                raise
+        finally:
+            self._disown()
+            self._loop.session.remove_listener(self._listen)
+
+    def _start_sweep(self) -> None:
+        """Delete the znodes with the next connection.  The sweep first waits for all other threads
+        that write them: the later of two deletes could hit a znode of the next owner."""
+        sweeps, loop = _SWEEPS.setdefault(self.client, {}), self._loop
+        earlier = [each for each in (self._leaving, sweeps.get(self.name)) if each is not None]
+
+        def run() -> None:
+            loop.stop()
+            wait_for_futures(earlier)
+            try:
+                with Wait(self.client) as wait:
+                    wait.persist(lambda: self._sweep(Znodes(self.client)))
+            except ConnectionClosedError as why:
+                log.debug("%s: its znodes end with its session: %r", self.name, why)
+            except KazooException as why:
+                log.warning("%s: cannot delete its znodes: %r", self.name, why)
+
+        sweeps[self.name] = start(run)
+
+    def _await_sweep(self, wait: Wait) -> None:
+        if (sweep := _SWEEPS.get(self.client, {}).get(self.name)) is not None:
+            wait.until(sweep.done, POLL_S)
 
     def _await_leaver(self, wait: Wait) -> None:
         """Wait until the znodes are removed, unless that thread waits for the caller."""
@@ -186,10 +224,5 @@ class Worker(Running):
     def _step(self, wait: Wait) -> None:
         if self.calm_s:
             self._loop.settle(self.calm_s)
-        # Delete what a worker of the same name has left.
-        left = _LEFT.get(self.client, {})
-        for path, data in left.get(self.name, {}).items():
-            self.zk.sync(path)
-            self.zk.remove_own(path, data)
-        left.pop(self.name, None)
+        self._await_sweep(wait)
         self.step()

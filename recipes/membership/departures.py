@@ -16,7 +16,7 @@ from contextlib import suppress
 from typing import Final
 
 from kazoo.client import KazooClient, TransactionRequest
-from kazoo.exceptions import BadVersionError, NodeExistsError
+from kazoo.exceptions import BadVersionError, NoAuthError, NodeExistsError
 
 from zkpy.formats.departures import decode_departed, encode_departed
 from zkpy.recipes.shared.nodes import Removal
@@ -41,7 +41,8 @@ class Departures:
             return
         name = f"{LEAVING}{incarnation}"
         try:
-            with suppress(NodeExistsError):
+            # A member that the ACL does not let announce itself can still win a round.
+            with suppress(NodeExistsError, NoAuthError):
                 wait.result(self.client.create_async(f"{self.path}/{name}", ephemeral=True))
             while not self._try(wait, node, version, incarnation, self._announced(wait)):
                 continue

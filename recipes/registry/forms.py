@@ -50,7 +50,7 @@ class Forms:
     def __init__(self, loop: Loop, service: str) -> None:
         self._client, self._path = loop.client, f"{NOTES}{service}"
         self._id = uuid.uuid4().hex
-        self._instances = Children(loop, service, form_at)
+        self._instances = Children(loop, service, form_at, skips=(NoAuthError,))
         self._notes = Followed[str, Note | None](loop.client, loop.wake, str, decode_note)
         self._seen: set[str] | None = None
         """All forms that were ever seen: their readers may outlive their instances."""
@@ -65,7 +65,10 @@ class Forms:
                 log.debug("%s: read again after %r", self._path, why)
                 self._notes.forget()
             except (NoAuthError, NoChildrenForEphemeralsError) as why:
+                if self._is_alone:
+                    raise
                 log.info("%s cannot be used, so each instance reads all: %r", self._path, why)
+                self.resign(wait)
                 self._is_alone = True
             else:
                 self._seen = found.union(self._seen or ())

@@ -5,6 +5,7 @@ read once, and again after its watch has fired, so a change costs one request.
 """
 
 from collections.abc import Callable, Hashable, Iterable
+from contextlib import suppress
 from functools import partial
 from typing import Any, Generic, TypeVar
 
@@ -16,6 +17,7 @@ from zkpy.recipes.shared.watches import Watch
 
 K = TypeVar("K", bound=Hashable)
 T = TypeVar("T")
+Errors = tuple[type[Exception], ...]
 
 
 class Followed(Generic[K, T]):
@@ -29,11 +31,13 @@ class Followed(Generic[K, T]):
         decode: Callable[[K, bytes, Any], T],
         *,
         awaits: bool = False,
+        skips: Errors = (),
     ) -> None:
         """`wake` is called when a znode changes, and with `awaits` also when a missing one is
-        created.  `decode` is called with key, data and Stat."""
+        created.  `decode` is called with key, data and Stat.  A znode whose read fails with one of
+        `skips` counts as missing."""
         self._client, self._wake, self._path_of = client, wake, path_of
-        self._decode, self._awaits = decode, awaits
+        self._decode, self._awaits, self._skips = decode, awaits, skips
         self._known: dict[K, T] = {}
         self._watches: dict[K, Watch] = {}
         self._fresh: dict[K, bool] = {}
@@ -52,7 +56,9 @@ class Followed(Generic[K, T]):
         # All requests are sent before the first answer is awaited.
         asked = [(key, self._ask(key)) for key in wanted if not self._fresh.get(key)]
         for key, answer in asked:
-            found = wait.found(answer)
+            found = None
+            with suppress(*self._skips):
+                found = wait.found(answer)
             if found is None and self._awaits:
                 path = self._path_of(key)
                 found = wait.follow(wait.read, path, self._watches[key].of(path))
@@ -84,11 +90,13 @@ class Followed(Generic[K, T]):
 class Children(Generic[T]):
     """The children of one path; the steps of one loop read them."""
 
-    def __init__(self, loop: Loop, path: str, decode: Callable[[str, bytes, Any], T]) -> None:
-        """`decode` is called with name, data and Stat."""
+    def __init__(
+        self, loop: Loop, path: str, decode: Callable[[str, bytes, Any], T], skips: Errors = ()
+    ) -> None:
+        """`decode` is called with name, data and Stat.  For `skips`, see `Followed`."""
         self._path, self._wake = path, loop.wake
         self._nodes = Followed[str, T](
-            loop.client, loop.wake, lambda name: f"{path}/{name}", decode
+            loop.client, loop.wake, lambda name: f"{path}/{name}", decode, skips=skips
         )
         self._watch = Watch(loop.client, self._on_change)
         self._names: list[str] = []

@@ -72,20 +72,25 @@ def test_session_that_outlives_its_timeout_keeps_its_partitions_and_frees_its_it
     mail = Queue(client, "/mail")
     mail.put(b"a")
     callbacks = {"on_lost": lambda _: told.put("lost"), "on_assigned": lambda _: told.put("new")}
-    with consuming(client, **callbacks) as (broker, _, consumer):
+    with consuming(client, **callbacks) as (broker, controller, consumer):
         item, session, epoch = mail.take(LIMIT_S), client.client_id, broker.epoch
+        term = until(lambda: controller.epoch)
         assert told.get(timeout=LIMIT_S) == "new"
         with proxy.doors_shut():
             server.stop()
             try:
                 assert told.get(timeout=LIMIT_S) == "lost"
                 until(lambda: item.state is HoldState.LOST and broker.epoch is None)
+                assert controller.epoch is None
             finally:
                 server.start()
         assert told.get(timeout=LIMIT_S) == "new"
         assert mail.take(LIMIT_S).token == 2
         assert broker.wait(LIMIT_S)
         assert (client.client_id, broker.epoch, list(consumer.owned)) == (session, epoch, [WHERE])
+        assert until(lambda: controller.epoch) == term
+        kafka.create_topic(kafka.Znodes(client), "later")
+        until(lambda: client.exists(kafka.paths.state(kafka.TopicPartition("later", 0))))
 
 
 def test_controller_of_a_stopped_client_has_no_epoch(server, connect, root, witness):

@@ -98,7 +98,7 @@ class Controller(Worker):
         """The epoch of this controller while it is elected, and otherwise None.  It is also None
         while no connection confirms the session, so it ends before the session can expire."""
         active = self.active
-        if active is None or not self._loop.session.confirms:
+        if active is None or self.is_stopping() or not self._loop.session.confirms:
             return None
         return active.term.epoch if active.term.session == self.zk.session else None
 
@@ -182,8 +182,10 @@ class Controller(Worker):
 
     def stop(self, timeout_s: float | None = LEAVE_S) -> None:
         """Stop being a candidate, and resign if this broker is the controller.  If that takes
-        longer than `timeout_s`, the term ends with the session."""
+        longer than `timeout_s`, it resigns in the background."""
         self.leave(self._vacate, timeout_s)
+
+    def _disown(self) -> None:
         self.active = None
 
     def _vacate(self, zk: Znodes) -> None:
@@ -196,6 +198,7 @@ class Controller(Worker):
         found = zk.read(paths.CONTROLLER)
         if found is not None and decode_controller(found.data) == self.broker_id:
             zk.remove_own(paths.CONTROLLER)
+        self._tried = None
 
     def _work(self, active: ActiveController) -> None:
         noted, asked = self._take_news()
@@ -228,6 +231,8 @@ class Controller(Worker):
             prepare(self.zk)
             self._prepared = True
         if self._gives_way():
+            # After a step that failed, /controller may be ours, and would keep all others out.
+            self._vacate(self.zk)
             return
         found = self.zk.read(paths.CONTROLLER, self.wake)
         term = self._find_term(found) if found else self._try(session)

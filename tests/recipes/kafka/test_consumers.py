@@ -269,9 +269,27 @@ def test_consumers_can_share_a_session(group):
     group.until(split(A, A, C, C))
     consumers[1]._sent |= dict.fromkeys(P)
     consumers[1]._begin_anew()
-    consumers[1]._clear_up({})
+    consumers[1]._clear_up(consumers[1].zk, {})
     assert group.owners() == split(A, A, C, C)
     group.check_record()
+
+
+def test_claim_of_a_member_in_the_same_session_is_not_taken_for_ours(group):
+    """The other member's id begins with ours, and it wins the race for a partition."""
+    client, path = group.place.client(), paths.owner("g", P[0])
+    consumer = Consumer(client, "g", T, consumer_id=A)
+    claim = consumer._try_claim
+
+    def claim_too_late(wanted):
+        del consumer._try_claim
+        client.create(path, bytes(ThreadId(f"{A}-1", 0)), ephemeral=True)
+        return claim(wanted)
+
+    consumer._try_claim = claim_too_late
+    consumer.step()
+    assert sorted(consumer.owned) == P[1:]
+    consumer.stop()
+    assert group.owners() == {0: f"{A}-1"}
 
 
 def test_pattern_subscribes_to_new_topics(group):

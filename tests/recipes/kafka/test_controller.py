@@ -52,6 +52,10 @@ class Scene:
             data = encode_broker(Broker.at(each, f"h{each}", 9092))
             self.witness.client.create(paths.broker(each), data, makepath=True)
 
+    def up_as_kafkas(self, broker):
+        data = encode_broker(Broker.at(broker, "h", 9092)).replace(b'{"version":5,', b"{")[:-1]
+        self.witness.client.create(paths.broker(broker), data + b',"version":5}')
+
     def down(self, *brokers):
         for each in brokers:
             self.witness.client.delete(paths.broker(each))
@@ -285,8 +289,7 @@ def test_controller_without_tell_leaves_the_election_to_kafka(start, scene, capl
     scene.up(1)
     start(7)
     scene.until_controller(7)
-    kafkas = encode_broker(Broker.at(2, "h2", 9092)).replace(b'{"version":5,', b"{")[:-1]
-    scene.witness.client.create(paths.broker(2), kafkas + b',"version":5}')
+    scene.up_as_kafkas(2)
     scene.until_gone(paths.CONTROLLER)
     until(lambda: "leaving the election to Kafka's own brokers [2]" in caplog.text)
     telling = start(8, tell=lambda orders: None)
@@ -294,6 +297,16 @@ def test_controller_without_tell_leaves_the_election_to_kafka(start, scene, capl
     telling.stop()
     scene.down(2)
     scene.until_controller(7)
+
+
+def test_controller_that_gives_way_after_a_failed_step_deletes_its_znode(place, scene):
+    controller = Controller(place.client(), 7)
+    controller.step()
+    scene.until_controller(7)
+    controller._leave("a step failed")
+    scene.up_as_kafkas(2)
+    controller.step()
+    scene.until_gone(paths.CONTROLLER)
 
 
 def test_move_ends_without_a_notification(start, scene):

@@ -1,5 +1,7 @@
 """A stop without a connection leaves nothing behind in a session that continues."""
 
+import asyncio
+import threading
 from collections.abc import Callable
 
 import attrs
@@ -16,6 +18,7 @@ from zkpy.recipes.kafka.formats import Broker, Subscription, encode_broker
 from zkpy.recipes.kafka.paths import TopicPartition
 from zkpy.recipes.kafka.topics import create_topic
 from zkpy.recipes.kafka.worker import Worker
+from zkpy.recipes.shared.running import LEAVE_S
 from zkpy.testing.proxy import LIMIT_S, Fault, FaultProxy, Link
 
 Made = BrokerRegistration | Controller | Consumer
@@ -112,22 +115,47 @@ def test_stop_ends_after_its_timeout(scene):
     scene.made.stop()
 
 
-def test_next_object_replaces_what_a_stop_left(scene, spawn):
-    """The session continues, so they would look like another's as long as the program runs."""
+def test_what_a_stop_left_is_deleted_with_the_next_connection(scene):
+    """Otherwise no other broker could be the controller, and no other consumer get a partition."""
+    session = scene.client.client_id
     scene.cut_off()
     scene.made.stop(0)
     scene.proxy.admit()
-    until_connected(scene.client)
-    later = scene.kind.make(scene.client)
-    spawn(later.start).result(LIMIT_S)
+    until(lambda: not scene.left())
+    assert scene.client.client_id == session
+
+
+async def test_cancelled_block_ends_soon_in_an_outage(scene):
+    scene.cut_off()
+    async with asyncio.timeout(LEAVE_S - 1):
+        await scene.made.__aexit__(asyncio.CancelledError, None, None)
+    scene.proxy.admit()
+    until(lambda: not scene.left())
+
+
+@pytest.mark.parametrize("is_same", [False, True], ids=["another", "the same"])
+def test_next_object_keeps_its_znodes_after_a_stop_in_an_outage(scene, is_same, spawn):
+    """They have the paths and the session of those that are deleted in the background."""
+    last = scene.kind.left[-1]
+    before = scene.witness.read(last).czxid
+    scene.cut_off()
+    scene.made.stop(0)
+    until(lambda: not scene.made._loop.is_running)
+    until(lambda: scene.made._leaving is None or scene.made._leaving.done())
+    later = scene.made if is_same else scene.kind.make(scene.client)
+    starting = spawn(later.start)
+    scene.proxy.admit()
+    starting.result(LIMIT_S)
     await_work(later)
+    assert scene.left() == list(scene.kind.left)
+    assert scene.witness.read(last).czxid > before
     later.stop()
     assert scene.left() == []
 
 
 @pytest.mark.parametrize("at", [1, 2])
 def test_stop_ends_after_its_timeout_if_the_connection_breaks_halfway(scene, at, spawn):
-    """Another stop deletes the znodes that the first one left."""
+    """Another stop waits until the znodes that the first one left are deleted."""
     stop_meeting(Fault(at, do=Link.refuse), scene, spawn)
     assert scene.left() == list(scene.kind.left)
     scene.proxy.admit()
@@ -135,14 +163,27 @@ def test_stop_ends_after_its_timeout_if_the_connection_breaks_halfway(scene, at,
     assert scene.left() == []
 
 
-def test_later_znode_of_another_object_is_not_deleted(scene, spawn):
-    """The znode may belong to a later object with the same name, in the same session."""
-    stop_meeting(Fault(1, do=Link.refuse), scene, spawn)
-    leaver = scene.made._leaver
-    scene.proxy.admit()
-    leaver.join(LIMIT_S)
-    assert not leaver.is_alive()
-    assert scene.left() == list(scene.kind.left)
+@pytest.mark.parametrize("scene", ["consumer"], indirect=True)
+def test_consumer_that_was_stopped_in_a_step_owns_nothing(scene):
+    """The step claims a partition after `stop` has returned."""
+    claiming, stopped = threading.Event(), threading.Event()
+    consumer, claim, owned = scene.made, scene.made._claim, []
+
+    def claim_late(wanted):
+        claiming.set()
+        stopped.wait(LIMIT_S)
+        held = claim(wanted)
+        owned.append(consumer.owned)
+        return held
+
+    consumer.stop()
+    consumer._claim = claim_late
+    consumer.start()
+    assert claiming.wait(LIMIT_S)
+    consumer.stop(0)
+    stopped.set()
+    until(lambda: owned and not scene.left())
+    assert owned == [{}]
 
 
 def stop_meeting(fault, scene, spawn):

@@ -6,10 +6,11 @@ import threading
 import attrs
 import pytest
 from kazoo.client import KazooClient
-from kazoo.exceptions import CancelledError, ConnectionLoss
-from kazoo.security import READ_ACL_UNSAFE
+from kazoo.exceptions import CancelledError, ConnectionLoss, NoAuthError
+from kazoo.security import READ_ACL_UNSAFE, make_acl, make_digest_acl
 
 from tests.recipes.faults import begun_since, meet_all, until
+from zkpy.formats.departures import decode_departed
 from zkpy.formats.instances import CLASS, DUBBO
 from zkpy.recipes.registry import (
     ServiceInstance,
@@ -118,6 +119,49 @@ def test_payload_follows_dubbo_where_an_acl_refuses_the_note(connect, root):
         dubbos = ServiceInstance("orders", "h", 81, "b", payload={CLASS: DUBBO})
         client.create(f"{root}/orders/b", encode(dubbos))
         until(lambda: form_of(shown(client, root).payload) == DUBBO)
+
+
+def test_instance_that_an_acl_hides_does_not_stop_a_registration(client, root):
+    registration = ServiceRegistration(client, root, ORDERS)
+    registration.register(LIMIT_S)
+    client.create(f"{root}/orders/b", b"{}", acl=[make_digest_acl("ann", "a", all=True)])
+    dubbos = ServiceInstance("orders", "h", 81, "c", payload={CLASS: DUBBO})
+    client.create(f"{root}/orders/c", encode(dubbos))
+    until(lambda: form_of(shown(client, root).payload) == DUBBO)
+    assert registration.deregister(LIMIT_S)
+
+
+def test_registration_that_may_not_list_its_service_fails_with_the_reason(client, root):
+    client.ensure_path(root)
+    client.create(f"{root}/orders", acl=[make_digest_acl("ann", "a", all=True)])
+    registration = ServiceRegistration(client, root, ORDERS)
+    with pytest.raises(TimeUp):
+        registration.register(0)
+    until(lambda: isinstance(registration._loop.failure, NoAuthError))
+    assert client.exists(f"/zkpy/forms{root}/orders") is None
+    assert registration.deregister(LIMIT_S)
+
+
+@pytest.mark.parametrize("may_announce", [True, False], ids=["announced", "refused by an ACL"])
+def test_instances_that_deregister_at_once_are_all_recorded(connect, proxy, root, may_announce):
+    client, departed = connect(proxy.hosts), f"/zkpy/departed{root}/orders"
+    client.ensure_path(f"/zkpy/departed{root}")
+    rights = make_acl("world", "anyone", read=True, write=True, create=may_announce, delete=True)
+    client.create(departed, acl=[rights])
+    instances = [ServiceInstance("orders", "h", 80, f"i{number}") for number in range(40)]
+    registrations = [ServiceRegistration(client, root, each) for each in instances]
+    for each in registrations:
+        each.register(LIMIT_S)
+    born = {str(client.exists(each.path).czxid) for each in registrations}
+    before = len(proxy.seen)
+    proxy.stall()
+    assert not any(each.deregister(0) for each in registrations)
+    proxy.flow()
+    assert all(each.deregister(LIMIT_S) for each in registrations)
+    assert not may_announce or len(proxy.seen) - before < 40 * 25
+    assert set(decode_departed(client.get(departed)[0])) == born
+    assert client.get_children(f"{root}/orders") == []
+    until(lambda: client.get_children(departed) == [])
 
 
 def test_metadata_beside_instances_without_them_cause_a_warning(connect, root, caplog):
