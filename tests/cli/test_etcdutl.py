@@ -71,6 +71,7 @@ def test_the_revision_grows_by_at_least_the_bump():
         (("--keep-revision", "--mark-compacted"), "contradicts"),
         (("--name=c", BOTH), 'it has no member "c"'),
         (("zoo.cfg", BOTH), "names the members"),
+        (("--name=b", f"--initial-advertise-peer-urls={URLS['b']}"), "needs --initial-cluster"),
     ],
 )
 def test_flags_that_do_not_fit_are_refused_before_anything_is_written(flags, said, tmp_path):
@@ -79,9 +80,9 @@ def test_flags_that_do_not_fit_are_refused_before_anything_is_written(flags, sai
     assert [each.name for each in tmp_path.iterdir()] == ["saved"]
 
 
-def imitate_etcdutl(home, term=1):
-    records = [(1, wal._Metadata(member=2, cluster=77))]
-    for number, (name, url) in enumerate(URLS.items(), start=1):
+def imitate_etcdutl(home, term=1, urls=URLS):
+    records = [(1, wal._Metadata(member=len(urls), cluster=77))]
+    for number, (name, url) in enumerate(urls.items(), start=1):
         text = json.dumps({"peerURLs": [url], "name": name}).encode()
         change = wal._Change(member=number, description=text)
         records.append((2, wal._Entry(term=1, data=change.encode())))
@@ -127,4 +128,12 @@ def test_a_directory_whose_log_may_have_more_is_refused_and_stays_as_it_is(is_cu
         log.write_bytes(log.read_bytes()[:60])
     with pytest.raises(ConfigError, match="holds etcd's data"):
         find_start(START)
+    assert [each.name for each in home.iterdir()] == ["member"]
+
+
+def test_a_member_that_should_join_is_refused_before_its_directory_is_converted(tmp_path):
+    home = tmp_path / "b.etcd"
+    imitate_etcdutl(home, urls={"default": "http://localhost:2380"})
+    with pytest.raises(ConfigError, match="says that this member joins a cluster"):
+        find_start((*START, BOTH, "--initial-cluster-state=existing"))
     assert [each.name for each in home.iterdir()] == ["member"]

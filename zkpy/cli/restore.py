@@ -21,7 +21,8 @@ Command = Callable[..., None]
 
 NEXT: Final = (
     "Start this server. If it has other members, restore the same backup there, or start them with "
-    "EMPTY data directories. The ensemble serves once a majority of its voters runs."
+    "EMPTY data directories after this one. The ensemble serves once a majority of its voters "
+    "runs."
 )
 LARGE_INDEXES: Final = (
     "The indexes of services now exceed 2^53. If clients in JavaScript or Lua watch services, "
@@ -148,6 +149,12 @@ def restore(
     if flags or name:
         if zoo_cfg is not None:
             raise click.UsageError(f"{zoo_cfg} names the members: leave out --name and --initial-*")
+        if initial_advertise_peer_urls and not initial_cluster:
+            # Each member would be restored as a cluster of its own.
+            raise click.UsageError(
+                "--initial-advertise-peer-urls needs --initial-cluster: name all members there, "
+                "or leave both flags out"
+            )
         initial = take_initial_cluster(flags, Flag(name or "default", "--name"))
         proposed = initial.propose_members()
         members = proposed if initial.own else None

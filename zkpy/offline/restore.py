@@ -92,6 +92,11 @@ def convert_etcd_directory(config: Config, now_ms: int) -> None:
         where = f"the members that etcdutl has written to {data_dir}"
         flags = {"initial-cluster": Flag(cluster.members, where)}
         members = take_initial_cluster(flags, Flag(cluster.name, where)).propose_members()
+    elif len(config.servers) > 1 and not config.ensemble_autocreate:
+        raise ConfigError(
+            f"{data_dir} holds restored data, but --initial-cluster-state=existing says that this "
+            "member joins a cluster. Leave that flag out, or restore again with --initial-cluster"
+        )
     backup = read_backup(os.path.join(data_dir, etcd_directory.DATABASE), skip_hash_check=True)
     kept = os.path.join(data_dir, CONVERTED)
     if os.path.lexists(kept):
