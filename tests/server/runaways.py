@@ -171,7 +171,10 @@ def history_behind_a_frozen_watcher(server):
     watch = pb.WatchRequest(create_request=pb.WatchCreateRequest(key=b"state"))
     server.connect(server.etcd, HELLO + call(1, "Watch/Watch") + say(1, watch))
     for _ in range(server.mib * 3 // 2):
-        assert server.ask_etcd("put", key=b"state", value=10 * VALUE)[0] == 200
+        try:
+            assert server.ask_etcd("put", key=b"state", value=10 * VALUE)[0] == 200
+        except (ConnectionResetError, BrokenPipeError):  # the writer is the heaviest connection
+            assert server.has_logged(SHORT), server.text
 
 
 # --- clients that hold memory without end, at a server that is nearly full
