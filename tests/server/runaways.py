@@ -174,7 +174,7 @@ def history_behind_a_frozen_watcher(server):
         try:
             assert server.ask_etcd("put", key=b"state", value=10 * VALUE)[0] == 200
         except (ConnectionResetError, BrokenPipeError):  # the writer is the heaviest connection
-            assert server.has_logged(SHORT), server.text
+            until(lambda: server.has_logged(SHORT), explain=lambda: server.text)
 
 
 # --- clients that hold memory without end, at a server that is nearly full
