@@ -27,7 +27,7 @@ class Counter:
         self._client, self._path, self._start = client, path.rstrip("/"), start
         self._once = Once(client, self._path)
         self._gate = ThreadGate(reentrant=False)
-        """Of the callers that read at once, all but one would have to start again."""
+        """Callers take turns, because only one of several concurrent changes can succeed."""
 
     def value(self) -> int:
         """Return the current value, which is `start` if nothing has been added yet.

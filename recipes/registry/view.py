@@ -79,7 +79,7 @@ class Instances:
         return self._show()
 
     def _member(self, name: str, found: ServiceInstance | None, czxid: int) -> Member | None:
-        """The same object as before if nothing has changed, which the view then passes over."""
+        """Return the earlier object for an unchanged instance, so that the view skips it."""
         before = self._view.members.get(name)
         if before is not None:
             last = instance_of(before.member)

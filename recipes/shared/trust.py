@@ -65,7 +65,7 @@ class Trust:
     _read: float = -math.inf
     """When anything was last read."""
     _heard: float = -math.inf
-    """The same, on a confirmed connection."""
+    """When anything was last read on a confirmed connection."""
 
     def dial(self, now: float) -> None:
         self._earlier = now

@@ -56,7 +56,7 @@ def test_a_server_that_leaves_has_to_be_stopped_first():
 
 @pytest.mark.parametrize("text", [None, "", "server.1=?"])
 def test_servers_that_do_not_tell_their_files_keep_the_members(text):
-    """Those with reconfigEnabled=true."""
+    """A server with reconfigEnabled=true does not send its lines."""
     known = plan(1, 2, 3, 4, others=(2, 4))
     if text is not None:
         known.note(3, text)

@@ -68,7 +68,7 @@ def _peer_ports(config: Config, own: ServerSpec) -> Iterator[tuple[ClientAddress
     for each in config.find_listening(own):
         yield ClientAddress(each.host, each.quorum_port), f"server.{own.server_id}'s"
     for spec in config.servers:
-        # The addresses in the own line may be published ones, which this server does not bind.
+        # This server's own line may name published addresses, which it does not bind.
         links = {(each.host.lower(), each.quorum_port) for each in spec.addresses if spec is own}
         for protocol, host, port in sockets_of(spec):
             is_near = host in here or is_loopback(host)

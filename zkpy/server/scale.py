@@ -50,7 +50,7 @@ class Scale:
         """Each gives the loads of a port."""
 
     def fit_connections(self, wanted: int, *, has_tls: bool) -> int:
-        """So many connections, or as many as one port has memory for."""
+        """Return `wanted`, or fewer connections if one port has no memory for that number."""
         each = CONNECTION_BYTES + (TLS_BYTES if has_tls else 0)
         return min(wanted, self.client_bytes // PORT_PARTS // each)
 
