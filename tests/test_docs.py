@@ -2,7 +2,9 @@
 
 import ast
 import re
+import runpy
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -37,6 +39,18 @@ def test_links_between_pages_lead_somewhere():
             if not target.exists() or (anchor and anchor not in anchors(target)):
                 broken.append(f"{page.relative_to(ROOT)}: {name}#{anchor}")
     assert broken == []
+
+
+def test_the_site_leads_from_a_moved_page_to_its_new_place(tmp_path):
+    hook = runpy.run_path(str(ROOT / "docs/site/moved.py"))
+    hook["on_post_build"](SimpleNamespace(site_dir=tmp_path))
+    assert hook["MOVED"]
+    for old in hook["MOVED"]:
+        assert not (ROOT / "docs" / old).exists(), f"the site would lose {old}"
+        text = text_of((tmp_path / old).with_suffix(".html"))
+        ((name, anchor),) = re.findall(r'href="(.+)\.html#(.*)"', text)
+        there = anchors((ROOT / "docs" / old).parent / f"{name}.md")
+        assert not anchor or anchor in there, old
 
 
 def test_pages_that_code_names_exist():

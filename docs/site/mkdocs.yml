@@ -4,7 +4,7 @@ site_name: zkpy
 docs_dir: ..
 site_dir: ../../build/site
 exclude_docs: /site/
-hooks: [hooks.py]
+hooks: [hooks.py, moved.py]
 use_directory_urls: false
 strict: true
 validation:
