@@ -1,3 +1,3 @@
-"""zkpy: a coordination server that speaks the ZooKeeper protocol."""
+"""zkpy: a coordination server for the clients of ZooKeeper, etcd and Consul."""
 
-__version__ = "0.1.0"
+__version__ = "0.2.0"

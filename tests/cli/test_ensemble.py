@@ -15,10 +15,11 @@ from kazoo.client import KazooClient
 
 from tests.server.processes import LIMIT_S
 from zkpy import config as configs
-from zkpy.cli.ensemble import find_refusal, hosts_of, plan_servers, write_files
+from zkpy.cli.ensemble import describe, find_refusal, hosts_of, plan_servers, write_files
 from zkpy.cli.main import zkpy
 from zkpy.config import ClientAddress
 from zkpy.config.given import SASL_PROVIDER
+from zkpy.config.http import PROMETHEUS
 from zkpy.storage.identity import IDENTITY_NAME
 from zkpy.testing.realserver import free_ports
 
@@ -36,6 +37,42 @@ def test_each_server_has_its_own_file(tmp_path):
     assert len(ports) == 4
     assert len({each.data_dir for each in found}) == 4
     assert hosts_of(servers[:2]) == "127.0.0.1:2181,127.0.0.1:2182"
+
+
+def test_options_reach_each_server_with_ports_of_its_own(tmp_path):
+    options = "etcdPort=2379", "catalogPort=8500", "consulDnsPort=0", "tickTime=500"
+    more = f"metricsProvider.className={PROMETHEUS}", "consulTokenFile=/a\\b"
+    servers = plan_servers(tmp_path, 3, 0, 2181, [*map(configs.option_setting, options + more)])
+    for server in servers:
+        write_files(server, servers)
+    found = [configs.load(str(server.config)) for server in servers]
+    assert [each.etcd.address.port for each in found] == [2379, 2380, 2381]
+    assert [each.catalog.address.port for each in found] == [8500, 8501, 8502]
+    assert len({each.catalog.dns.port for each in found}) == 3
+    assert found[2].admin.metrics == ClientAddress("127.0.0.1", 7002)
+    assert (found[2].limits.tick_ms, found[2].catalog.token_file) == (500, "/a\\b")
+    assert found[2].warnings == ()
+    assert (
+        "\netcdPort:           127.0.0.1:2379,127.0.0.1:2380,127.0.0.1:2381"
+        "\nconsulPort:         127.0.0.1:8500,127.0.0.1:8501,127.0.0.1:8502\n"
+    ) in describe(servers, [1, 2, 3])
+
+
+@pytest.mark.parametrize(
+    ("option", "said"),
+    [
+        ("etcdPort=2183", "need the ports 2183 to 2185, and --port needs 2183 too"),
+        ("etcdPort=65535", "the highest port is 65535"),
+        ("etcdPort=many", "-D: etcdPort must be"),
+        ("dataDir=/data", "does not take this key: use --dir"),
+        ("server.4=zk4:1:2", "use --size and --observers"),
+        ("tls.certFile=/a.pem", "needs client ports without TLS"),
+    ],
+)
+def test_options_that_the_servers_cannot_share_are_refused(tmp_path, option, said):
+    refused = CliRunner().invoke(zkpy, ["ensemble", "-D", option, "--dir", str(tmp_path)])
+    assert refused.exit_code == 1 and said in refused.output
+    assert list(tmp_path.iterdir()) == []
 
 
 def test_admin_ports_differ_from_all_others(tmp_path):

@@ -1,5 +1,6 @@
 """`zkpy status`: which servers it asks, what it says of them, and its exit code."""
 
+import json
 import re
 import subprocess
 import sys
@@ -12,6 +13,7 @@ from click.testing import CliRunner
 from tests.server.authority import Authority
 from tests.server.etcd.members import issue
 from tests.server.processes import Members
+from zkpy import __version__
 from zkpy.base.errors import ConfigError
 from zkpy.cli import status
 from zkpy.cli.main import zkpy
@@ -84,14 +86,24 @@ def test_members_on_one_host_need_ports_in_their_lines(zoo):
 
 
 def test_what_a_server_says():
-    lines = ["Zookeeper version: 3.9.5", "Connections: 3", "Zxid: 0x10", "Mode: follower"]
-    assert str(read("zk1:2181", lines)) == "follower     zxid 0x10, 2 clients"
+    lines = [
+        "Zookeeper version: 3.9.5-1a2b, built on",
+        "Connections: 3",
+        "Zxid: 0x10",
+        "Mode: follower",
+    ]
+    assert str(read("zk1:2181", lines)) == "follower     zxid 0x10, 2 clients, ZooKeeper 3.9.5"
     lost = "server 3 at zk3:2888 (connection refused)"
     found = read("zk1:2181", [*lines, f"Cannot reach: {lost}"])
-    assert found.serves and str(found).endswith(f"2 clients; it cannot reach {lost}")
+    assert found.serves and str(found).endswith(f"3.9.5; it cannot reach {lost}")
     assert not read("zk1:2181", ["Mode: read-only"]).serves
     said = read("zk1:2181", ["This ZooKeeper instance is not currently serving requests", "why"])
     assert not said.serves and said.why.endswith("serving requests why")
+
+
+def test_a_member_of_the_last_release_tells_its_version():
+    first = "Zookeeper version: 3.9.5-zkpy-0.1.0, built on 2026-11-24 00:00 UTC"
+    assert read("zk1:2181", [first, "Mode: leader"]).version == "zkpy 0.1.0"
 
 
 def ask(*arguments):
@@ -123,6 +135,11 @@ def test_scripts_wait_until_an_ensemble_serves(tmp_path):
         code, said = ask("--wait", "60", hosts)
         assert code == 0 and time.monotonic() - began < 60, said
         assert sorted(re.findall(r"  (\w+) +zxid 0x", said)) == ["follower", "follower", "leader"]
+        assert said.count(f", zkpy {__version__}") == 3
+        rows = [json.loads(line) for line in ask("--json", hosts)[1].splitlines()]
+        assert [(row["address"], row["version"], row["serves"]) for row in rows] == [
+            (each, f"zkpy {__version__}", True) for each in hosts.split(",")
+        ]
         members.all[0].end()
         assert ask(hosts)[0] == 1
     finally:

@@ -13,6 +13,7 @@ from zkpy.config import (
     PeerAddress,
     Setting,
     ignored,
+    images,
     load,
     option_setting,
     parse,
@@ -874,9 +875,38 @@ def test_without_a_port_the_catalogs_other_keys_bring_a_warning():
     found = read("catalogDnsPort=8600\ncatalogPath=/a\n")
     assert found.catalog == Catalog()
     assert found.warnings == (
-        "zoo.cfg:3: catalogDnsPort has no effect without catalogPort",
-        "zoo.cfg:4: catalogPath has no effect without catalogPort",
+        "zoo.cfg:3: catalogDnsPort has no effect without consulPort",
+        "zoo.cfg:4: catalogPath has no effect without consulPort",
     )
+
+
+CONSUL = (
+    "{0}Port=8500\n{0}Address=10.0.0.1\n{0}DnsPort=8600\n{0}Https=false\n{0}Path=/a\n"
+    "{0}CheckNetworks=10.0.0.0/8\n{0}Datacenter=a\n{0}Datacenters=b=zk4:8500\n{0}TokenFile=/t\n"
+)
+
+
+def test_consuls_keys_have_two_names():
+    present, former = CONSUL.format("consul"), CONSUL.format("catalog")
+    assert len(present.split()) == len({key.name for key in KEYS.values() if key.former})
+    for text in (former, present + former):
+        assert read(text).catalog == read(present).catalog != Catalog()
+        assert read(text).warnings == read(present).warnings == ()
+    assert read("catalogPort=8500\nconsulDnsPort=8600").catalog.dns.port == 8600
+    assert "did you mean consulPort?" in read("consulport=8500").warnings[0]
+
+
+def test_two_names_of_a_key_must_agree():
+    assert refusal("catalogPort=8500\nconsulPort=8501") == (
+        "zoo.cfg:4: consulPort=8501: catalogPort is another name for this key, and has the value "
+        "8500 (zoo.cfg:3): use only one of the two names"
+    )
+
+
+@pytest.mark.parametrize("name", ["ZOO_CONSUL_PORT", "ZOO_CATALOG_PORT", "ZOO_CFG_CONSUL_PORT"])
+def test_variables_take_both_names(name):
+    options = images.read_variables({name: "8500"}).settings
+    assert standalone("/data", options=options).catalog.address.port == 8500
 
 
 def test_port_0_never_clashes():

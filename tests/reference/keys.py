@@ -57,7 +57,7 @@ TOPICS = {
     "Storage": r"maxData|datadir\.|snap|preAlloc|fsync|autopurge|znode\.|extendedTypes"
     r"|enforceQuota",
     "etcd": r"etcd",
-    "Consul and DNS": r"catalog|consul",
+    "Consul and DNS": r"consul",
     "Authentication and ACLs": r"skipACL|enforce\.|.*AuthenticationProvider|.*(?i:sasl)|superUser"
     r"|java\.|kerberos|security|ensembleAuth|zookeeperPasswords|authProvider|quorum\.auth",
     "TLS": r"tls\.|ssl|secureClient|client\.|portUnification|netty|electionKeyFile",
@@ -120,6 +120,8 @@ def describe(keys, docstring):
         for name, value in defaults.items()
     ]
     notes += [f"zkpy also reads this key as `{key.also}`." for key in keys if key.also]
+    if keys[0].former:
+        notes.append(f"Also read as {' and '.join(f'`{key.former}`' for key in keys)}.")
     if any(key.option for key in keys):
         notes.append("ZooKeeper reads it only as a `-D` option; zkpy also reads it in the file.")
     names = [f"`{key.name}`" for key in keys]

@@ -176,7 +176,7 @@ def list_properties(view: ServerView) -> Answer:
 
 
 def _shown_properties(view: ServerView) -> dict[str, str]:
-    return {key: line.shown for key, line in view.config.given.lines.items()}
+    return {line.key: line.shown for line in view.config.given.lines.values()}
 
 
 def describe_last_snapshot(view: ServerView) -> Answer:

@@ -33,6 +33,8 @@ class Key:
     """Another name for the key, which ZooKeeper does not read."""
     option: bool = False
     """ZooKeeper reads it as an option (`-D`), and ignores it in a file."""
+    former: str = ""
+    """The name that the key had in zkpy 0.1.  It means the same."""
 
     def read_instead(self, written: str) -> str:
         """What ZooKeeper reads instead of this line of a file; "" if it reads the line."""
@@ -43,13 +45,19 @@ KEYS: Final[dict[str, Key]] = {}
 """Every key that has an effect, by each of its names."""
 
 
+def present_name(written: str) -> str:
+    """`consulPort` for `catalogPort`.  Any name that is not a former one stays as it is."""
+    found = KEYS.get(written)
+    return found.name if found is not None and written == found.former else written
+
+
 def section(*prefixes: str) -> Callable[[type[_Section]], type[_Section]]:
     """Make the keys of a class known.  A name that begins with a dot follows each prefix."""
 
     def register(declared: type[_Section]) -> type[_Section]:
         for prefix in prefixes or ("",):
             for each in keys_of(declared, prefix):
-                KEYS.update(dict.fromkeys(filter(None, (each.name, each.also)), each))
+                KEYS.update(dict.fromkeys(filter(None, (each.name, each.also, each.former)), each))
         return declared
 
     return register
@@ -73,21 +81,29 @@ def key(
     unset: _T | None = None,
     also: str = "",
     option: bool = False,
+    former: str = "",
 ) -> _T:
     """A field that one key sets.  `unset` is its value without the key, if no `default` says it."""
     value = parse(default) if default else unset
-    keys = (Key(name, parse, default, value, also, option),)
+    keys = (Key(name, parse, default, value, also, option, former),)
     field: Any = attrs.field(default=value, repr=not is_secret(name), metadata={"keys": keys})
     return field  # type: ignore[no-any-return]
 
 
-def listen(port: str, host: str, default_port: str = "", default_host: str = "") -> Any:
+def listen(
+    port: str,
+    host: str,
+    default_port: str = "",
+    default_host: str = "",
+    *,
+    former: tuple[str, str] = ("", ""),
+) -> Any:
     """A field for the `ClientAddress` on which the server listens; None without a port.  Two keys
     set it."""
     unset = config_values.port(default_port) if default_port else None
     keys = (
-        Key(port, config_values.port, default_port, unset),
-        Key(host, config_values.listen_host, default_host, default_host),
+        Key(port, config_values.port, default_port, unset, former=former[0]),
+        Key(host, config_values.listen_host, default_host, default_host, former=former[1]),
     )
     return attrs.field(default=None, metadata={"keys": keys})
 

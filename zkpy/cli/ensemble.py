@@ -10,6 +10,8 @@ later does not: that is what an ensemble is there to try.
 The data stays, and the same command continues with it, if need be on other peer ports: addresses
 are configuration.  The voters are part of the data, so another number of voters is refused: a
 server that is only added in zoo.cfg gets no vote.
+
+`-D` adds a line to each zoo.cfg.  A port counts up from server to server.
 """
 
 import contextlib
@@ -19,7 +21,7 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Collection
+from collections.abc import Collection, Iterable, Sequence
 from pathlib import Path
 from queue import SimpleQueue
 from types import FrameType
@@ -29,11 +31,17 @@ import attrs
 import click
 
 from zkpy import config as configs
+from zkpy.base import config_values
+from zkpy.base.config_keys import KEYS, present_name
 from zkpy.base.errors import ConfigError
 from zkpy.cli.formatting import append_to_files
 from zkpy.cli.security import PLAIN
 from zkpy.cli.serve import EXIT_NOT_YET, EXIT_REFUSED
 from zkpy.cli.status import ask_all
+from zkpy.config import Setting
+from zkpy.config.given import Given, is_member
+from zkpy.config.http import PROMETHEUS
+from zkpy.config.properties import write_property
 from zkpy.embedded.process import STOP_S, reap, spawn
 from zkpy.server.sockets import bind_one, place
 from zkpy.storage.identity import IDENTITY_NAME
@@ -42,6 +50,15 @@ from zkpy.testing.realserver import ZKPY, free_ports
 DIRECTORY: Final = "zkpy-ensemble"
 LOOK_S: Final = 0.2
 LOOPBACK: Final = configs.LOOPBACK
+ADMIN: Final = "admin.serverPort"
+NOT_SHARED: Final = {
+    "clientPort": "use --port",
+    **dict.fromkeys(("dataDir", "dataLogDir"), "use --dir"),
+    **dict.fromkeys(("etcdListenUrls", "etcdAdvertisedUrls", "etcdMetricsUrls"), "use etcdPort"),
+    **dict.fromkeys(("serverId", "peerType", "dynamicConfigFile"), "use --size and --observers"),
+    **dict.fromkeys(("clientPortAddress", "etcdName"), "leave it out"),
+}
+"""The keys that `-D` cannot set for all servers, and what to do instead."""
 
 
 @attrs.define
@@ -51,8 +68,15 @@ class Server:
     client_port: int
     quorum_port: int
     election_port: int
-    admin_port: int
     observer: bool
+    ports: dict[str, int]
+    """Key of zoo.cfg -> each of its other ports."""
+    shared: Sequence[Setting]
+    """The settings of `-D` that are no ports."""
+
+    @property
+    def admin_port(self) -> int:
+        return self.ports[ADMIN]
 
     @property
     def line(self) -> str:
@@ -96,9 +120,25 @@ class Server:
     default=DIRECTORY,
     help=f"Directory for the servers' data; default ./{DIRECTORY}.",
 )
-def ensemble(size: int, observers: int, port: int, directory: str) -> None:
-    """Run an ensemble on this machine until Ctrl-C, to try things out."""
-    servers = plan_servers(Path(directory).absolute(), size, observers, port)
+@click.option(
+    "-D",
+    "properties",
+    metavar="KEY=VALUE",
+    multiple=True,
+    help="Set a key of zoo.cfg for all servers. A port is that of the first server; the others "
+    "count up. Repeatable.",
+)
+def ensemble(
+    size: int, observers: int, port: int, directory: str, properties: tuple[str, ...]
+) -> None:
+    """Run an ensemble on this machine until Ctrl-C, to try things out.
+
+    \b
+    With ports for the clients of etcd and Consul:
+        zkpy ensemble -D etcdPort=2379 -D consulPort=8500
+    """
+    settings = [configs.option_setting(each) for each in properties]
+    servers = plan_servers(Path(directory).absolute(), size, observers, port, settings)
     refusal = find_refusal(servers)
     if refusal is not None:
         click.echo(f"zkpy: {refusal}", err=True)
@@ -120,10 +160,12 @@ def ensemble(size: int, observers: int, port: int, directory: str) -> None:
 def find_refusal(servers: list[Server]) -> str | None:
     """The reason why the servers cannot use their ports or the existing data; None if they can."""
     for server in servers:
-        try:
-            bind_one(*place(LOOPBACK, server.client_port)).close()
-        except OSError as why:
-            return f"port {server.client_port}: {why.strerror}: choose others with --port"
+        options = {f"-D {key}": port for key, port in server.ports.items()}
+        for option, port in {"--port": server.client_port, **options}.items():
+            try:
+                bind_one(*place(LOOPBACK, port)).close()
+            except OSError as why:
+                return f"port {port}: {why.strerror}: choose others with {option}"
     first = servers[0]
     if not (first.config.is_file() and (first.data / IDENTITY_NAME).exists()):
         return None
@@ -139,14 +181,18 @@ def find_refusal(servers: list[Server]) -> str | None:
     )
 
 
-def plan_servers(directory: Path, size: int, observers: int, port: int) -> list[Server]:
+def plan_servers(
+    directory: Path, size: int, observers: int, port: int, settings: Sequence[Setting] = ()
+) -> list[Server]:
     """Client ports count up from `port`; peer ports are free ones that no other program gets."""
     count = size + observers
-    clients = {*range(port, port + count)}
+    given = check_settings(settings)
+    ports = count_up([each for each in given if is_port(each)], port, count)
+    named = {*range(port, port + count)}.union(*ports.values())
     peers = free_ports(2 * count)
-    while not clients.isdisjoint(peers):
+    while not named.isdisjoint(peers):
         peers = free_ports(2 * count)
-    admin = free_admin_ports(count, clients.union(peers))
+    ports.setdefault(ADMIN, free_admin_ports(count, named.union(peers)))
     return [
         Server(
             number=i + 1,
@@ -154,11 +200,50 @@ def plan_servers(directory: Path, size: int, observers: int, port: int) -> list[
             client_port=port + i,
             quorum_port=peers[2 * i],
             election_port=peers[2 * i + 1],
-            admin_port=admin[i],
             observer=i >= size,
+            ports={key: numbers[i] for key, numbers in ports.items()},
+            shared=[each for each in given if not is_port(each)],
         )
         for i in range(count)
     ]
+
+
+def check_settings(settings: Sequence[Setting]) -> list[Setting]:
+    """The settings that count.  Raises ConfigError for one that the servers cannot share."""
+    given = Given.of(settings, "-D")
+    for name, setting in given.lines.items():
+        remedy = NOT_SHARED.get("serverId" if is_member(setting) else name)
+        if remedy is not None:
+            raise setting.error(f"`zkpy ensemble` does not take this key: {remedy}")
+    if "tls.certFile" in given.lines:
+        raise given.error("tls.certFile", "`zkpy ensemble` needs client ports without TLS")
+    if given.value("metricsProvider.className") == PROMETHEUS:
+        given.imply(Setting("metricsProvider.httpHost", LOOPBACK, "default"))
+        if "metricsProvider.httpsPort" not in given.lines:
+            plain = KEYS["metricsProvider.httpPort"]
+            given.imply(Setting(plain.name, plain.default, "default"))
+    return list(given.lines.values())
+
+
+def is_port(setting: Setting) -> bool:
+    return setting.key in KEYS and KEYS[setting.key].parse is config_values.port
+
+
+def count_up(settings: Iterable[Setting], client_port: int, count: int) -> dict[str, list[int]]:
+    """Key -> its port on each server.  Raises ConfigError if two uses would have one port."""
+    uses = dict.fromkeys(range(client_port, client_port + count), "--port")
+    found = {}
+    for setting in settings:
+        first = setting.read(config_values.port)
+        ports = [*range(first, first + count)] if first else free_ports(count)
+        needs = f"the servers need the ports {ports[0]} to {ports[-1]}"
+        if ports[-1] > 65535:
+            raise setting.error(f"{needs}, and the highest port is 65535")
+        for port in ports:
+            if uses.setdefault(port, setting.key) != setting.key:
+                raise setting.error(f"{needs}, and {uses[port]} needs {port} too: choose others")
+        found[present_name(setting.key)] = ports
+    return found
 
 
 def free_admin_ports(count: int, others: Collection[int]) -> list[int]:
@@ -183,14 +268,18 @@ def write_files(server: Server, servers: list[Server]) -> None:
     data = server.data
     data.mkdir(parents=True, exist_ok=True)
     (data / "myid").write_text(f"{server.number}\n")
+    values = {
+        "tickTime": 2000,
+        "initLimit": 10,
+        "syncLimit": 5,
+        "dataDir": data,
+        "4lw.commands.whitelist": "*",
+        **server.ports,
+        **{each.key: each.value for each in server.shared},
+    }
     lines = [
         "# Written by `zkpy ensemble` at each start.",
-        "tickTime=2000",
-        "initLimit=10",
-        "syncLimit=5",
-        f"dataDir={data}",
-        "4lw.commands.whitelist=*",
-        f"admin.serverPort={server.admin_port}",
+        *(write_property(key, str(value)) for key, value in values.items()),
         *(each.line for each in servers),
     ]
     server.config.write_text("\n".join([*lines, ""]))
@@ -204,6 +293,9 @@ def describe(servers: list[Server], processes: list[int]) -> str:
         for server, process in zip(servers, processes, strict=True)
     ]
     last = servers[-1]
+    for key in (each for each in last.ports if each != ADMIN):
+        addresses = ",".join(f"{LOOPBACK}:{server.ports[key]}" for server in servers)
+        lines.append(f"{f'{key}:':19} {addresses}")
     return "\n".join(
         [
             "the ensemble is ready:",

@@ -67,7 +67,7 @@ def _protocol_rows(config: Config) -> Iterator[Row]:
     remedies = {
         ZOOKEEPER: ("set ssl.clientAuth=need", "serve clients at secureClientPort alone"),
         ETCD: ("set ssl.clientAuth=need", "set etcdTls=true"),
-        CONSUL: ("set admin.needClientAuth=true", "set catalogHttps=true"),
+        CONSUL: ("set admin.needClientAuth=true", "set consulHttps=true"),
     }
     for protocol, remedy in remedies.items():
         for entrance in reach.entrances_of(config, protocol):
@@ -83,7 +83,7 @@ def _protocol_rows(config: Config) -> Iterator[Row]:
             if is_refused
             else "look up services that anyone may read"
         )
-        yield _row("DNS", Entrance(dns), can, "remove catalogDnsPort" * (not is_refused))
+        yield _row("DNS", Entrance(dns), can, "remove consulDnsPort" * (not is_refused))
 
 
 def _describe_rights(config: Config, protocol: str, entrance: Entrance) -> tuple[str, str]:

@@ -43,7 +43,7 @@ def run(log: str | None, command: tuple[str, ...]) -> None:
     check_command(command[0])
     with tempfile.TemporaryDirectory(prefix="zkpy-run-") as scratch:
         (consul_port,) = free_ports(1)
-        server = Server(scratch, settings=f"catalogPort={consul_port}")
+        server = Server(scratch, settings=f"consulPort={consul_port}")
         try:
             with server:
                 command_env = {**os.environ, **environment(server)}

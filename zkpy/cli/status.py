@@ -20,8 +20,10 @@ import click
 from kazoo.hosts import collect_hosts
 
 from zkpy import config as configs
+from zkpy.admin.view import read_version
 from zkpy.base.errors import ConfigError
 from zkpy.base.hosts import join_address
+from zkpy.cli.formatting import show_json
 from zkpy.cli.link import check_server
 from zkpy.cli.options import SERVER
 from zkpy.cli.security import Tls, tls_options
@@ -41,13 +43,15 @@ Place = tuple[str, int]
 class Found:
     """What one server said."""
 
-    place: str
+    address: str
     mode: str = ""
     """Empty if it serves no client."""
     zxid: str = ""
     clients: int = 0
     why: str = ""
     """Why it serves no client, or not fully."""
+    version: str = ""
+    """Such as "zkpy 0.2.0".  A server that serves no client does not tell it."""
 
     @property
     def serves(self) -> bool:
@@ -57,7 +61,8 @@ class Found:
         if not self.mode:
             return f"not serving  {self.why}"
         clients = f"{self.clients} client{'s' * (self.clients != 1)}"
-        return f"{self.mode:11}  zxid {self.zxid}, {clients}{self.why and f'; {self.why}'}"
+        facts = ", ".join(filter(None, (f"zxid {self.zxid}", clients, self.version)))
+        return f"{self.mode:11}  {facts}{self.why and f'; {self.why}'}"
 
 
 @click.command(short_help="Tell whether one server, or a whole ensemble, serves.")
@@ -70,13 +75,14 @@ class Found:
     metavar="SECONDS",
     help="Wait up to this time for all servers to serve; default 0.",
 )
+@click.option("--json", "as_json", is_flag=True, help="Print one JSON object for each server.")
 @tls_options
-def status(where: str, patience_s: float, ca: str | None, cert: str | None) -> None:
+def status(where: str, patience_s: float, as_json: bool, ca: str | None, cert: str | None) -> None:
     """Tell whether one server, several servers, or all servers in a zoo.cfg serve clients.
 
-    The exit code is 0 if all of them do, and 1 if one does not. Without an argument, it asks
-    127.0.0.1:2181. If the zoo.cfg has only a port with TLS, the command uses the server's own
-    certificates, unless you name others.
+    It prints each server's role and version. The exit code is 0 if all of them serve, and 1 if one
+    does not. Without an argument, it asks 127.0.0.1:2181. If the zoo.cfg has only a port with TLS,
+    the command uses the server's own certificates, unless you name others.
     """
     try:
         places, tls = find_places(where, Tls(ca, cert))
@@ -88,14 +94,19 @@ def status(where: str, patience_s: float, ca: str | None, cert: str | None) -> N
         if all(each.serves for each in found) or time.monotonic() >= ends:
             break
         time.sleep(RETRY_S)
-    show(found)
+    (show_as_json if as_json else show)(found)
     sys.exit(ALL_SERVE if all(each.serves for each in found) else SOME_DO_NOT)
 
 
 def show(found: Sequence[Found]) -> None:
-    width = max(len(each.place) for each in found)
+    width = max(len(each.address) for each in found)
     for each in found:
-        click.echo(f"{each.place:{width}}  {each}")
+        click.echo(f"{each.address:{width}}  {each}")
+
+
+def show_as_json(found: Sequence[Found]) -> None:
+    for each in found:
+        click.echo(show_json({**attrs.asdict(each), "serves": each.serves}))
 
 
 # --- which servers ----------------------------------------------------------------------
@@ -188,6 +199,7 @@ def read(place: str, lines: Sequence[str]) -> Found:
         reasons = [] if mode in SERVING else ["there is no quorum, so nothing can be written"]
         if "Cannot reach" in fields:
             reasons.append(f"it cannot reach {fields['Cannot reach']}")
-        return Found(place, mode, fields.get("Zxid", "?"), clients, "; ".join(reasons))
+        version = read_version(fields.get("Zookeeper version", ""))
+        return Found(place, mode, fields.get("Zxid", "?"), clients, "; ".join(reasons), version)
     said = " ".join(filter(None, lines))
     return Found(place, why=said or "it closes new connections; does the port expect TLS (--ca)?")

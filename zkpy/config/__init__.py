@@ -19,7 +19,7 @@ Warnings contain no values, and errors none of secrets.
     tls.py             TLS with clients, and between members
     access.py          authentication and ACLs
     members_access.py  authentication between members
-    http.py            the admin server, metrics, the catalog
+    http.py            the admin server, metrics, Consul's port
     etcd.py            the port for etcd's clients
     log.py             the level and the form of the log
     urls.py            lists of URLs

@@ -215,7 +215,7 @@ def _read_web_tls(given: Given, admin: Admin, catalog: Catalog) -> Tls | None:
     switches = {
         "admin.forceHttps": admin.only_https and admin.enabled,
         "admin.portUnification": admin.takes_https and admin.enabled,
-        "catalogHttps": catalog.only_https,
+        "consulHttps": catalog.only_https,
     }
     asked = [key for key, is_on in switches.items() if is_on]
     stores = [f"{prefix}.keyStore.location" for prefix in (MEMBERS, CLIENTS)]

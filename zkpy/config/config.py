@@ -144,7 +144,7 @@ class Config:
     """TLS between members."""
     members_access: MembersAccess = attrs.field(factory=MembersAccess)
     web_tls: Tls | None = None
-    """For the admin server and the catalog; None if they take plain HTTP alone."""
+    """For the admin server and Consul's port; None if they take plain HTTP alone."""
     metrics_tls: Tls | None = None
     ssl_quorum: bool = key("sslQuorum", config_values.flag, "false")
     """If true, members connect to each other over TLS and check each other's certificates. See

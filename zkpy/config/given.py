@@ -6,7 +6,7 @@ from typing import Any, Final, TypeVar
 
 import attrs
 
-from zkpy.base.config_keys import KEYS, keys_of_field
+from zkpy.base.config_keys import KEYS, keys_of_field, present_name
 from zkpy.base.config_values import Corrected
 from zkpy.base.errors import ConfigError
 from zkpy.base.membership import ClientAddress
@@ -32,7 +32,7 @@ PROVIDERS: Final = (
 class Given:
     source: str = "the command line"
     lines: dict[str, Setting] = attrs.Factory(dict)
-    """Every key -> the setting that counts, whether it has an effect or not."""
+    """Every key, by its present name -> the setting that counts, with or without an effect."""
     in_effect: dict[str, Setting] = attrs.Factory(dict)
     """The settings that have one, each with the value that counts."""
     warnings: list[str] = attrs.Factory(list)
@@ -54,24 +54,31 @@ class Given:
 
     def _add(self, setting: Setting) -> None:
         """The later setting wins; options come after the file."""
-        earlier = self.lines.get(setting.key)
+        name = present_name(setting.key)
+        earlier = self.lines.get(name)
+        if earlier is not None and earlier.key != setting.key and earlier.value != setting.value:
+            raise setting.error(
+                f"{earlier.key} is another name for this key, and has the value {earlier.shown} "
+                f"({earlier.where}): use only one of the two names"
+            )
         if earlier is not None and setting.prefixed and not earlier.prefixed:
             without = f"has no effect: {earlier.where} sets {setting.key}"
             self.warnings.append(f"{setting.where}: {PREFIX}{setting.key} {without}")
             return
         if earlier is not None and earlier.value != setting.value:
             self.warnings.append(setting.warning(f"replaces the value at {earlier.where}"))
-        self.lines[setting.key] = setting
+        self.lines[name] = setting
 
     def _take(self, setting: Setting) -> None:
-        self.in_effect[setting.key] = setting
+        name = present_name(setting.key)
+        self.in_effect[name] = setting
         key = KEYS.get(setting.key)
         if key is not None:
             value = setting.read(key.parse)
             if isinstance(value, Corrected):
                 self.warnings.append(setting.warning(value.how))
                 shown = value.text or setting.value
-                self.in_effect[setting.key] = attrs.evolve(setting, value=shown)
+                self.in_effect[name] = attrs.evolve(setting, value=shown)
                 value = value.value
             self._values[key.name] = value
         self._compare_with_zookeeper(setting, key.read_instead(setting.key) if key else "")

@@ -1,4 +1,4 @@
-"""The ports for HTTP: the admin server, metrics, and the catalog of services."""
+"""The ports for HTTP: the admin server, metrics, and Consul's port."""
 
 from collections.abc import Mapping
 from types import MappingProxyType
@@ -127,31 +127,44 @@ def _has_metrics(given: Given, admin: Admin) -> bool:
 @section()
 @attrs.frozen
 class Catalog:
-    """Where Consul's clients find services."""
+    """The ports for Consul's clients, and its catalog of services."""
 
-    address: ClientAddress | None = listen("catalogPort", "catalogAddress", "", LOOPBACK)
+    address: ClientAddress | None = listen(
+        "consulPort", "consulAddress", "", LOOPBACK, former=("catalogPort", "catalogAddress")
+    )
     """The port and the address on which the server listens for Consul's clients. Without a port,
     Consul's API is off. The default address admits only this machine, because anonymous clients may
     register services. See docs/reference/consul.md."""
-    dns: ClientAddress | None = listen("catalogDnsPort", "catalogAddress", "", LOOPBACK)
+    dns: ClientAddress | None = listen(
+        "consulDnsPort", "consulAddress", "", LOOPBACK, former=("catalogDnsPort", "catalogAddress")
+    )
     """The port on which the server answers DNS queries for services, over UDP and TCP, at
-    `catalogAddress`. It needs `catalogPort`. See docs/reference/dns.md."""
-    only_https: bool = key("catalogHttps", config_values.flag, "false")
-    """If true, `catalogPort` accepts only HTTPS, with the same certificate as the admin server."""
-    path: str = key("catalogPath", config_values.znode, "/services")
+    `consulAddress`. It needs `consulPort`. See docs/reference/dns.md."""
+    only_https: bool = key("consulHttps", config_values.flag, "false", former="catalogHttps")
+    """If true, `consulPort` accepts only HTTPS, with the same certificate as the admin server."""
+    path: str = key("consulPath", config_values.znode, "/services", former="catalogPath")
     """The znode below which the instances of all services are stored."""
-    networks: tuple[str, ...] = key("catalogCheckNetworks", config_values.networks, unset=())
+    networks: tuple[str, ...] = key(
+        "consulCheckNetworks", config_values.networks, unset=(), former="catalogCheckNetworks"
+    )
     """The networks that HTTP, TCP and gRPC health checks may call, such as `10.0.0.0/8,fd00::/8`.
     Without this key, a check may call only the machine that registered it."""
-    datacenter: str = key("catalogDatacenter", config_values.datacenter, "dc1")
+    datacenter: str = key(
+        "consulDatacenter", config_values.datacenter, "dc1", former="catalogDatacenter"
+    )
     """The name of this ensemble's data centre in Consul's API and in DNS."""
     datacenters: Mapping[str, tuple[ClientAddress, ...]] = key(
-        "catalogDatacenters", config_values.datacenters, unset=MappingProxyType({})
+        "consulDatacenters",
+        config_values.datacenters,
+        unset=MappingProxyType({}),
+        former="catalogDatacenters",
     )
-    """The other data centres, each with the addresses of its members' `catalogPort`, such as
+    """The other data centres, each with the addresses of its members' `consulPort`, such as
     `dc2=zk4:8500|zk5:8500,dc3=zk7:8500`. The server forwards requests for those data centres to
     them."""
-    token_file: str = key("catalogTokenFile", config_values.string, unset="")
+    token_file: str = key(
+        "consulTokenFile", config_values.string, unset="", former="catalogTokenFile"
+    )
     """A file that ties Consul's tokens to users. Each line has a token, a space, and
     `user:password`. A `#` begins a comment at the start of a line, or between spaces. The server
     warns of a `#` after a space, since that may be meant either way. A token that is not listed,
@@ -166,9 +179,9 @@ def read_catalog(given: Given) -> Catalog:
     if catalog.address is not None:
         if catalog.datacenter in catalog.datacenters:
             raise given.error(
-                "catalogDatacenters",
-                f"{catalog.datacenter} is this ensemble itself: set catalogDatacenter to its name",
+                "consulDatacenters",
+                f"{catalog.datacenter} is this ensemble itself: set consulDatacenter to its name",
             )
         return catalog
-    given.set_idle([each.name for each in keys_of(Catalog)], " without catalogPort")
+    given.set_idle([each.name for each in keys_of(Catalog)], " without consulPort")
     return Catalog()

@@ -37,7 +37,7 @@ class OneCertificate:
     certificate: str | None = key(CERTIFICATE, config_values.string)
     """A PEM file with this server's certificate, followed by those of intermediate authorities.  If
     it is set, the ports for clients, HTTP and other members accept only TLS. The settings `ssl.*`
-    and the switches for individual ports, such as `catalogHttps`, override it, and so does
+    and the switches for individual ports, such as `consulHttps`, override it, and so does
     `http://` in a URL for etcd's clients.  A warning names each port that stays open without TLS.
     The server reads the files again when they change."""
     private_key: str | None = key(KEY, config_values.string)
@@ -115,8 +115,8 @@ def _imply(given: Given, one: OneCertificate, *, is_ensemble: bool) -> Iterator[
         yield from (("sslQuorum", "true"), ("sslQuorumReloadCertFiles", "true"))
     if "etcdPort" in lines:
         yield "etcdTls", "true"
-    if "catalogPort" in lines:
-        yield "catalogHttps", "true"
+    if "consulPort" in lines:
+        yield "consulHttps", "true"
     if not given.value("admin.portUnification"):
         yield "admin.forceHttps", "true"
     yield "admin.needClientAuth", str(needs).lower()

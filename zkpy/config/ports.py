@@ -25,8 +25,8 @@ def check_ports(config: Config, own: ServerSpec | None) -> Config:
     for address, use in (
         (admin.metrics, "the metrics"),
         (admin.secure_metrics, "the secure metrics"),
-        (catalog.address, "the catalog"),
-        (catalog.dns, "the catalogDns"),
+        (catalog.address, "Consul's"),
+        (catalog.dns, "Consul's DNS"),
         *[(url.address, "the etcd") for url in config.etcd.urls],
         *[(url.address, "the etcd metrics") for url in config.etcd.metrics_urls],
         (admin.address, "the admin"),

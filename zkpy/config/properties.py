@@ -158,3 +158,9 @@ def option_setting(text: str) -> Setting:
     if not key:
         raise ConfigError(f"-D {text}: write key=value, for example -D snapCount=50000")
     return Setting(key, value.strip(), "-D")
+
+
+def write_property(key: str, value: str) -> str:
+    """The line that `read_properties` reads as this key and value."""
+    escaped = value.replace("\\", "\\\\").replace("\n", "\\n").replace("\r", "\\r")
+    return f"{key}={escaped}"

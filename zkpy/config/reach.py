@@ -17,7 +17,7 @@ from zkpy.config.tls import Tls
 ZOOKEEPER: Final = "ZooKeeper"
 ETCD: Final = "etcd"
 CONSUL: Final = "Consul"
-PORT_KEYS: Final = {ZOOKEEPER: "clientPort", ETCD: "etcdPort", CONSUL: "catalogPort"}
+PORT_KEYS: Final = {ZOOKEEPER: "clientPort", ETCD: "etcdPort", CONSUL: "consulPort"}
 
 
 @attrs.frozen

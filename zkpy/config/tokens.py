@@ -1,4 +1,4 @@
-"""The file that ties Consul's tokens to users: `catalogTokenFile`.
+"""The file that ties Consul's tokens to users: `consulTokenFile`.
 
 # token                               user:password
 7f3a1c52-9d4e-4b8a-a6f0-2c5e8d1b9a37  shop:a long password
