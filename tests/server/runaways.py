@@ -49,7 +49,7 @@ class Server(Member):
 
     def start(self):
         super().start()
-        self.find("(catalog on)")
+        self.find("(Consul's API on)")
 
     def peak_mib(self):
         status = Path(f"/proc/{self.process.pid}/status").read_text()

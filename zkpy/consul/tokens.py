@@ -2,7 +2,7 @@
 
     no token            an anonymous client
     user:password       the digest user, and also the SASL user if the password is that user's
-    any other token     the user that `catalogTokenFile` ties it to; otherwise an anonymous client
+    any other token     the user that `consulTokenFile` ties it to; otherwise an anonymous client
 
 Programs come from Consul with a UUID as their token.  Like Consul without ACLs, a server that
 restricts nothing serves them.  The operator vouches for a listed token, so it also passes where the
@@ -49,7 +49,7 @@ class Tokens:
         raise Refusal(
             403,
             f"{'ACL not found' if token else 'Permission denied'}: this server requires a login by "
-            f"{schemes}: send user:password as the token, or list the token in catalogTokenFile",
+            f"{schemes}: send user:password as the token, or list the token in consulTokenFile",
         )
 
     def _admits(self, identities: Identities) -> bool:

@@ -580,7 +580,7 @@ async def test_a_check_calls_the_address_that_registers_it(tmp_path, quick):
         check = {"HTTP": f"http://localhost:{there.port}/", "Interval": "10ms"}
         body = {"Name": "web", "ID": "a", "Check": check}
         status, text = await port.put("agent/service/register", body, X_Forwarded_For="10.0.0.7")
-        assert (status, "catalogCheckNetworks" in text) == (400, True)
+        assert (status, "consulCheckNetworks" in text) == (400, True)
         await port.register(ID="a", Check=check)
         await port.until(lambda: is_passing(port))
 
@@ -623,7 +623,7 @@ async def test_no_spelling_of_an_address_gets_around_the_networks(host):
         ):
             check = definitions.Check("a", "a", kind, target=url, timeout_ms=10_000)
             status, output = await Calls(["10.0.0.0/8", "::/0"], bytes).run(check)
-            assert (status, "catalogCheckNetworks" in output) == ("critical", True)
+            assert (status, "consulCheckNetworks" in output) == ("critical", True)
         assert there.transports == []
 
 

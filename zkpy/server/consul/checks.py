@@ -6,7 +6,7 @@ calls two kinds of addresses alone:
 - the one that the client has registered the check from, which
   `zkpy.consul.catalog.check_signatures` proves.  A check may call it `localhost`, as with an agent
   on the client's machine;
-- those in the networks that `catalogCheckNetworks` lists.
+- those in the networks that `consulCheckNetworks` lists.
 
 The connection goes to the address that was checked, whatever the name means a moment later.
 For the same reason, a redirect is followed only if it stays on the host.
@@ -96,7 +96,7 @@ class Calls:
         raise bad_request(
             f"this server calls only the address that registers a check, "
             f"{caller.host}, and not through a proxy: use a check with a TTL, or list the networks "
-            f"that the server may call in catalogCheckNetworks"
+            f"that the server may call in consulCheckNetworks"
         )
 
     # --- calls
@@ -144,7 +144,7 @@ class Calls:
             if allowed:
                 return allowed
             if not is_signed:
-                raise CannotCallError(f"catalogCheckNetworks does not list {found[0]}")
+                raise CannotCallError(f"consulCheckNetworks does not list {found[0]}")
         return await look_up(check.caller)
 
     def _allows(self, text: str) -> bool:

@@ -1,7 +1,7 @@
 """Other data centres: their own ensembles answer questions about them.
 
 In: requests that name another data centre, and DNS questions.  Out: the answers of its catalog's
-port.  `catalogDatacenters` lists the members there.  If one does not answer, the next one is asked;
+port.  `consulDatacenters` lists the members there.  If one does not answer, the next one is asked;
 a change only if it has not been sent yet.
 
 A request that was passed on is never passed on again: two ensembles that give each other a wrong
@@ -89,7 +89,7 @@ class Datacenters:
     ) -> _Answer:
         members = self._others.get(name)
         if members is None:
-            raise Refusal(500, f'No path to datacenter "{name}": see catalogDatacenters')
+            raise Refusal(500, f'No path to datacenter "{name}": see consulDatacenters')
         if self._asked >= AT_ONCE:
             raise Refusal(500, f"{AT_ONCE} requests to other data centres are under way")
         self._asked += 1

@@ -1,4 +1,4 @@
-"""The catalog's DNS port (`catalogDnsPort`), over UDP and TCP.
+"""The catalog's DNS port (`consulDnsPort`), over UDP and TCP.
 
 In: questions.  Out: the answers of `zkpy.consul.catalog.dns`, at once while this round of the event
 loop has time left, and otherwise in a turn of the step runner.  A question about another data
@@ -115,7 +115,7 @@ class DnsServer:
 
     async def listen(self) -> None:
         """Take over the sockets."""
-        room = self._hub.room("catalog for DNS", CONNECTIONS_MAX)
+        room = self._hub.room("Consul's DNS", CONNECTIONS_MAX)
         make = partial(Connection, self._hub, room, self._resolver.answer)
         for each in self._sockets:
             if each.type == socket.SOCK_DGRAM:
