@@ -4,23 +4,25 @@ Both servers run all the time, and one is idle while the other one gets a load. 
 slower than both, so this tells the cost of a request, not the highest rate.
 """
 
+import argparse
 import re
 import selectors
 import socket
-import statistics
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
+from functools import partial
 from itertools import count, cycle
 from pathlib import Path
 from typing import Final
 
-from tests.bench.figures import shown, table
-from tests.bench.peers import cpu_seconds
+from tests.bench.figures import CPU, Pair, Report, in_turn, ratio_tables, shown, table, with_theirs
+from tests.bench.peers import builds, cpu_seconds
 from tests.bench.readers import memory_mib
 from tests.differential.real_consul import NEEDS, Running, find_consul, running_consul, running_zkpy
 from zkpy.testing.realserver import HOST
 
+CONSUL: Final = "Consul"
 CONNECTIONS: Final = 16
 SERVICES: Final = 30
 INSTANCES: Final = 5
@@ -59,7 +61,7 @@ def connect(stack: ExitStack, server: Running, number: int) -> list[socket.socke
     return [stack.enter_context(socket.create_connection(address)) for _ in range(number)]
 
 
-def in_turn(requests: Iterator[bytes], connections: int = CONNECTIONS) -> Load:
+def one_by_one(requests: Iterator[bytes], connections: int = CONNECTIONS) -> Load:
     """Each connection sends the next request when it has its answer."""
 
     def load(server: Running, seconds: float) -> int:
@@ -88,7 +90,7 @@ def after_a_write(path: str) -> Load:
         (request("PUT", "kv/other", b"%d" % n), request("GET", path.format(n % NODES)))
         for n in count()
     )
-    load = in_turn((each for pair in pairs for each in pair), 1)
+    load = one_by_one((each for pair in pairs for each in pair), 1)
     return lambda server, seconds: load(server, seconds) // 2
 
 
@@ -130,25 +132,33 @@ def wake_queries(server: Running, seconds: float) -> int:
 
 
 def paths(method: str, pattern: str, number: int) -> Load:
-    return in_turn(cycle([request(method, pattern.format(each)) for each in range(number)]))
+    return one_by_one(cycle([request(method, pattern.format(each)) for each in range(number)]))
 
 
-LOADS: Final[dict[str, Load]] = {
-    "read a key": paths("GET", "kv/settings/{}", KEYS),
-    f"read {KEYS} keys": paths("GET", "kv/settings/?recurse", 1),
-    "write a key": in_turn(request("PUT", f"kv/w/{n % 1000}", b"%100d" % n) for n in count()),
-    f"health of {SERVICES} services in turn": paths(
-        "GET", "health/service/web-{}?passing", SERVICES
+_KEYS_WRITTEN: Final = (request("PUT", f"kv/w/{n % 1000}", b"%100d" % n) for n in count())
+SMALL_LOADS: Final[dict[str, tuple[str, Load]]] = {
+    "read": ("read a key", paths("GET", "kv/settings/{}", KEYS)),
+    "list": (f"read {KEYS} keys", paths("GET", "kv/settings/?recurse", 1)),
+    "write": ("write a key", one_by_one(_KEYS_WRITTEN)),
+    "health": (
+        f"read the health of one of {SERVICES} services",
+        paths("GET", "health/service/web-{}?passing", SERVICES),
     ),
-    "heartbeat": paths("PUT", "agent/check/pass/service:web-{}", SERVICES * INSTANCES),
-    "DNS query": ask_dns,
-    f"wake one of {WAITING:,} blocking queries": wake_queries,
+    "heartbeat": (
+        "send a heartbeat",
+        paths("PUT", "agent/check/pass/service:web-{}", SERVICES * INSTANCES),
+    ),
+    "dns": ("ask DNS for a service", ask_dns),
+    "wake": (f"wake one of {WAITING:,} blocking queries", wake_queries),
 }
-LARGE_LOADS: Final[dict[str, Load]] = {
-    f"a write, then all {CATALOG:,} services": after_a_write("catalog/services"),
-    "a write, then one node's services": after_a_write("catalog/node/host-{}"),
-    "a write, then the critical checks": after_a_write("health/state/critical"),
+LARGE_LOADS: Final[dict[str, tuple[str, Load]]] = {
+    "services": (f"a write, then all {CATALOG:,} services", after_a_write("catalog/services")),
+    "node": ("a write, then one node's services", after_a_write("catalog/node/host-{}")),
+    "critical": ("a write, then the critical checks", after_a_write("health/state/critical")),
 }
+LOADS: Final = SMALL_LOADS | LARGE_LOADS
+"""Name -> meaning and load."""
+MEANINGS: Final = {name: meaning for name, (meaning, _) in LOADS.items()}
 
 
 def put(server: Running, path: str, body: object) -> None:
@@ -187,32 +197,36 @@ def enlarge(server: Running) -> None:
         put(server, "catalog/register", entity)
 
 
-def measure(servers: list[Running], name: str, load: Load, pairs: int, seconds: float) -> list[str]:
-    """A row of the table, with the medians of all runs."""
-    costs: dict[str, list[float]] = {server.name: [] for server in servers}
-    for number in range(pairs):
-        for server in servers if number % 2 else reversed(servers):
-            before = cpu_seconds([server.pid])
-            answered = load(server, seconds)
-            costs[server.name].append((cpu_seconds([server.pid]) - before) / answered * 1e6)
-    ours, theirs = map(statistics.median, costs.values())
-    return [name, shown(ours), shown(theirs), f"{ours / theirs:.2f}"]
+def measure(load: Load, seconds: float, server: Running) -> Report:
+    before = cpu_seconds([server.pid])
+    answered = load(server, seconds)
+    return {CPU: (cpu_seconds([server.pid]) - before) / answered * 1e6}
 
 
-def main(directory: Path, pairs: int, seconds: float) -> None:
+def main(directory: Path, options: argparse.Namespace) -> None:
     program = find_consul()
     if program is None:
         raise SystemExit(f"bench: {NEEDS}")
-    with (
-        running_zkpy(directory / "zkpy") as ours,
-        running_consul(program, directory / "c") as other,
-    ):
-        servers, rows = [ours, other], []
-        for fill, loads in ((prepare, LOADS), (enlarge, LARGE_LOADS)):
-            for server in servers:
+    found: dict[str, list[Pair]] = {}
+    with ExitStack() as stack:
+        servers = [
+            stack.enter_context(running_zkpy(directory / kind.name, kind.name, kind.command))
+            for kind in builds(options.before)
+        ]
+        servers.insert(1, stack.enter_context(running_consul(program, directory / CONSUL)))
+        for fill, loads in ((prepare, SMALL_LOADS), (enlarge, LARGE_LOADS)):
+            chosen = [loads[name] for name in loads if name in options.loads]
+            for server in servers if chosen or fill is prepare else ():
                 fill(server)
-            rows += [measure(servers, *each, pairs, seconds) for each in loads.items()]
-        mine, theirs = (memory_mib([server.pid]) for server in servers)
-    rows.append(["memory afterwards, MiB", shown(mine), shown(theirs), f"{mine / theirs:.2f}"])
-    print(f"Processor time of a request in µs: medians of {pairs} runs of {seconds:g} s\n")
-    print(table(("request", "zkpy", "Consul", "ratio"), rows))
+            for meaning, load in chosen:
+                run = partial(measure, load, options.seconds)
+                found[meaning] = [in_turn(number, servers, run) for number in range(options.pairs)]
+        memory = [f"{server.name} {shown(memory_mib([server.pid]))}" for server in servers]
+    rows = [[name, with_theirs(pairs, CPU, CONSUL)] for name, pairs in found.items()]
+    print(
+        f"{options.pairs} pairs of {options.seconds:g} s",
+        table(("request", "processor, µs"), rows) + "\n(Consul's figures in brackets)",
+        *ratio_tables(found, CONSUL, CPU),
+        f"memory afterwards in MiB: {', '.join(memory)}",
+        sep="\n\n",
+    )

@@ -4,18 +4,20 @@ Both servers run all the time, and one is idle while the other one gets a load. 
 the load from the module in tests/etcd/go, the first time in some minutes.
 """
 
+import argparse
 import json
 import shutil
-import statistics
 import subprocess
 import tempfile
 import time
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
-from tests.bench.figures import shown, table
-from tests.bench.peers import cpu_seconds
+from tests.bench import figures
+from tests.bench.figures import CPU, THROUGHPUT, Pair, Report, in_turn, shown, table, with_theirs
+from tests.bench.peers import Kind, builds, cpu_seconds, zkpy
 from tests.bench.readers import memory_mib
 from zkpy.testing.realserver import HOST, RealEnsemble, RealServer, free_ports
 
@@ -27,16 +29,10 @@ LOADS: Final = {
     "watch": "one change, until 1,000 watchers know it",
     "lease": "a new lease and one renewal, 64 callers",
 }
-HEADINGS: Final = ("load", "requests/s", "p99, ms", "processor, µs a request")
+ETCD: Final = "etcd"
+FIGURES: Final = (THROUGHPUT, "p99", CPU)
+HEADINGS: Final = ("load", "requests/s", "p99, µs", "processor, µs a request")
 START_S: Final = 60
-
-
-class Figures(NamedTuple):
-    """The figures of one run; processor time in µs per request, for all members together."""
-
-    rate: float
-    p99_ms: float
-    cpu_us: float
 
 
 class Server:
@@ -58,18 +54,19 @@ def build() -> Path:
     return cache
 
 
-def start_zkpy(stack: ExitStack, directory: Path, size: int) -> Server:
+def start_zkpy(stack: ExitStack, directory: Path, size: int, kind: Kind | None = None) -> Server:
+    kind = kind or zkpy()
     ports = free_ports(size)
     if size == 1:
-        servers = [RealServer(directory, more=f"etcdPort={ports[0]}\n")]
+        servers = [RealServer(directory, kind.command, more=f"etcdPort={ports[0]}\n")]
         stack.enter_context(servers[0])
     else:
-        ensemble = RealEnsemble(directory, size)
+        ensemble = RealEnsemble(directory, size, kind.command)
         servers = ensemble.servers
         for server, port in zip(servers, ports, strict=True):
             server.more += f"etcdPort={port}\n"
         stack.enter_context(ensemble)
-    return Server("zkpy", ports, [each.process.pid for each in servers if each.process])
+    return Server(kind.name, ports, [each.process.pid for each in servers if each.process])
 
 
 def start_etcd(stack: ExitStack, directory: Path, size: int, program: Path) -> Server:
@@ -90,7 +87,7 @@ def start_etcd(stack: ExitStack, directory: Path, size: int, program: Path) -> S
         command = [program, *(f"--{name}={value}" for name, value in arguments.items())]
         processes.append(subprocess.Popen(command, stderr=subprocess.DEVNULL))
         stack.callback(_end, processes[-1])
-    return Server("etcd", ports, [each.pid for each in processes])
+    return Server(ETCD, ports, [each.pid for each in processes])
 
 
 def _end(process: "subprocess.Popen[bytes]") -> None:
@@ -98,13 +95,17 @@ def _end(process: "subprocess.Popen[bytes]") -> None:
     process.wait()
 
 
-def run(load: Path, server: Server, name: str, seconds: float) -> Figures:
+def run(load: Path, name: str, seconds: float, server: Server) -> Report:
     command = [load, f"-endpoints={server.endpoints}", f"-load={name}", f"-seconds={seconds}"]
     before = cpu_seconds(server.processes)
     said = subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout
     got: dict[str, Any] = json.loads(said)
     used = cpu_seconds(server.processes) - before
-    return Figures(got["requests"] / got["seconds"], got["p99_ms"], used / got["requests"] * 1e6)
+    return {
+        "ops_per_s": got["requests"] / got["seconds"],
+        "latency_us": {"p99": got["p99_ms"] * 1000},
+        CPU: used / got["requests"] * 1e6,
+    }
 
 
 def prepare(load: Path, server: Server) -> None:
@@ -114,36 +115,26 @@ def prepare(load: Path, server: Server) -> None:
             raise SystemExit(f"bench: {server.name} does not serve")
 
 
-def beside(ours: float, theirs: float) -> str:
-    return f"{shown(ours)} ({shown(theirs)})"
-
-
-def main(directory: Path, size: int, pairs: int, seconds: float) -> None:
-    """Print a table: medians of all runs, and zkpy's share of etcd's processor time."""
-    programs = build()
+def main(directory: Path, options: argparse.Namespace) -> None:
+    programs, size = build(), options.servers
+    loads: dict[str, list[Pair]] = {name: [] for name in options.loads}
     with ExitStack() as stack:
-        for name in ("zkpy", "etcd"):
-            (directory / name).mkdir()
-        servers = [
-            start_zkpy(stack, directory / "zkpy", size),
-            start_etcd(stack, directory / "etcd", size, programs / "server"),
-        ]
+        servers = []
+        for kind in builds(options.before):
+            (directory / kind.name).mkdir()
+            servers.append(start_zkpy(stack, directory / kind.name, size, kind))
+        servers.insert(1, start_etcd(stack, directory / ETCD, size, programs / "server"))
         for server in servers:
             prepare(programs / "load", server)
-        print(f"{size} server{'s' * (size > 1)}, medians of {pairs} runs of {seconds:g} s\n")
-        rows = []
-        for name in LOADS:
-            runs: dict[str, list[Figures]] = {server.name: [] for server in servers}
-            for number in range(pairs):
-                for server in servers if number % 2 else reversed(servers):
-                    runs[server.name].append(run(programs / "load", server, name, seconds))
-            ours, theirs = [
-                [statistics.median(values) for values in zip(*runs[server.name], strict=True)]
-                for server in servers
-            ]
-            rows.append([name, *map(beside, ours, theirs)])
-        memory = [memory_mib(server.processes) / size for server in servers]
-        rows.append(["memory of a member", f"{beside(*memory)} MiB"])
-        print(table(HEADINGS, [[*row, "", ""][:4] for row in rows]))
-        print("\n(etcd's figures in brackets; processor time of all members together)\n")
-        print("\n".join(f"{name}: {meaning}" for name, meaning in LOADS.items()))
+        for name, pairs in loads.items():
+            measure = partial(run, programs / "load", name, options.seconds)
+            pairs += [in_turn(number, servers, measure) for number in range(options.pairs)]
+        memory = [f"{each.name} {shown(memory_mib(each.processes) / size)}" for each in servers]
+    rows = [[name, *(with_theirs(loads[name], each, ETCD) for each in FIGURES)] for name in loads]
+    print(
+        f"{size} server{'s' * (size > 1)}, {options.pairs} pairs of {options.seconds:g} s",
+        table(HEADINGS, rows) + "\n(etcd's figures in brackets; processor time of all members)",
+        *figures.ratio_tables(loads, ETCD, *FIGURES),
+        f"memory of a member in MiB: {', '.join(memory)}",
+        sep="\n\n",
+    )

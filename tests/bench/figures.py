@@ -1,13 +1,14 @@
 """Turn the generator's reports into tables: medians, ratios, targets.
 
-Reports come in pairs, one of zkpy and one of Apache ZooKeeper, measured one right after the
-other.  A ratio is zkpy's figure divided by ZooKeeper's in one pair.  The tables show the median
-of these ratios, since a disturbance of the machine affects both halves of a pair.
+Reports come in pairs, one of zkpy and one of its peer, measured one right after the other.  A ratio
+is zkpy's figure divided by the peer's in one pair.  The tables show the median of these ratios,
+since a disturbance of the machine affects both halves of a pair, and their lowest and highest.  An
+earlier build of zkpy may run as the third of each pair.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from statistics import median
-from typing import Any, Final
+from typing import Any, Final, Protocol, TypeVar
 
 import attrs
 
@@ -17,6 +18,8 @@ Pair = Mapping[str, Report]
 """Name of the server -> its report; without ZooKeeper there is one."""
 ZKPY: Final = "zkpy"
 ZOOKEEPER: Final = "zookeeper"
+BEFORE: Final = "before"
+"""The earlier build of zkpy."""
 THROUGHPUT: Final = "ops/s"
 CPU: Final = "cpu_us"
 """The processor time of all servers for one request, which `run` adds to a report."""
@@ -25,6 +28,20 @@ TROUBLES: Final = (
     *("errors", "wrong", "disconnects", "connect_failures", "unanswered"),
     "missed",
 )
+
+
+class Named(Protocol):
+    @property
+    def name(self) -> str: ...
+
+
+_Server = TypeVar("_Server", bound=Named)
+
+
+def in_turn(number: int, running: Sequence[_Server], measure: Callable[[_Server], Report]) -> Pair:
+    """Measure one pair; the order of the servers changes from pair to pair."""
+    order = running if number % 2 == 0 else running[::-1]
+    return {server.name: measure(server) for server in order}
 
 
 @attrs.frozen
@@ -42,7 +59,7 @@ class Target:
     def verdict(self, value: float | None) -> str:
         if value is None:
             return f"{self}: not measured"
-        return f"{self}: {'met' if self.is_met(value) else 'NOT MET'} ({value:.2f})"
+        return f"{self}: {'met' if self.is_met(value) else 'NOT MET'} ({shown(value)})"
 
     def __str__(self) -> str:
         if self.at_least is not None:
@@ -110,19 +127,22 @@ def summary_of(pairs: Sequence[Pair], name: str, figure: str) -> float | None:
     return max(values) if figure == "max" else median(values)
 
 
+def ratios_of(
+    pairs: Sequence[Pair], figure: str, ours: str = ZKPY, theirs: str = ZOOKEEPER
+) -> list[float]:
+    """The ratio of each pair that has both servers."""
+    both = [pair for pair in pairs if ours in pair and theirs in pair]
+    return _divided((figure_of(p[ours], figure), figure_of(p[theirs], figure)) for p in both)
+
+
 def ratio_of(pairs: Sequence[Pair], figure: str) -> float | None:
     """The median of the pairs' ratios; None if no pair has both servers."""
-    both = [
-        (figure_of(pair[ZKPY], figure), figure_of(pair[ZOOKEEPER], figure))
-        for pair in pairs
-        if ZKPY in pair and ZOOKEEPER in pair
-    ]
-    return median_ratio(both)
-
-
-def median_ratio(values: Iterable[tuple[float, float]]) -> float | None:
-    ratios = [ours / theirs for ours, theirs in values if theirs]
+    ratios = ratios_of(pairs, figure)
     return median(ratios) if ratios else None
+
+
+def _divided(values: Iterable[tuple[float, float]]) -> list[float]:
+    return [ours / theirs for ours, theirs in values if theirs]
 
 
 def troubles_of(pairs: Sequence[Pair]) -> str:
@@ -140,23 +160,45 @@ def troubles_of(pairs: Sequence[Pair]) -> str:
 # --- tables --------------------------------------------------------------------------
 
 LOAD_HEADINGS: Final = (
-    *("load", "zkpy/s", "ZooKeeper/s", "ratio"),
+    *("load", "zkpy/s", "ZooKeeper/s"),
     *("p50 us", "p99 us", "max us", "cpu us", "targets, as ratios"),
 )
 
 
 def load_row(name: str, pairs: Sequence[Pair], targets: Sequence[Target]) -> list[str]:
     throughput = (shown(summary_of(pairs, each, THROUGHPUT)) for each in (ZKPY, ZOOKEEPER))
-    times = (_with_theirs(pairs, each) for each in ("p50", "p99", "max", CPU))
+    times = (with_theirs(pairs, each) for each in ("p50", "p99", "max", CPU))
     verdicts = [target.verdict(ratio_of(pairs, target.figure)) for target in targets]
     troubles = troubles_of(pairs)
     notes = "; ".join([*verdicts, *([f"TROUBLE {troubles}"] if troubles else [])])
-    return [name, *throughput, shown(ratio_of(pairs, THROUGHPUT)), *times, notes]
+    return [name, *throughput, *times, notes]
 
 
-def _with_theirs(pairs: Sequence[Pair], figure: str) -> str:
-    ours, theirs = (summary_of(pairs, name, figure) for name in (ZKPY, ZOOKEEPER))
+def with_theirs(pairs: Sequence[Pair], figure: str, peer: str = ZOOKEEPER) -> str:
+    ours, theirs = (summary_of(pairs, name, figure) for name in (ZKPY, peer))
     return shown(ours) + (f" ({shown(theirs)})" if theirs is not None else "")
+
+
+def ratio_tables(loads: Mapping[str, Sequence[Pair]], peer: str, *figures: str) -> list[str]:
+    """A table of ratios for each two servers that have run."""
+    names = {name for pairs in loads.values() for pair in pairs for name in pair}
+    return [
+        table(
+            (f"{ours} by {theirs}: median (range)", *figures),
+            [
+                [load, *(with_range(ratios_of(pairs, each, ours, theirs)) for each in figures)]
+                for load, pairs in loads.items()
+            ],
+        )
+        for ours, theirs in ((ZKPY, peer), (BEFORE, peer), (ZKPY, BEFORE))
+        if {ours, theirs} <= names
+    ]
+
+
+def with_range(ratios: Sequence[float]) -> str:
+    if len(ratios) < 2:
+        return shown(ratios[0] if ratios else None)
+    return f"{shown(median(ratios))} ({shown(min(ratios))} to {shown(max(ratios))})"
 
 
 FACT_HEADINGS: Final = ("", "zkpy", "ZooKeeper", "ratio", "targets")
@@ -175,15 +217,15 @@ class Fact:
         return median(values) if values else None
 
     @property
-    def ratio(self) -> float | None:
+    def ratios(self) -> list[float]:
         ours, theirs = (self.values.get(name, ()) for name in (ZKPY, ZOOKEEPER))
-        return median_ratio(zip(ours, theirs, strict=False))
+        return _divided(zip(ours, theirs, strict=False))
 
     def row(self, targets: Sequence[Target]) -> list[str]:
-        found = {"zkpy": self.of(ZKPY), "ratio": self.ratio}
+        found = {"zkpy": self.of(ZKPY), "ratio": median(self.ratios) if self.ratios else None}
         verdicts = "; ".join(target.verdict(found[target.figure]) for target in targets)
         values = (shown(self.of(name)) for name in (ZKPY, ZOOKEEPER))
-        return [f"{self.name}, {self.unit}", *values, shown(self.ratio), verdicts]
+        return [f"{self.name}, {self.unit}", *values, with_range(self.ratios), verdicts]
 
 
 def fact_rows(facts: Iterable[Fact], targets: Mapping[str, Sequence[Target]]) -> list[list[str]]:
@@ -191,10 +233,11 @@ def fact_rows(facts: Iterable[Fact], targets: Mapping[str, Sequence[Target]]) ->
 
 
 def shown(value: float | None) -> str:
-    """Format a value with three or more digits: 12,345 and 345 and 1.23."""
+    """Format a value with the two digits that hold from run to run: 12,000 and 350 and 1.2."""
     if value is None:
         return "-"
-    return f"{value:,.0f}" if value >= 100 else f"{value:.3g}"
+    rounded = float(f"{value:.2g}")
+    return f"{rounded:,.0f}" if rounded >= 100 else f"{rounded:g}"
 
 
 def table(headings: Sequence[str], rows: Sequence[Sequence[str]]) -> str:

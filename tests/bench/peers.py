@@ -18,7 +18,7 @@ from typing import Final
 
 import attrs
 
-from tests.bench.figures import ZKPY, ZOOKEEPER
+from tests.bench.figures import BEFORE, ZKPY, ZOOKEEPER
 from tests.differential.servers import HOST, MAIN_CLASS, Server
 from tests.server.processes import member_ports
 
@@ -45,8 +45,14 @@ class Kind:
     command: tuple[str, ...]
 
 
-def zkpy() -> Kind:
-    return Kind(ZKPY, (sys.executable, "-m", "zkpy", "serve"))
+def zkpy(name: str = ZKPY, python: str = sys.executable) -> Kind:
+    """-P keeps Python from importing the checkout that it is started in."""
+    return Kind(name, (python, "-P", "-m", "zkpy", "serve"))
+
+
+def builds(before: str | None) -> list[Kind]:
+    """This build of zkpy, and the one that the Python `before` has installed."""
+    return [zkpy(), *([zkpy(BEFORE, before)] if before else [])]
 
 
 def zookeeper(classes: str, heap: str) -> Kind:

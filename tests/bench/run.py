@@ -28,7 +28,7 @@ sys.path.append(str(Path(__file__).resolve().parents[2]))  # behind the installe
 import zkpy.base.compiled
 from tests.bench import consul, etcd, figures, peers, readers
 from tests.bench.big import EMPTY, RANDOM, READS, SAME, measure_ephemerals, measure_million
-from tests.bench.figures import ZKPY, ZOOKEEPER, Fact, Pair
+from tests.bench.figures import ZKPY, ZOOKEEPER, Fact, Pair, in_turn
 from tests.bench.loads import (
     LOADS,
     WARMING,
@@ -46,6 +46,7 @@ SETTLE_S: Final = 3.0
 STARTS: Final = 3
 RUN_S_MIN: Final = 0.1
 """The shortest run of the generator."""
+WARMUP_SHARE: Final = 0.2
 MILLION_HEAP: Final = "4g"
 WHICH_READS: Final = {SAME: "", RANDOM: " of all at random"}
 DEFAULT_LOADS: Final = tuple(name for name in LOADS if name != "create-16x16")
@@ -58,10 +59,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
     signal.signal(signal.SIGTERM, end_in_order)
     with tempfile.TemporaryDirectory(prefix="data-", dir=options.out) as scratch:
         if options.etcd:
-            etcd.main(Path(scratch), options.servers, options.pairs, options.seconds)
+            etcd.main(Path(scratch), options)
             return 0
         if options.consul:
-            consul.main(Path(scratch), options.pairs, options.seconds)
+            consul.main(Path(scratch), options)
             return 0
         try:
             bench = Bench(options, compile_generator(Path(scratch)), Path(scratch))
@@ -79,7 +80,14 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
         epilog="loads:\n"
         + "\n".join(f"  {load.name:13} {load.meaning}" for load in LOADS.values())
         + "\n\n16x4 means 16 connections with 4 requests in flight on each.  At a fixed rate,"
-        "\nlatency counts from the time at which a request was due.",
+        "\nlatency counts from the time at which a request was due."
+        + "".join(
+            f"\n\nloads of {option}:" + "".join(f"\n  {name:13} {text}" for name, text in loads)
+            for option, loads in (
+                ("--etcd", etcd.LOADS.items()),
+                ("--consul", consul.MEANINGS.items()),
+            )
+        ),
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     add = parser.add_argument
@@ -88,7 +96,7 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     add("--quick", action="store_true", help="one pair of one second, as a check that all works")
     add("--servers", type=int, choices=(1, 3, 5, 7), default=1, help="voting members (1)")
     add("--observers", type=int, default=0, help="observers (0)")
-    add("--loads", type=load_names, help="names from below: A,B")
+    add("--loads", type=lambda text: text.split(","), help="names from below: A,B")
     add("--warm", type=float, default=10.0, help="seconds of load before the first run (10)")
     sized: dict[str, Any] = {"type": positive, "nargs": "?", "metavar": "N"}
     add("--million", const=1_000_000, **sized, help="instead: a server with N znodes (1,000,000)")
@@ -96,6 +104,7 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     add("--readers", type=positive, metavar="N", help="instead: zkpy with N readers, and without")
     add("--etcd", action="store_true", help="instead: beside etcd, with etcd's client; needs Go")
     add("--consul", action="store_true", help="instead: one server beside Consul")
+    add("--before", metavar="PYTHON", help="also measure the zkpy that this Python has installed")
     add("--only", choices=(ZKPY, ZOOKEEPER), help="measure only this server")
     add("--jars", type=Path, help="directory with the jars of ZooKeeper")
     add("--heap", default="1000m", help=f"ZooKeeper's heap (1000m; --million: {MILLION_HEAP})")
@@ -110,10 +119,15 @@ def settled(parser: argparse.ArgumentParser, options: argparse.Namespace) -> arg
         parser.error("--consul goes with one server")
     if options.observers and options.servers == 1:
         parser.error("--observers needs --servers 3 or more")
+    if options.loads and (options.million or options.ephemerals):
+        parser.error("--million and --ephemerals have their own loads")
+    if options.before and (options.million or options.ephemerals or options.readers):
+        parser.error("--before does not go with --million, --ephemerals or --readers")
+    own = etcd.LOADS if options.etcd else consul.LOADS if options.consul else None
     if options.loads is None:
-        options.loads = list(readers.COMPARED if options.readers else DEFAULT_LOADS)
-    elif options.etcd or options.consul or options.million or options.ephemerals:
-        parser.error("--etcd, --consul, --million and --ephemerals have their own loads")
+        options.loads = list(own or (readers.COMPARED if options.readers else DEFAULT_LOADS))
+    if unknown := [name for name in options.loads if name not in (own or LOADS)]:
+        parser.error(f"no load {unknown[0]}; see --help")
     if options.quick:
         options.pairs, options.seconds, options.warm = 1, 1.0, 2.0
     if options.million and options.heap == "1000m":
@@ -126,14 +140,6 @@ def positive(text: str) -> int:
     if number < 1:
         raise argparse.ArgumentTypeError("at least 1")
     return number
-
-
-def load_names(text: str) -> list[str]:
-    names = text.split(",")
-    unknown = [name for name in names if name not in LOADS]
-    if unknown:
-        raise argparse.ArgumentTypeError(f"no load {unknown[0]}; see --help")
-    return names
 
 
 def raise_open_files() -> None:
@@ -209,6 +215,7 @@ class Bench:
         self._report(
             f"loads-{self._options.servers}-{self._options.observers}",
             figures.table(figures.LOAD_HEADINGS, rows) + "\n(ZooKeeper's times in brackets)",
+            *figures.ratio_tables(pairs, ZOOKEEPER, figures.THROUGHPUT, "p50", "p99", figures.CPU),
             figures.table(figures.FACT_HEADINGS, figures.fact_rows(facts, targets)),
         )
 
@@ -240,7 +247,7 @@ class Bench:
 
     def _measure(self, name: str) -> Callable[[Peer], dict[str, Any]]:
         options, seconds = LOADS[name].options, self._options.seconds
-        warmup = min(1.0, seconds)
+        warmup = min(1.0, seconds * WARMUP_SHARE)
 
         def measure(peer: Peer) -> dict[str, Any]:
             """The processor time includes the warm-up, whose requests are estimated."""
@@ -330,21 +337,13 @@ class Bench:
         return found
 
 
-def in_turn(
-    number: int, running: Sequence[Peer], measure: Callable[[Peer], dict[str, Any]]
-) -> Pair:
-    """Measure one pair; the order of the servers changes from pair to pair."""
-    order = running if number % 2 == 0 else running[::-1]
-    return {peer.name: measure(peer) for peer in order}
-
-
 def find_kinds(options: argparse.Namespace) -> list[Kind]:
-    kinds = [] if options.only == ZOOKEEPER else [peers.zkpy()]
+    kinds = [] if options.only == ZOOKEEPER else peers.builds(options.before)
     if options.readers or options.only == ZKPY:
         return kinds
     classes = servers.classpath(options.jars) or install()
     if classes is not None and shutil.which("java"):
-        kinds.append(peers.zookeeper(classes, options.heap))
+        kinds.insert(1, peers.zookeeper(classes, options.heap))  # next to both builds
     else:
         say("SKIPPED: Apache ZooKeeper; `apt-get install zookeeper`, or use --jars")
     if not kinds:
@@ -451,9 +450,10 @@ def described(results: dict[str, Any]) -> str:
     about = results["machine"]
     commit = about["commit"] + (", compiled" if about["compiled"] else "")
     versions = "".join(f"\n{each}: {text}" for each, text in results.get("versions", {}).items())
+    runs = "{pairs} pairs of {seconds:g} s".format(**results["options"])
     return (
         f"zkpy at {commit}, Python {about['python']}, {about['processors']} processors,"
-        f" load average {about['load_before']:.2f} before{versions}"
+        f" load average {about['load_before']:.2f} before; {runs}{versions}"
     )
 
 

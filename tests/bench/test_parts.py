@@ -59,6 +59,23 @@ def test_ratio_is_the_median_of_the_ratios_of_pairs() -> None:
     assert figures.ratio_of([pair(1, 1), pair(2, 1)], THROUGHPUT) == 1.5
 
 
+def test_ratios_are_shown_with_their_range_and_two_digits() -> None:
+    pairs = [pair(2345, 1000), pair(600, 300), pair(100, 200)]
+    (only,) = figures.ratio_tables({"get": pairs}, ZOOKEEPER, THROUGHPUT)
+    assert only.splitlines()[1].split(None, 1) == ["get", "2 (0.5 to 2.3)"]
+    assert [*map(figures.shown, (24_249, 99.7, 1.649, 0.7049))] == ["24,000", "100", "1.6", "0.7"]
+
+
+def test_earlier_build_is_compared_with_the_peer_and_with_this_one() -> None:
+    pairs = [{**pair(600, 100), figures.BEFORE: report(300)}]
+    tables = figures.ratio_tables({"get": pairs}, ZOOKEEPER, THROUGHPUT)
+    assert {each.partition(":")[0]: each.split()[-1] for each in tables} == {
+        "zkpy by zookeeper": "6",
+        "before by zookeeper": "3",
+        "zkpy by before": "2",
+    }
+
+
 def test_maximum_latency_is_the_highest_of_all_runs() -> None:
     pairs = [{ZKPY: report(1, p99)} for p99 in (10.0, 1000.0, 20.0)]
     assert figures.summary_of(pairs, ZKPY, "max") == 3000
@@ -70,7 +87,7 @@ def test_one_server_alone_has_no_ratio() -> None:
     assert figures.ratio_of(pairs, THROUGHPUT) is None
     assert figures.ratio_of([pair(10, 0)], THROUGHPUT) is None
     row = figures.load_row("get-1x1", pairs, figures.STANDALONE["get-1x1"])
-    assert row[1:4] == ["1,000", "-", "-"]
+    assert row[1:3] == ["1,000", "-"]
     assert row[-2] == "10"
     assert row[-1] == "p50 <= 0.6: not measured; p99 <= 1: not measured"
 
@@ -109,8 +126,8 @@ def test_row_names_the_errors_of_its_runs() -> None:
 def test_facts_are_compared_pair_by_pair() -> None:
     fact = Fact("first session", "s", {ZKPY: [1.0, 2.0, 9.0], ZOOKEEPER: [2.0, 4.0, 9.0]})
     row = fact.row([Target("ratio", at_most=0.6), Target("zkpy", at_most=1)])
-    assert row[:4] == ["first session, s", "2", "4", "0.5"]
-    assert row[4] == "ratio <= 0.6: met (0.50); zkpy <= 1: NOT MET (2.00)"
+    assert row[:4] == ["first session, s", "2", "4", "0.5 (0.5 to 1)"]
+    assert row[4] == "ratio <= 0.6: met (0.5); zkpy <= 1: NOT MET (2)"
 
 
 def test_table_is_aligned() -> None:
@@ -130,6 +147,8 @@ def test_options_have_defaults() -> None:
     assert run.parse(["--quick"]).pairs == 1
     assert run.parse(["--readers", "2"]).loads == list(readers.COMPARED)
     assert run.parse(["--readers", "2", "--loads", "get-1x1"]).loads == ["get-1x1"]
+    assert run.parse(["--consul", "--loads", "read,wake"]).loads == ["read", "wake"]
+    assert "lease" in run.parse(["--etcd"]).loads
     assert run.parse(["--million"]).million == 1_000_000
     assert run.parse(["--million", "5,000"]).heap == run.MILLION_HEAP
     assert run.parse(["--ephemerals", "--servers", "3"]).ephemerals == 200_000
@@ -143,7 +162,9 @@ def test_options_have_defaults() -> None:
         ("--loads get-1x1,got", "no load got"),
         ("--million --servers 3", "goes with one server"),
         ("--million --ephemerals", "not with --ephemerals"),
-        ("--etcd --loads get-1x1", "have their own loads"),
+        ("--etcd --loads get-1x1", "no load get-1x1"),
+        ("--million --loads get-1x1", "have their own loads"),
+        ("--million --before python", "does not go with"),
         ("--observers 1", "--servers 3 or more"),
     ],
 )
@@ -171,7 +192,7 @@ def test_order_of_servers_changes_from_pair_to_pair(tmp_path: Path) -> None:
     ]
     order = itertools.count()
     first, second = (
-        run.in_turn(number, both, lambda peer: {"name": peer.name, "at": next(order)})
+        figures.in_turn(number, both, lambda peer: {"name": peer.name, "at": next(order)})
         for number in range(2)
     )
     assert [first[ZKPY]["at"], first[ZOOKEEPER]["at"]] == [0, 1]

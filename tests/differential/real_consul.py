@@ -10,7 +10,7 @@ import time
 from contextlib import contextmanager
 from pathlib import Path
 
-from zkpy.testing.realserver import HOST, RealServer, free_ports
+from zkpy.testing.realserver import HOST, ZKPY, RealServer, free_ports
 
 PACKAGE = "consul=1.7.3"
 """conda-forge's build, which has an open licence."""
@@ -94,11 +94,12 @@ def running_consul(program, directory):
 
 
 @contextmanager
-def running_zkpy(directory):
+def running_zkpy(directory, name="zkpy", command=ZKPY):
     port, dns_port = free_ports(2)
     directory.mkdir()
-    with RealServer(directory, more=f"catalogPort={port}\ncatalogDnsPort={dns_port}\n") as real:
-        server = Running("zkpy", real.process.pid, port, dns_port)
+    more = f"catalogPort={port}\ncatalogDnsPort={dns_port}\n"
+    with RealServer(directory, command, more=more) as real:
+        server = Running(name, real.process.pid, port, dns_port)
         try:
             server.wait_until_ready()
             yield server
