@@ -385,16 +385,26 @@ async def update_under_heartbeats(older, directory):
         member.source = older
     try:
         await cluster.start()
-        beating = asyncio.create_task(send_heartbeats(add_catalogs(cluster), over))
+        ports = dict(zip(cluster.members, add_catalogs(cluster), strict=True))
+        beating = asyncio.create_task(send_heartbeats([*ports.values()], over))
         for sid in await cluster.leader_last():
             cluster.members[sid].source = None
             await cluster.end(sid)
             cluster.restart()
             await cluster.until_all_serve()
+            await asyncio.to_thread(register_and_remove, ports[sid])
         over.set()
         await beating
     finally:
         await cluster.stop()
+
+
+def register_and_remove(port):
+    """A service without a TTL has no session in the log, under a leader of either release."""
+    port.put("agent/service/register", {"Name": "db"})
+    assert len(port.get("health/service/db?consistent")) == 1
+    port.put("agent/service/deregister/db")
+    assert port.get("health/service/db?consistent") == []
 
 
 def add_catalogs(cluster):

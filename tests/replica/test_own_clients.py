@@ -1,11 +1,14 @@
 """Connections of the server itself: registrations with a TTL are sessions that such ones open."""
 
+import pytest
+
 from tests.simulator.single_server import Solo
 from zkpy.base.data_limits import DataLimits
 from zkpy.replica.zookeeper.identities import Authenticator
 from zkpy.replica.zookeeper.local import LocalSessionRules
-from zkpy.wire.client import ClientConnection, Role
-from zkpy.wire.records import ConnectRequest, ConnectResponse
+from zkpy.wire.client import ClientConnection, Request, Role
+from zkpy.wire.codes import ErrorCode, OpCode
+from zkpy.wire.records import OPEN_ACL, ConnectRequest, ConnectResponse, CreateRequest
 
 
 def open_session(world, timeout_ms):
@@ -28,6 +31,33 @@ def test_their_sessions_get_exactly_the_timeout_that_they_ask_for():
 def test_their_sessions_are_known_to_all_members():
     world = Solo(local_sessions=LocalSessionRules())
     assert open_session(world, 5000).session_id in world.replica.state.sessions
+
+
+@pytest.mark.parametrize("local_sessions", [None, LocalSessionRules(upgrading=True)])
+def test_a_brief_session_takes_no_entry_and_owns_no_ephemeral(local_sessions):
+    world = Solo(local_sessions=local_sessions)
+    raw, connection = world.raw(), ClientConnection(Role.CLIENT, 1 << 20)
+    world.replica.adopt_client(raw.link, ())
+
+    def ask(event):
+        raw.data = b""
+        world.replica.receive_client(raw.link, connection.send(event), world.now)
+        world.run()
+        (answer,) = connection.receive_data(raw.data)
+        return answer
+
+    before = world.replica.zxid
+    assert ask(ConnectRequest(0, 0, 0, 0, bytes(16), False)).timeout_ms > 0
+    lasting = ask(Request(1, OpCode.CREATE, CreateRequest("/a", b"", OPEN_ACL, 0)))
+    assert (lasting.error, lasting.zxid) == (0, before + 1)
+    mortal = ask(Request(2, OpCode.CREATE, CreateRequest("/b", b"", OPEN_ACL, 1)))
+    assert mortal.error == ErrorCode.EPHEMERAL_ON_LOCAL_SESSION
+    assert not world.replica.state.sessions
+
+
+def test_a_client_outside_gets_no_brief_session():
+    world = Solo()
+    assert world.connect(timeout_ms=0).granted.session_id in world.replica.state.sessions
 
 
 def test_no_throttle_and_no_required_login_holds_them_up():

@@ -24,7 +24,10 @@ class ClientServer(ABC):
 
     def adopt_client(self, link: int, identities: Identities) -> None:
         """The connection is this server's own.  It has these identities alone, and its session gets
-        exactly the timeout that it asks for.  Call it right after `client_up`."""
+        exactly the timeout that it asks for.  Call it right after `client_up`.
+
+        With the timeout 0, the session is a brief one: it takes no log entry, owns no ephemerals,
+        and ends with the connection."""
         self.clients.adopt(link, identities)
 
     def receive_client(self, link: int, data: bytes, now: int) -> bool:

@@ -450,6 +450,23 @@ async def test_no_session_stays_that_owns_nothing(tmp_path):
         assert len(sessions) == 1
 
 
+@pytest.mark.parametrize(
+    ("checks", "entries"),
+    [([], 1), ([{"TTL": "1h", "Status": "passing"}], 2)],
+    ids=["plain", "TTL"],
+)
+async def test_a_registration_and_its_removal_are_one_entry_and_one_for_a_ttl(
+    tmp_path, checks, entries
+):
+    async with serving(tmp_path) as port:
+        await port.register(ID="first")  # after it, the server has made its own znodes
+        before = port.replica.zxid
+        await port.register(ID="a", Checks=checks)
+        assert (await port.ids(), port.replica.zxid) == (["a", "first"], before + entries)
+        assert await port.put("agent/service/deregister/a") == (200, "")
+        assert (await port.ids(), port.replica.zxid) == (["first"], before + 2 * entries)
+
+
 async def test_a_failed_visit_does_not_end_the_server(tmp_path, monkeypatch):
     def fail(*_):
         raise AssertionError("a bug")

@@ -41,7 +41,7 @@ class Plan:
     session: int = 0
     """Run the operations in this session; 0: in a new one."""
     timeout_ms: int = 0
-    """The timeout of a new session that goes on afterwards; 0: close the session."""
+    """The timeout of a new session that goes on afterwards; 0: the session ends with the multi."""
     closes: tuple[int, ...] = ()
     """Further sessions to close afterwards: they own nothing then, and a TTL may be weeks."""
 

@@ -171,7 +171,10 @@ class Clients:
     def _may_stay(self, session: int) -> bool:
         """A session may be gone without a transaction: a local one that its client has closed, or
         whose upgrade was lost with the leader."""
-        if self.local is not None and session in self.local:
+        link = self.links.by_session.get(session)
+        if (link is not None and link.is_brief) or (
+            self.local is not None and session in self.local
+        ):
             return True
         return session in self._state.sessions and session not in self.keeping.moved
 

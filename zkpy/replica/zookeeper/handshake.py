@@ -6,6 +6,7 @@ allow.  After the reply its bytes go to `replica.requests`.
 
 from hmac import compare_digest
 from itertools import islice
+from typing import Final
 
 from zkpy.base import zxid as zxids
 from zkpy.base.limits import Limits
@@ -22,6 +23,9 @@ from zkpy.wire.codes import OpCode
 from zkpy.wire.errors import RemoteProtocolError
 from zkpy.wire.other_protocols import ADVICE, HTTP, recognize
 from zkpy.wire.records import ConnectRequest, ConnectResponse, OpenSession
+
+BRIEF_MS: Final = 30_000
+"""The timeout of a brief session, which only says how long its connection waits for a leader."""
 
 
 class Handshakes:
@@ -184,6 +188,10 @@ class Handshakes:
         negotiated_ms = min(max(asked_ms, least_ms), limits.session_timeout_max_ms)
         timeout_ms = asked_ms if link.is_own else negotiated_ms
         link.session = self._session_ids.draw(self._state)
+        if link.is_own and not asked_ms:
+            link.is_brief = True
+            self._grant(link, link.session, BRIEF_MS, bytes(16))
+            return
         password = self._upstream.open(link, timeout_ms)
         if password is None:
             xid = OWN_SESSION if link.is_own else 0

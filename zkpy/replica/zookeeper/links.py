@@ -96,6 +96,7 @@ class ClientLink(Queued):
         "host",
         "id",
         "identities",
+        "is_brief",
         "is_local",
         "is_own",
         "large",
@@ -133,6 +134,8 @@ class ClientLink(Queued):
         self.identities: Identities = identities_of_address(self.host)
         self.is_own = False
         """The connection is this server's own: see `ClientServer.adopt_client`."""
+        self.is_brief = False
+        """Its session is in no table, and ends with the connection: see `adopt_client`, too."""
         self.is_local = False
         """Only this server knows the session: see `zkpy.replica.zookeeper.local`."""
         self.sasl: SaslExchange | None = None

@@ -386,6 +386,8 @@ class Requests:
 
     def _submit(self, link: ClientLink, request: Request, number: int) -> None:
         outstanding = self.outstanding
+        if link.is_brief:  # this server vouches for the session, as for a local one
+            number = -number
         header = TxnHeader(
             link.session, request.xid, outstanding.server, outstanding.incarnation, number, 0
         )

@@ -41,8 +41,6 @@ NOTE_MS: Final = 300_000
 """A heartbeat with a new note, and no other news, is written only when the last write is this old,
 as in Consul: it wakes every watcher of the service."""
 PAUSE_S: Final = 0.05
-SESSION_MS: Final = 30_000
-"""The timeout of sessions that are closed after their requests, in case that this member dies."""
 USERS: Final = ("digest", "sasl")
 """The schemes of the identities that own registrations."""
 HEADER_BYTES: Final = 8
@@ -170,7 +168,7 @@ class Records:
     async def _carry_out(self, plan: Plan, identities: Identities) -> None:
         if not plan.operations and not plan.session:
             return
-        login = Login(identities, timeout_ms=plan.timeout_ms or SESSION_MS)
+        login = Login(identities, timeout_ms=plan.timeout_ms)
         if plan.session:
             login = self._resume(plan.session, identities)
         requests: list[Asked] = [(OpCode.SYNC, SyncRequest("/"))]
@@ -179,8 +177,6 @@ class Records:
             if len(body.encode()) + HEADER_BYTES > self._request_bytes_max:
                 raise ZkError(ErrorCode.MARSHALLING_ERROR)  # it would end the connection
             requests = [(OpCode.MULTI, body)]
-        if not plan.timeout_ms:
-            requests.append((OpCode.CLOSE_SESSION, None))
         await send_requests(self._driver, login, requests)
         for session in plan.closes:
             with suppress(ZkError):  # it is gone, or ends with its timeout

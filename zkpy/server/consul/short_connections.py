@@ -7,6 +7,8 @@ The session goes on when the connection ends, and expires unless another connect
 timeout, at any member.  So a session can stand for something that has no connection of its own: a
 registration with a TTL (`zkpy.consul.catalog.changes`).  Its timeout is exactly the one asked for,
 not between `minSessionTimeout` and `maxSessionTimeout`.
+
+Without a timeout, the session ends with the connection, and the log has only its writes.
 """
 
 import asyncio
@@ -41,7 +43,7 @@ class Login:
     """The session to resume; 0: open one."""
     password: bytes = bytes(16)
     timeout_ms: int = 0
-    """For a new session."""
+    """For a new session that goes on after the connection."""
 
 
 async def send_requests(driver: Driver, login: Login, requests: Sequence[Asked]) -> int:
@@ -69,7 +71,7 @@ class _ShortConnection:
         """The first refusal, or OK.  An exception in it would refer to itself by its traceback: a
         cycle, and the garbage collector is off."""
         self._requests = requests
-        self._is_new = not login.session
+        self._opens_session = not login.session and login.timeout_ms > 0
         self.session = 0
         self._answered = 0
         self._connection = ClientConnection(Role.CLIENT, REPLY_BYTES_MAX)
@@ -120,7 +122,7 @@ class _ShortConnection:
             code = next((each for each in failed if each not in refused), code)
         if code:
             # The timeout of a new session may be weeks, and it owns nothing.
-            if self._is_new and self._connection.state is State.ESTABLISHED:
+            if self._opens_session and self._connection.state is State.ESTABLISHED:
                 self._say(Request(len(self._requests) + 1, OpCode.CLOSE_SESSION, None))
                 self._link = None  # the server closes the connection when it has done that
             self._fail(ErrorCode(code))
