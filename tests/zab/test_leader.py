@@ -808,6 +808,26 @@ def test_a_leader_that_was_held_up_for_the_failover_time_trusts_no_old_answer():
     assert not driver.is_paused()
 
 
+@pytest.mark.parametrize(
+    ("closed_after_ms", "why"),
+    [
+        (0, "too few followers are connected for a quorum"),
+        (OPTIONS.sync_ms * 3 // 4, "no answer from a quorum within failoverTimeout"),
+        (2 * OPTIONS.sync_ms, "no answer from a quorum within syncLimit"),
+    ],
+)
+def test_a_leader_names_what_cost_it_the_quorum(closed_after_ms, why):
+    driver = serving_with_failover(OPTIONS.sync_ms // 2, OPTIONS.sync_ms // 2)
+    leader = driver.zab.active
+    while driver.now < 2 * OPTIONS.sync_ms:
+        driver.pass_time(OPTIONS.beat_ms)
+        driver.tell(2, *[m for m in driver.sent(2) if isinstance(m, Ping)])
+    driver.pass_time(closed_after_ms)
+    leader.link_down(2)
+    driver.pass_time(OPTIONS.beat_ms)
+    assert leader.failed == why
+
+
 def test_a_leader_that_stood_still_too_long_resigns():
     driver = serving()
     driver.stand_still(20 * OPTIONS.sync_ms)

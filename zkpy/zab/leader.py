@@ -759,11 +759,17 @@ class Leading(ActiveRole):
             return
         self._maybe_resign(now)
         silent = now - self.member.options.sync_ms
+        linked = [sid for sid, _ in self.counted()]
         for sid, progress in list(self.progress.items()):
             if progress.heard < silent:
                 self.drop(sid)
         if self.phase is Phase.BROADCAST and self.heard_by_quorum(now) < silent:
-            self.fail("no answer from a quorum within syncLimit")
+            if member.voters.won([member.me, *linked]):
+                self.fail("no answer from a quorum within syncLimit")
+            elif self._is_cut_off:  # the followers have left for another leader
+                self.fail("no answer from a quorum within failoverTimeout")
+            else:
+                self.fail("too few followers are connected for a quorum")
             return
         self._check_at = now + self.member.options.beat_ms
         self._begin_round()
