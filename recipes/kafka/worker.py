@@ -155,7 +155,12 @@ class Worker(Running):
                 if not self._end(timeout_s):
                     raise TimeUp
                 self._await_leaver(wait)
-                self._await_sweep(wait)
+                # A thread of the worker that has not ended by now waits for the caller.
+                is_callback = self._loop.is_running or self._leaver_waits_for_caller()
+                if (sweep := self._find_sweep()) is not None:
+                    if is_callback:
+                        return  # The sweep waits for this callback, and then deletes the znodes.
+                    wait.until(sweep.done, POLL_S)
                 self._leaving = given = start(run)
                 self._await_leaver(wait)
                 if given.done():
@@ -193,20 +198,19 @@ class Worker(Running):
 
         sweeps[self.name] = start(run)
 
-    def _await_sweep(self, wait: Wait) -> None:
-        if (sweep := _SWEEPS.get(self.client, {}).get(self.name)) is not None:
-            wait.until(sweep.done, POLL_S)
+    def _find_sweep(self) -> Future[None] | None:
+        """The sweep of this worker's znodes that has not ended yet, if any."""
+        sweep = _SWEEPS.get(self.client, {}).get(self.name)
+        return None if sweep is None or sweep.done() else sweep
+
+    def _leaver_waits_for_caller(self) -> bool:
+        return self._leaver is not None and waits_for_caller(self._leaver)
 
     def _await_leaver(self, wait: Wait) -> None:
         """Wait until the znodes are removed, unless that thread waits for the caller."""
-        if (given := self._leaving) is None:
-            return
-
-        def is_over() -> bool:
-            return given.done() or (self._leaver is not None and waits_for_caller(self._leaver))
-
-        given.add_done_callback(wait.wake)
-        wait.until(is_over, POLL_S)
+        if (given := self._leaving) is not None:
+            given.add_done_callback(wait.wake)
+            wait.until(lambda: given.done() or self._leaver_waits_for_caller(), POLL_S)
 
     def wake(self, *_: object) -> None:
         """Ask for a step.  Also serves as a watch, so kazoo's thread may call it."""
@@ -224,5 +228,6 @@ class Worker(Running):
     def _step(self, wait: Wait) -> None:
         if self.calm_s:
             self._loop.settle(self.calm_s)
-        self._await_sweep(wait)
+        if (sweep := self._find_sweep()) is not None:
+            wait.until(sweep.done, POLL_S)
         self.step()

@@ -15,6 +15,7 @@ from typing import Any, Final
 
 import attrs
 from kazoo.client import KazooClient
+from kazoo.exceptions import NoAuthError
 
 from zkpy.recipes.membership.departures import Departures
 from zkpy.recipes.membership.view import SHARE
@@ -28,7 +29,6 @@ from zkpy.recipes.registry.instance import (
     departures_of,
 )
 from zkpy.recipes.registry.view import Event, Instances
-from zkpy.recipes.shared.children import Children
 from zkpy.recipes.shared.liveview import LiveView, now_ms
 from zkpy.recipes.shared.wait import Wait
 
@@ -85,7 +85,7 @@ class ServiceView(LiveView[Event, Node, ServiceInstance]):
         super().__init__(
             client, path, self._view, name=f"service {path}", nodes=path, read=read_node
         )
-        self._providers = Children(self._loop, f"{path}/{PROVIDERS}", read_provider)
+        self._providers = self._follow(f"{path}/{PROVIDERS}", read_provider)
 
     # --- what is known ----------------------------------------------------------------------
 
@@ -106,15 +106,7 @@ class ServiceView(LiveView[Event, Node, ServiceInstance]):
         instances have been read again."""
         return super().stale or self._read_after != self._loop.breaks
 
-    def stop(self) -> None:
-        super().stop()
-        self._providers.close()
-
     # --- the loop -----------------------------------------------------------------------------
-
-    def _on_broken(self) -> None:
-        self._providers.forget()
-        super()._on_broken()
 
     def _step(self, wait: Wait) -> float | None:
         self._loop.sync(wait, self.path)
@@ -223,5 +215,12 @@ def _find(wait: Wait, path: str, since: int, parameters: Parameters) -> Found:
 def _nodes(wait: Wait, path: str, read: Read) -> dict[str, Node | None]:
     names = sorted(wait.children(path) or [])
     asked = [(each, wait.client.get_async(f"{path}/{each}")) for each in names]
-    found = [(each, wait.found(answer)) for each, answer in asked]
-    return {name: node and read(name, *node) for name, node in found}
+    nodes: dict[str, Node | None] = {}
+    for name, answer in asked:
+        try:
+            found = wait.found(answer)
+        except NoAuthError as why:
+            log.warning("%s/%s cannot be read, and is left out: %r", path, name, why)
+        else:
+            nodes[name] = found and read(name, *found)
+    return nodes

@@ -4,8 +4,8 @@
 read once, and again after its watch has fired, so a change costs one request.
 """
 
+import logging
 from collections.abc import Callable, Hashable, Iterable
-from contextlib import suppress
 from functools import partial
 from typing import Any, Generic, TypeVar
 
@@ -14,6 +14,8 @@ from kazoo.client import KazooClient
 from zkpy.recipes.shared.loop import Loop
 from zkpy.recipes.shared.wait import Wait
 from zkpy.recipes.shared.watches import Watch
+
+log = logging.getLogger(__name__)
 
 K = TypeVar("K", bound=Hashable)
 T = TypeVar("T")
@@ -35,13 +37,15 @@ class Followed(Generic[K, T]):
     ) -> None:
         """`wake` is called when a znode changes, and with `awaits` also when a missing one is
         created.  `decode` is called with key, data and Stat.  A znode whose read fails with one of
-        `skips` counts as missing."""
+        `skips` counts as missing, and the log says so once."""
         self._client, self._wake, self._path_of = client, wake, path_of
         self._decode, self._awaits, self._skips = decode, awaits, skips
         self._known: dict[K, T] = {}
         self._watches: dict[K, Watch] = {}
         self._fresh: dict[K, bool] = {}
         """The znodes that were read, and whose watches have not fired since."""
+        self.skipped: set[K] = set()
+        """The znodes that the last read skipped.  They have no watch, so each read tries them."""
 
     def forget(self) -> None:
         """Forget all znodes and their watches, so that they are read again."""
@@ -55,10 +59,15 @@ class Followed(Generic[K, T]):
             self._drop(key)
         # All requests are sent before the first answer is awaited.
         asked = [(key, self._ask(key)) for key in wanted if not self._fresh.get(key)]
+        skipped = set()
         for key, answer in asked:
-            found = None
-            with suppress(*self._skips):
+            try:
                 found = wait.found(answer)
+            except self._skips as why:
+                found = None
+                skipped.add(key)
+                if key not in self.skipped:
+                    log.warning("%s cannot be read, and is left out: %r", self._path_of(key), why)
             if found is None and self._awaits:
                 path = self._path_of(key)
                 found = wait.follow(wait.read, path, self._watches[key].of(path))
@@ -66,6 +75,7 @@ class Followed(Generic[K, T]):
                 self._known[key] = self._decode(key, *found)
             # The key is there already if its watch has fired meanwhile.
             self._fresh.setdefault(key, found is not None or self._awaits)
+        self.skipped = skipped
         return {key: self._known[key] for key in wanted if key in self._known}
 
     def _drop(self, key: K) -> None:
@@ -102,6 +112,10 @@ class Children(Generic[T]):
         self._names: list[str] = []
         self._changes, self._listed_after = 0, -1
         """How often the watch has fired, and how often before `_names` was read."""
+
+    @property
+    def has_skipped(self) -> bool:
+        return bool(self._nodes.skipped)
 
     def forget(self) -> None:
         """Forget all children, so that they are read again: the watches ended with the

@@ -11,12 +11,13 @@ from collections.abc import AsyncIterator, Callable
 from typing import Any, Generic, Protocol, Self, TypeVar
 
 from kazoo.client import KazooClient
+from kazoo.exceptions import NoAuthError
 
 from zkpy.recipes.shared.aio import NOTHING, awaitable
 from zkpy.recipes.shared.callbacks import refuse_async
 from zkpy.recipes.shared.children import Children
 from zkpy.recipes.shared.listeners import Listeners
-from zkpy.recipes.shared.loop import Loop
+from zkpy.recipes.shared.loop import RETRY_S, Loop
 from zkpy.recipes.shared.running import Running
 from zkpy.recipes.shared.wait import Wait
 
@@ -63,7 +64,13 @@ class LiveView(Running, Generic[E, T, V]):
         self._listeners = Listeners[E](path)
         self._mutex = threading.RLock()
         self._loop = Loop(client, name, self._step, self._on_broken)
-        self._nodes = Children(self._loop, nodes, read)
+        self._followed: list[Children[T]] = []
+        self._nodes = self._follow(nodes, read)
+
+    def _follow(self, path: str, read: Callable[[str, bytes, Any], T]) -> Children[T]:
+        """Follow the children of a path, without those that an ACL hides."""
+        self._followed.append(Children(self._loop, path, read, skips=(NoAuthError,)))
+        return self._followed[-1]
 
     # --- what is known ----------------------------------------------------------------------
 
@@ -100,7 +107,8 @@ class LiveView(Running, Generic[E, T, V]):
     def stop(self) -> None:
         """Stop reading.  The last view remains readable, as stale."""
         self._loop.stop()
-        self._nodes.close()
+        for each in self._followed:
+            each.close()
         self._stale = True
 
     wait_async = awaitable(wait)
@@ -125,14 +133,19 @@ class LiveView(Running, Generic[E, T, V]):
         """The model's present state, for readers."""
 
     def _on_broken(self) -> None:
-        self._nodes.forget()
+        for each in self._followed:
+            each.forget()
         self._deal(self._model.disconnect)
 
     def _pause(self) -> float | None:
-        """Seconds until the model needs a step, if nothing else causes one earlier."""
+        """Seconds until the next step, if nothing else causes one earlier.  No watch tells of a
+        changed ACL, so a znode that could not be read is tried again and again."""
         with self._mutex:
             deadline = self._model.deadline()
-        return None if deadline is None else max(0, deadline - now_ms()) / 1000
+        pauses = [] if deadline is None else [max(0, deadline - now_ms()) / 1000]
+        if any(each.has_skipped for each in self._followed):
+            pauses.append(RETRY_S)
+        return min(pauses, default=None)
 
     def _deal(self, step: Callable[[], list[E]]) -> None:
         """Take a step of the model, and call the listeners."""

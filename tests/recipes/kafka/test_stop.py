@@ -186,6 +186,32 @@ def test_consumer_that_was_stopped_in_a_step_owns_nothing(scene):
     assert owned == [{}]
 
 
+@pytest.mark.parametrize("scene", ["consumer"], indirect=True)
+@pytest.mark.parametrize("callback", ["on_assigned", "on_revoked"])
+def test_callback_may_stop_without_a_limit_after_a_stop_has_timed_out(scene, callback, spawn):
+    """The removal in the background waits for the callback, which must not wait for it in turn."""
+    called, timed_out, returned = (threading.Event() for _ in range(3))
+
+    def stop_again(_):
+        called.set()
+        timed_out.wait(LIMIT_S)
+        consumer.stop(None)
+        returned.set()
+
+    scene.made.stop(None)
+    told = {callback: stop_again}
+    consumer = Consumer(scene.client, "g", Subscription({"t": 1}), consumer_id="g_a", **told)
+    consumer.start()
+    until(lambda: consumer.owned)
+    if callback == "on_revoked":
+        spawn(consumer.stop, None)
+    assert called.wait(LIMIT_S)
+    consumer.stop(0)
+    timed_out.set()
+    assert returned.wait(LIMIT_S)
+    until(lambda: not scene.left())
+
+
 def stop_meeting(fault, scene, spawn):
     """Stop with that fault, in vain; then again with more time, if the first time was too short."""
     Worker.stop(scene.made)  # Otherwise a request of the worker's thread could meet the fault.

@@ -3,7 +3,7 @@
 import threading
 
 import pytest
-from kazoo.security import READ_ACL_UNSAFE
+from kazoo.security import OPEN_ACL_UNSAFE, READ_ACL_UNSAFE, make_acl
 
 from tests.recipes.faults import begun_since, meet_all, until
 from zkpy.recipes.registry import (
@@ -98,6 +98,20 @@ def test_unreadable_znode_is_reported_and_ignored(watched, connect, root, caplog
         assert "orders/x: not an instance" in caplog.text
         client.delete(f"{root}/orders/x")
         until(lambda: not watched.view.unreadable)
+
+
+def test_instance_is_left_out_while_its_acl_forbids_reading(watched, connect, root, caplog):
+    client, secret = connect(), [make_acl("world", "anyone", admin=True)]
+    client.ensure_path(f"{root}/orders")
+    client.create(f"{root}/orders/x", encode(instance("x")), acl=secret)
+    for names in ("a", "ab"):
+        client.create(f"{root}/orders/{names[-1]}", encode(instance(names[-1])))
+        watched.shows(names)
+    assert not watched.view.stale
+    assert caplog.text.count("orders/x cannot be read") == 1
+    assert list(find(client, root, "orders").instances) == ["a", "b"]
+    client.set_acls(f"{root}/orders/x", OPEN_ACL_UNSAFE)
+    watched.shows("abx")
 
 
 def test_view_stays_without_a_connection(connect, proxy, register, root):
