@@ -5,6 +5,7 @@ import posixpath
 from pathlib import Path
 
 MOVED = {
+    "explanations/conformance.md": "explanations/reliability.md#comparison-with-zookeeper",
     "guides/operations/health.md": "guides/operations/monitoring.md#check-health",
 }
 """Old path -> the page and section that have its text now, both relative to docs."""

@@ -83,7 +83,7 @@ class ConfigPublisher(Generic[T]):
         by: str = "",
         timeout: float | None = None,
     ) -> None:
-        """`kind` is the class of the values (see Schema).
+        """`kind` is the class of the values: an attrs class, a dataclass or a model of pydantic.
 
         `check` is called before each publish; if it raises, the values are refused.  `keep` is the
         number of revisions in the history, including the one in force.  `by` names the publisher in

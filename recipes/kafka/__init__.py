@@ -11,23 +11,24 @@ with Kafka's brokers, tools and consumers.  Kafka's log and its replication are 
     producer           ClusterView, choose
     consumer           Consumer; in group, the data and decisions of its group
 
-docs/guides/recipes/kafka.md lists the guarantees and their limits.  Besides:
-
-- Each change makes all consumers of a group recompute the assignment.  `calm_s` combines several
-  changes.
-- In a cluster with Kafka 0.9.0.0, register `attrs.evolve(Broker.at(...), version=2)`.
-- `stop` removes its znodes within 5 s by default.  Without a connection they stay until the session
-  ends, until you call `stop` again, or until another object with the same id starts on that client.
-- pykafka's consumers use other names, so they need groups of their own.
+docs/guides/recipes/kafka.md lists the guarantees and their limits.
 """
 
 from zkpy.recipes.kafka.assign import UnequalSubscriptions
 from zkpy.recipes.kafka.brokers import BrokerRegistration, list_brokers
 from zkpy.recipes.kafka.consumer import Consumer, NotOwner
-from zkpy.recipes.kafka.controller import Controller, NotController
+from zkpy.recipes.kafka.controller import Controller, LeaderAndIsr, NotController, StopReplica
 from zkpy.recipes.kafka.controller.cluster import StaleBroker
 from zkpy.recipes.kafka.fields import FormatError
-from zkpy.recipes.kafka.formats import Broker, Endpoint, Leadership, Replicas, Subscription, Topic
+from zkpy.recipes.kafka.formats import (
+    Broker,
+    Endpoint,
+    Leadership,
+    Replicas,
+    Subscription,
+    ThreadId,
+    Topic,
+)
 from zkpy.recipes.kafka.paths import TopicPartition
 from zkpy.recipes.kafka.placement import PlacementError
 from zkpy.recipes.kafka.producer import ClusterView, Metadata, NoLeader, Route, choose
@@ -53,24 +54,27 @@ __all__ = [
     "Controller",
     "Endpoint",
     "FormatError",
+    "LeaderAndIsr",
     "Leadership",
+    "Metadata",
     "NoLeader",
     "NotController",
     "NotOwner",
+    "PlacementError",
     "Replicas",
+    "Route",
     "SomebodyElse",
-    "Subscription",
-    "Topic",
-    "TopicPartition",
-    "Znodes",
     "StaleBroker",
     "StaleLeader",
+    "StopReplica",
+    "Subscription",
+    "ThreadId",
+    "Topic",
     "TopicError",
     "TopicExists",
-    "PlacementError",
+    "TopicPartition",
     "UnequalSubscriptions",
-    "Metadata",
-    "Route",
+    "Znodes",
     "add_partitions",
     "change_isr",
     "choose",

@@ -23,7 +23,7 @@ Strategy = Callable[[Members, Partitions, str | None], Owners]
 
 
 class UnequalSubscriptions(ValueError):
-    """Raised by zkpy 0.1.0 where consumers had different topics; kept for programs that name it."""
+    """Raised by zkpy 0.1 where consumers had different topics; kept for programs that name it."""
 
 
 def assign_range(members: Members, partitions: Partitions, only: str | None = None) -> Owners:

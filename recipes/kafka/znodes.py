@@ -58,7 +58,8 @@ class Znode:
 
 
 class Znodes:
-    """Reads and writes Kafka's znodes through one client, until `close` is called."""
+    """Reads and writes Kafka's znodes through one client.  The functions on topics and brokers
+    take `Znodes(client)` as their first argument."""
 
     def __init__(self, client: KazooClient, stopping: Callable[[], bool] = bool) -> None:
         self.client = client

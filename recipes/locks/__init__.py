@@ -12,6 +12,7 @@ from zkpy.recipes.locks.hold import HoldState
 from zkpy.recipes.locks.lock import Lock, ReadLock, WriteLock
 from zkpy.recipes.locks.names import LockError, MixedContendersError
 from zkpy.recipes.locks.semaphore import Semaphore
+from zkpy.recipes.shared.wait import TimeUp
 
 __all__ = [
     "Guard",
@@ -26,5 +27,6 @@ __all__ = [
     "Queued",
     "ReadLock",
     "Semaphore",
+    "TimeUp",
     "WriteLock",
 ]

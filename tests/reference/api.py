@@ -4,7 +4,10 @@ import ast
 import copy
 import importlib
 import inspect
+import os
+import re
 import sys
+import typing
 from collections import defaultdict
 from fnmatch import fnmatchcase
 
@@ -30,17 +33,25 @@ MODULES["docs/reference/python/embedded.md"] = ["zkpy.embedded"]
 MODULES["docs/reference/python/testing.md"] = ["zkpy.testing"]
 INTERNAL = """
     *.families *.role *.holding *.PAUSE_S *.step *.own *.on_state *.on_stop *.wake *.is_stopping
-    Ejection.[cfiks]* Controller.note Controller.leave Consumer.leave ClusterView.leave
-    BrokerRegistration.leave TaskWorker.report Guard.__init__ GuardedTransaction.__init__
-    Item.__init__ *.check_begun *.entrance Server.litter Server.command Server.more Server.process
-    Server.begin_to_heal Server.move_clock queue.free_entries tasks.choose
-    *.pause_after Attempt.shorten Attempt.ends_with Call.__init__ Call.next* Calls.start
-    *.handle_*request ServiceAdapter.send ServiceAdapter.build_* Telemetry.on_*
-    [CLR]*.choose *Transport.*close ServiceRules.admit* ServiceRules.route requests.Addressed
-    telemetry.Place telemetry.Open Znodes.follow Znodes.call Transaction.__init__ election.Candidacy
-    ServiceMiddleware.__call__
+    *.pause_after *.check_begun *.entrance *.dice *.handle_*request [CLR]*.choose
+    Attempt.shorten Attempt.ends_with Attempt.target Attempt.tls_name Call.__init__ Call.next*
+    Calls.start *Transport.*close ServiceAdapter.send ServiceAdapter.build_* Telemetry.on_*
+    ServiceMiddleware.__call__ requests.Addressed telemetry.Place telemetry.Open
+    config.MAX_BYTES config.Schema Refused.node election.Candidacy
+    BrokerRegistration.leave ClusterView.leave Consumer.leave Controller.leave Controller.note
+    BrokerRegistration.path Consumer.path *.calm_s Replicas.moved_to Subscription.topics Topic.of
+    Znodes.* kafka.UnequalSubscriptions kafka.prepare
+    Guard.__init__ *Transaction.__init__ *Transaction.create *Transaction.commit
+    membership.choose_master Item.__init__ queue.free_entries
+    Access.admits Ejection.[cfiks]* ServiceRules.admit* ServiceRules.route
+    ServiceConsumer.begin ServiceConsumer.end ServiceConsumer.has_others
+    Job.claim TaskWorker.report tasks.choose tasks.StaleReportError
+    *.own_chroot Run.__init__ Run.met Run.requests Server.litter Server.command Server.more
+    Server.process Server.begin_to_heal Server.move_clock Server.number Server.reached Server.wait
 """.split()
-"""Patterns of names that only other modules of zkpy use, although they have no underscore."""
+"""Patterns of names that programs have no use for, although they have no underscore."""
+WHOLLY_SHARED = ("Lock", "Strategy")
+"""The classes whose relatives have all of their members."""
 WIDTH = 88
 PROPERTY = ("property", ".setter")
 
@@ -48,6 +59,18 @@ PROPERTY = ("property", ".setter")
 def is_public(owner, name):
     hidden = any(fnmatchcase(f"{owner}.{name}", pattern) for pattern in INTERNAL)
     return not hidden and (name in ("__init__", "__call__") or not name.startswith("_"))
+
+
+def expand_aliases(text, home):
+    """Put the meaning of a type's alias in its place, since programs cannot import the alias."""
+
+    def expand(name):
+        if name[0] == "Block":
+            return "ContextManager[Guard]"
+        alias = getattr(home, name[0], None)
+        return re.sub(r"\b(\w+\.)+", "", repr(alias)) if typing.get_origin(alias) else name[0]
+
+    return re.sub(r"\b[A-Z]\w+", expand, re.sub(r"'([A-Z][a-z]\w+)'", r"\1", text))
 
 
 def format_call(name, parameters, returns=""):
@@ -83,7 +106,9 @@ def format_function(name, function, home):
     parameters += [f"**{ast.unparse(given.kwarg)}"] if given.kwarg else []
     returns = f" -> {ast.unparse(function.returns)}".replace(" -> None", "")
     return format_call(
-        "async " * isinstance(function, ast.AsyncFunctionDef) + name, parameters, returns
+        "async " * isinstance(function, ast.AsyncFunctionDef) + name,
+        [expand_aliases(each, home) for each in parameters],
+        expand_aliases(returns, home),
     )
 
 
@@ -105,7 +130,7 @@ def spell_assignment(statement, home):
         statement.value = ast.Call(factory, [], []) if is_named else given.get("default")
     if statement.value:
         statement.value = ast.Name(spell_default(statement.value, home))
-    return ast.unparse(statement)
+    return expand_aliases(ast.unparse(statement), home)
 
 
 @attrs.frozen
@@ -155,14 +180,14 @@ def describe_class(described, page, shown):
     owner, is_error = described.__name__, issubclass(described, BaseException)
     members = find_members(described)
     constructor = members.pop("__init__", None)
-    if constructor and not is_error and is_public(owner, "__init__"):
+    heading = find_heading(constructor) if constructor else owner
+    if constructor and heading == owner and not is_error and is_public(owner, "__init__"):
         yield format_function(owner, constructor.definition, inspect.getmodule(constructor.origin))
     yield convert(ast.get_docstring(find_definition(described)), page)
     if constructor:
-        heading = find_heading(constructor)
         refer = f"The arguments are those of `{heading}`."
         yield convert(constructor.docstring, page) if heading == owner else refer
-    if is_error:
+    if is_error and described.__bases__ != (Exception,):
         yield f"A subclass of {' and '.join(f'`{each.__name__}`' for each in described.__bases__)}."
     items = [*describe_attributes(owner, constructor, page)] if constructor else []
     calls, for_tasks, shared = [], [], defaultdict(list)
@@ -177,16 +202,19 @@ def describe_class(described, page, shown):
         elif isinstance(definition, ast.Assign | ast.AnnAssign):
             items.append(format_item(spell_assignment(definition, home), member.docstring, page))
         elif any(ast.unparse(each).endswith(PROPERTY) for each in definition.decorator_list):
-            declaration = f"{name}: {ast.unparse(definition.returns)}"
+            declaration = f"{name}: {expand_aliases(ast.unparse(definition.returns), home)}"
             items.append(format_item(declaration, member.docstring, page))
         else:
             calls += [f"### `{owner}.{name}`", format_function(name, definition, home)]
             calls.append(convert(member.docstring, page))
     yield "\n".join(items)
     if for_tasks:
-        yield f"Tasks await {', '.join(for_tasks)}, with the arguments of the blocking form."
+        yield f"Tasks await {', '.join(for_tasks)}."
     for heading, names in shared.items():
-        yield f"`{owner}` shares these members with `{heading}`: {', '.join(names)}."
+        if heading in WHOLLY_SHARED:
+            yield f"Its members are those of `{heading}`."
+        else:
+            yield f"`{owner}` shares these members with `{heading}`: {', '.join(names)}."
     yield from calls
 
 
@@ -198,15 +226,19 @@ def describe_constant(module, name, page):
     yield convert(docstring, page)
 
 
+def list_names(module):
+    classes = [each.name for each in parse_module(module).body if isinstance(each, ast.ClassDef)]
+    owner = module.__name__.rpartition(".")[2]
+    return [name for name in getattr(module, "__all__", classes) if is_public(owner, name)]
+
+
 def describe_module(module, page):
     """The first paragraph of the module's docstring is for its users, the rest for developers."""
     yield convert(module.__doc__.partition("\n\n")[0], page)
-    classes = [each.name for each in parse_module(module).body if isinstance(each, ast.ClassDef)]
-    names = getattr(module, "__all__", classes)
+    yield f"Import the following names from `{module.__name__}`."
+    names = list_names(module)
     shown = {each: name for name in names if inspect.isclass(each := getattr(module, name))}
     for name in names:
-        if not is_public(module.__name__.rpartition(".")[2], name):
-            continue
         described = getattr(module, name)
         yield f"## `{name}`"
         if inspect.isclass(described):
@@ -218,17 +250,30 @@ def describe_module(module, page):
             yield from describe_constant(module, name, page)
 
 
+def name_origins(text):
+    """Sentences that say where the names come from that the page uses, but does not describe."""
+    if "CancelledError" in text:
+        yield "`CancelledError` is that of `kazoo.exceptions`, not of asyncio."
+    used = find_types(text) - set(re.findall(r"^## `(\w+)`", text, re.MULTILINE))
+    for other, (home, *_) in MODULES.items():
+        if names := [each for each in list_names(importlib.import_module(home)) if each in used]:
+            used -= set(names)
+            link = f"[`{home}`]({os.path.basename(other)})"
+            yield f"{link} has {', '.join(f'`{each}`' for each in names)}."
+
+
+def find_types(text):
+    """The errors that a page names, and the types in its signatures and fields."""
+    places = r"^```text\n((?:async )?\w+\(.*?)^```$|^- `\w+: ([^`]+)`|^A subclass of ([^\n]+)"
+    code = " ".join(map("".join, re.findall(places, text, re.MULTILINE | re.DOTALL)))
+    errors = re.findall(r"\b[A-Z]\w+Error\b|\bTimeUp\b", text)
+    return {*re.findall(r"(?<![\w.'])[A-Z][a-z]\w*", code), *errors}
+
+
 def write_api(page):
     first, *others = MODULES[page]
-    blocks = [
-        *begin_page(first, "docstrings"),
-        *describe_module(importlib.import_module(first), page),
-    ]
+    summary, *blocks = describe_module(importlib.import_module(first), page)
     for name in others:
         blocks += [f"## The module {name}", *describe_module(importlib.import_module(name), page)]
-    if any("CancelledError" in (block or "") for block in blocks):
-        first_entry = next(n for n, block in enumerate(blocks) if block.startswith("## "))
-        blocks.insert(
-            first_entry, "`CancelledError` is that of `kazoo.exceptions`, not of asyncio."
-        )
-    return join_blocks(blocks)
+    origins = " ".join(name_origins(join_blocks(blocks)))
+    return join_blocks([*begin_page(first, "docstrings"), summary, origins, *blocks])

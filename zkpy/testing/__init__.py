@@ -10,10 +10,15 @@ from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     from zkpy.testing.ensemble import Ensemble
+    from zkpy.testing.faults import Run
     from zkpy.testing.server import Server
 
-__all__ = ["Ensemble", "Server"]
-_HOMES: Final = {"Ensemble": "zkpy.testing.ensemble", "Server": "zkpy.testing.server"}
+__all__ = ["Ensemble", "Run", "Server"]
+_HOMES: Final = {
+    "Ensemble": "zkpy.testing.ensemble",
+    "Run": "zkpy.testing.faults",
+    "Server": "zkpy.testing.server",
+}
 
 
 def __getattr__(name: str) -> object:
