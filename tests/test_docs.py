@@ -1,6 +1,7 @@
 """The manual agrees with the code wherever a program can compare the two."""
 
 import ast
+import configparser
 import re
 import runpy
 from pathlib import Path
@@ -100,3 +101,11 @@ def test_messages_that_the_reference_quotes_are_in_the_code():
     quoted = re.findall(r"^\| `(.+?)` \|", text_of(ROOT / "docs/reference/errors.md"), re.MULTILINE)
     assert quoted
     assert [part for each in quoted for part in each.split(" … ") if part not in strings] == []
+
+
+def test_the_page_on_installing_names_each_extra():
+    setup = configparser.ConfigParser()
+    setup.read(ROOT / "setup.cfg", encoding="utf-8")
+    page = text_of(ROOT / "docs/guides/operations/install.md")
+    cells = re.findall(r"^\| (`.+?`) \|", page, re.MULTILINE)
+    assert set(re.findall(r"\w+", " ".join(cells))) == set(setup["options.extras_require"])

@@ -34,6 +34,7 @@ from zkpy.testing.realserver import HOST, RealEnsemble, RealServer, free_ports, 
 RUN_ELSEWHERE = {
     "README.md: KazooClient": "tests/recipes/test_docs.py",
     "docs/tutorial.md: ": "tests/test_tutorial.py",
+    "docs/guides/operations/secured-ensemble.md: ": "tests/programs/test_secured_ensemble.py",
     "docs/guides/recipes/": "tests/recipes/test_docs.py",
     "docs/guides/programs/calls.md: import": "tests/recipes/calls/test_docs.py",
     "docs/guides/programs/testing.md: .py\n": "tests/test_packaging.py",
@@ -201,10 +202,25 @@ def test_the_unit_for_systemd_serves_until_sigterm(tmp_path, monkeypatch):
 
 
 @pytest.mark.served
+def test_the_nightly_job_saves_protected_data(machine, tmp_path):
+    changes = {"/opt/zkpy/bin/zkpy": PROGRAM, "/var/lib/zkpy-backups": str(tmp_path)}
+    unit = systemd_unit("docs/guides/operations/backup.md", "oneshot", changes)
+    command = unit["ExecStart"].replace("$$", "$").replace("%%", "%")  # as systemd does
+    machine("zkpy shell -s zk1:2181 --auth digest:ann:secret create /hidden '' auth::cdrwa")
+    machine(f"! ZKPY_AUTH=digest:ann:secret {command}")
+    machine(command)
+    assert len(list(tmp_path.glob("*.backup"))) == 1
+
+
+@pytest.mark.served
 @pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="systemd-analyze is missing")
 def test_systemd_knows_the_keys_of_the_units(tmp_path):
     changes = {"/opt/zkpy/bin/zkpy": PROGRAM}
     units = {
+        tmp_path / "zkpy-backup.service": example(
+            "docs/guides/operations/backup.md", "oneshot", changes
+        ),
+        tmp_path / "zkpy-backup.timer": example("docs/guides/operations/backup.md", "[Timer]"),
         tmp_path / "zkpy.service": example("docs/guides/operations/service.md", "[Unit]", changes),
         tmp_path / "orders.service": example("docs/guides/programs/services.md", "Kill", changes),
     }
@@ -275,10 +291,12 @@ def machine(tmp_path_factory):
         "-o zkpy -g zkpy": "",
         r"DNS:\$name": f"DNS:$name,IP:{HOST}",
         "super:DIGEST": f"super:{DIGEST}",
+        "zkpy backup ": f"zkpy backup -s {HOST}:{ports[8080]} ",
     }
     environment = {
         "PATH": f"{os.path.dirname(sys.executable)}:{os.environ['PATH']}",
         "CURL_HOME": str(home),
+        "ZKPY_AUTH": "digest:super:PASSWORD",  # Some pages protect data.
         "ETCDCTL_API": "3",
         "ETCDCTL_ENDPOINTS": f"{HOST}:{ports[2379]}",
         **PATIENT_ETCDCTL,

@@ -7,6 +7,8 @@ from pathlib import Path
 MOVED = {
     "explanations/conformance.md": "explanations/reliability.md#comparison-with-zookeeper",
     "guides/operations/health.md": "guides/operations/monitoring.md#check-health",
+    "guides/operations/log.md": "guides/operations/monitoring.md#the-log",
+    "reference/dns.md": "reference/consul.md#dns",
 }
 """Old path -> the page and section that have its text now, both relative to docs."""
 PAGE = """\

@@ -139,7 +139,7 @@ class Catalog:
         "consulDnsPort", "consulAddress", "", LOOPBACK, former=("catalogDnsPort", "catalogAddress")
     )
     """The port on which the server answers DNS queries for services, over UDP and TCP, at
-    `consulAddress`. It needs `consulPort`. See docs/reference/dns.md."""
+    `consulAddress`. It needs `consulPort`. See docs/reference/consul.md."""
     only_https: bool = key("consulHttps", config_values.flag, "false", former="catalogHttps")
     """If true, `consulPort` accepts only HTTPS, with the same certificate as the admin server."""
     path: str = key("consulPath", config_values.znode, "/services", former="catalogPath")
