@@ -72,11 +72,11 @@ class DoubleBarrier:
     If a member's session ends while it waits to enter, it joins again by itself.  If the session of
     a member that has entered ends, the others see it as having left.  A member that comes while the
     last round still has members inside waits for them to leave, and enters with the next round.
-
-        PATH/<uuid>   one for each member, ephemeral
-        PATH/ready    created by the member that completes the number, deleted by the last to leave;
-                      if that member's session has ended, by the next to come
     """
+
+    # PATH/<uuid>   one for each member, ephemeral
+    # PATH/ready    created by the member that completes the number, deleted by the last to leave;
+    #               if that member's session has ended, by the next to come
 
     def __init__(self, client: KazooClient, path: str, size: int, identifier: str = "") -> None:
         if size < 1:

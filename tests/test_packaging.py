@@ -190,11 +190,10 @@ def test_the_first_start_of_the_readme_serves_in_a_fresh_clone(checkout, tmp_pat
     clone = tmp_path / "clone"
     run("git", "clone", "-q", checkout, clone, cwd=tmp_path)
     shutil.copytree(ROOT / "scripts", clone / "scripts")
-    port, etcd, catalog = free_ports(3)
-    line = example("README.md", "scripts/serve -D", {"=2379": f"={etcd}", "=8500": f"={catalog}"})
+    (port,) = free_ports(1)
     serve, test = commands("README.md", "scripts/test")
     assert "the quick tier" in run(*test, "--help", cwd=clone)
-    command = [*serve, *line.split()[1:], f"--port={port}", "-Dadmin.enableServer=false"]
+    command = [*serve, f"--port={port}", "-Dadmin.enableServer=false"]
     with subprocess.Popen(command, cwd=clone, env=CLEAN | {"ZKPY_NO_EXTENSIONS": "1"}) as server:
         try:
             until(lambda: server.poll() is not None or opens_session(port), 600)

@@ -127,10 +127,10 @@ class _Turn:
 
 @attrs.define
 class RoundRobin:
-    """Chooses the instances in turn, in proportion to their weights.
+    """Chooses the instances in turn, in proportion to their weights."""
 
-    Each turn adds an instance's weight to its score.  The instance with the highest score is
-    chosen, and its score is reduced by the sum of all weights."""
+    # Each turn adds an instance's weight to its score.  The instance with the highest score is
+    # chosen, and its score is reduced by the sum of all weights.
 
     _turns: dict[str, _Turn] = attrs.field(factory=dict, init=False)
     """By id. An instance that is not a candidate keeps its score for a minute."""

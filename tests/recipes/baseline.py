@@ -1,4 +1,4 @@
-"""Compares zkpy's locks and queues with kazoo's under faults; docs/guides/recipes cites it.
+"""Compares zkpy's locks and queues with kazoo's under faults.
 
     python tests/recipes/baseline.py [--of queue] [--server zookeeper]
 

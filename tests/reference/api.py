@@ -40,14 +40,17 @@ INTERNAL = """
     config.MAX_BYTES config.Schema Refused.node election.Candidacy
     BrokerRegistration.leave ClusterView.leave Consumer.leave Controller.leave Controller.note
     BrokerRegistration.path Consumer.path *.calm_s Replicas.moved_to Subscription.topics Topic.of
-    Znodes.* kafka.UnequalSubscriptions kafka.prepare
+    Replicas.origin Replicas.target Subscription.timestamp_ms Znodes.*
+    kafka.UnequalSubscriptions kafka.prepare
     Guard.__init__ *Transaction.__init__ *Transaction.create *Transaction.commit
     membership.choose_master Item.__init__ queue.free_entries
     Access.admits Ejection.[cfiks]* ServiceRules.admit* ServiceRules.route
+    ServiceInstance.parameters ServiceInstance.put_in_service Presence.gone_at
     ServiceConsumer.begin ServiceConsumer.end ServiceConsumer.has_others
     Job.claim TaskWorker.report tasks.choose tasks.StaleReportError
     *.own_chroot Run.__init__ Run.met Run.requests Server.litter Server.command Server.more
     Server.process Server.begin_to_heal Server.move_clock Server.number Server.reached Server.wait
+    Server.serves Server.tick_ms Attempt.began Attempt.timeout
 """.split()
 """Patterns of names that programs have no use for, although they have no underscore."""
 WHOLLY_SHARED = ("Lock", "Strategy")
