@@ -69,6 +69,8 @@ class Reader:
 
     def move(self, text):
         text = re.sub(r"(?m)^zkpy (serve$|ensemble)", r"\g<0> --port 2181", text)
+        # A server of another test could take 8080 before a member opens it.
+        text = re.sub(r"(?m)^zkpy ensemble", r"\g<0> -D admin.serverPort=0", text)
         text = re.sub(r"zkpy shell (?!-s)", r"\g<0>-s 127.0.0.1:2181 ", text)
         return re.sub(r"\b218[1-4]\b", lambda port: str(self.first + int(port[0]) - 2181), text)
 
@@ -108,7 +110,7 @@ def start_servers(reader):
     ensemble = reader.type("zkpy ensemble")
     ensemble.shows("Ctrl-C stops all")
     assert example("docs/guides/operations/ensemble.md", "zkpy ensemble") in reader.typed
-    assert sorted(reader.ask_roles()) == ["follower", "follower", "leader", "observer"]
+    until(lambda: sorted(reader.ask_roles()) == ["follower", "follower", "leader", "observer"])
     assert reader.type("create /report").succeeds() == "Created /report\nempty\n"
     return ensemble
 
@@ -161,7 +163,7 @@ def register_brokers_and_consumers(reader):
     brokers.succeeds(b"\n")
 
 
-@pytest.mark.served
+@pytest.mark.ensemble
 def test_a_reader_gets_through_the_tutorial(reader):
     ensemble = start_servers(reader)
     kill_the_leader_under_a_lock(reader, ensemble)

@@ -90,6 +90,7 @@ def test_test_leaves_a_stopped_server_running_for_the_next(pytester):
     run(pytester).assert_outcomes(passed=4)
 
 
+@pytest.mark.ensemble
 def test_ensemble_loses_its_leader(pytester):
     pytester.makepyfile("""
         def test_kill(zookeeper_ensemble):
