@@ -126,7 +126,8 @@ def test_a_refused_registration_is_explained(zookeeper):
             [*options, "--", "sleep", "60"], stderr=subprocess.PIPE, text=True
         )
         with running:
-            told = running.stderr.readline()
+            # After a slow start, the first line says that there is no connection yet.
+            told = next(line for line in running.stderr if "no connection" not in line)
             running.terminate()
     assert told.startswith("zkpy: waiting: the ACL does not permit this")
 

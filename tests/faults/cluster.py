@@ -108,6 +108,19 @@ class Cluster:
             if member.process is None:
                 member.start()
 
+    async def replace_leader(self):
+        """Restart the leader, once another member leads."""
+        await self.until_all_equal()
+        await self.end(await self.find_leader())
+        await self.find_leader()
+        self.restart()
+        await self.until_all_serve()
+
+    async def change_leader_until(self, wanted):
+        """Replace leaders until one of these members leads."""
+        while await self.find_leader() not in wanted:
+            await self.replace_leader()
+
     def repair(self):
         self.proxy.heal()
         self.resume_all()
@@ -145,9 +158,15 @@ class Cluster:
                 return sid
         return None
 
+    async def find_leader(self):
+        """Waits while there is an election, and while the leader is slow to answer."""
+        while (leader := await self.leader()) is None:
+            await until("a member leads", self.leader, SERVING_S)
+        return leader
+
     async def leader_last(self):
         """All members, in the order in which one after the other can end without an election."""
-        leader = await self.leader()
+        leader = await self.find_leader()
         return sorted(self.members, key=lambda sid: sid == leader)
 
     async def all_serve(self):

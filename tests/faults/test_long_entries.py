@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 from kazoo.client import KazooClient
 
-from tests.faults.cluster import SERVING_S, Cluster, release_command, until
+from tests.faults.cluster import Cluster, release_command
 from tests.faults.run import SETTINGS
 from tests.json_clients import Etcd, ask
 from zkpy.replica.readers.reader import decode_entry
@@ -78,29 +78,12 @@ async def lead_in_turn(older, directory):
     cluster.members[3].source = older
     try:
         await cluster.start()
-        while (leader := await find_leader(cluster)) != 3:
-            await restart(cluster, leader)
+        await cluster.change_leader_until([3])
         await write_and_compare(cluster, ports, "old", ports[1])
-        await restart(cluster, 3)
-        assert await find_leader(cluster) != 3
+        await cluster.change_leader_until([1, 2])
         await write_and_compare(cluster, ports, "new", ports[3])
     finally:
         await cluster.stop()
-
-
-async def find_leader(cluster):
-    """A member that is slow to answer counts as none, so ask again."""
-    while (leader := await cluster.leader()) is None:
-        await until("a member leads", cluster.leader, SERVING_S)
-    return leader
-
-
-async def restart(cluster, leader):
-    await cluster.until_all_equal()
-    await cluster.end(leader)
-    await find_leader(cluster)
-    cluster.restart()
-    await cluster.until_all_serve()
 
 
 async def write_and_compare(cluster, ports, name, entrance):

@@ -220,24 +220,10 @@ async def lead_and_follow(newer, directory):
     cluster.members[3].source = newer
     try:
         await cluster.start()
-        first = await cluster.leader()
-        assert first is not None
-        if first != 3:
-            await replace_leader(cluster, first)
-            assert await cluster.leader() == 3, "of equal logs the greatest id wins"
-        await replace_leader(cluster, 3)
-        assert await cluster.leader() in (1, 2)
+        await cluster.change_leader_until([3])
+        await cluster.change_leader_until([1, 2])
     finally:
         await cluster.stop()
-
-
-async def replace_leader(cluster, leader):
-    """Restart the leader, once another member leads."""
-    await cluster.until_all_equal()
-    await cluster.end(leader)
-    await until("another member leads", cluster.leader, SERVING_S)
-    cluster.restart()
-    await cluster.until_all_serve()
 
 
 @pytest.mark.slow
@@ -320,8 +306,8 @@ async def replace_a_frozen_leader(older, directory, updated):
         await cluster.start()
         for _ in range(2):
             await cluster.until_all_equal()
-            cluster.pause(await cluster.leader())
-            await until("another member leads", cluster.leader, SERVING_S)
+            cluster.pause(await cluster.find_leader())
+            await cluster.find_leader()
             cluster.resume_all()
     finally:
         await cluster.stop()

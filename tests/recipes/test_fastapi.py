@@ -79,7 +79,8 @@ def test_service_works_outlives_its_session_and_leaves_in_order(
     with ThreadPoolExecutor(5) as threads:
         tokens = list(threads.map(lambda _: shop.http.put("/motto/new").json(), range(5)))
     assert len(set(tokens)) == 5
-    assert shop.http.get("/motto").json() == "new"
+    # The service answers with 503 if its read takes a second.
+    assert until(lambda: shop.http.get("/motto").text) == '"new"'
     proxy.expire()
     until(lambda: shop.count_terms(3.0) == 2 and client.get_children(f"{root}/services/shop"))
     shop.stop()

@@ -185,11 +185,14 @@ async def test_it_connects_again_with_its_session(tmp_path):
 
 
 async def test_it_says_that_its_session_expired_and_opens_another(tmp_path):
-    async with serving(tmp_path, "tickTime=50") as server:
-        client = InProcessClient(server.driver, "test", timeout_ms=100)
+    async with serving(tmp_path, "tickTime=50", "maxSessionTimeout=30000") as server:
+        client = InProcessClient(server.driver, "test")
         await client.request(OpCode.CREATE, create("/mine", mode=CreateMode.EPHEMERAL))
         seen = Seen(client)
         client._ping.cancel()  # as if the event loop did not get to it
+        expiry = server.core.backend._expiry
+        expiry.track(client.session, 0, expiry.owner_of(client.session), 0)  # its time is over
+        server.driver.request_pass()
         await seen.until(KeeperState.EXPIRED)
         there = ExistsRequest("/mine", False)
         assert await refusal(client.request(OpCode.EXISTS, there)) is ErrorCode.NO_NODE
@@ -214,20 +217,28 @@ async def test_it_reads_from_a_server_without_a_quorum(tmp_path):
         client.close()
 
 
-async def test_requests_fail_soon_while_no_client_is_served(tmp_path, monkeypatch):
-    monkeypatch.setattr(in_process_client, "PATIENCE_S", 0.1)
+async def test_few_requests_wait_while_no_client_is_served(tmp_path, monkeypatch):
     monkeypatch.setattr(in_process_client, "WAITING_MAX", 2)
+    async with serving(tmp_path) as server:
+        client = InProcessClient(server.driver, "test")  # it is not served yet
+        asked = [client.request(OpCode.EXISTS, ExistsRequest("/", False)) for _ in range(3)]
+        *replies, code = await asyncio.gather(*asked[:2], refusal(asked[2]))
+        assert all(replies) and code is ErrorCode.THROTTLED_OP
+        client.close()
 
+
+async def test_requests_fail_soon_while_no_client_is_served(tmp_path, monkeypatch):
     async with serving(tmp_path) as server:
         client = InProcessClient(server.driver, "test")
         await client.request(OpCode.EXISTS, ExistsRequest("/", False))
+        # Only now, because the first connection has waited for the disk.
+        monkeypatch.setattr(in_process_client, "PATIENCE_S", 0.1)
         replica = server.core
         replica.clients.enter(replica.backend, False)
         server.driver.request_pass()
-        await asyncio.sleep(0.01)
-        asked = [client.request(OpCode.EXISTS, ExistsRequest("/", False)) for _ in range(3)]
-        codes = await asyncio.gather(*map(refusal, asked))
-        assert codes == [ErrorCode.CONNECTION_LOSS] * 2 + [ErrorCode.THROTTLED_OP]
+        await until(lambda: not client.connected)
+        waiting = client.request(OpCode.EXISTS, ExistsRequest("/", False))
+        assert await refusal(waiting) is ErrorCode.CONNECTION_LOSS
         assert await refusal(client.request(OpCode.SYNC)) is ErrorCode.CONNECTION_LOSS
         replica.clients.enter(replica.backend, True)
         seen = Seen(client)

@@ -104,8 +104,8 @@ def test_a_service_outlives_the_member_that_took_its_heartbeat(tmp_path):
         others = [ports[each] for each in members.all if each is not leader]
         service = {"Name": "web", "ID": "a", "Check": {"TTL": f"{TTL_S}s"}}
         ports[leader].put("agent/service/register", service)
-        ports[leader].put("agent/check/pass/service:a")
         client = members.connect(",".join(each.hosts for each in members.all if each is not leader))
+        ports[leader].put("agent/check/pass/service:a")
         client.sync("/")
         born = client.exists("/services/web/a").czxid
         leader.end()

@@ -16,6 +16,7 @@ import attrs
 import pytest
 
 from tests.admin.test_admin import CONFIG, make_view
+from tests.server.fakes import until
 from zkpy.admin.web import AdminSite, Pages
 from zkpy.base.errors import ConfigError
 from zkpy.config import ClientAddress
@@ -224,19 +225,33 @@ async def test_an_exception_within_a_long_answer_cuts_it_off():
         assert (await site.get("/commands/ruok"))[0] == 200
 
 
-async def test_a_long_answer_is_made_piece_by_piece():
-    """Other connections are answered meanwhile, and a client that stops reading is cut off."""
-    async with serving(idle_ms=200) as site:
-        tables = Long(20_000, length=1000)
-        site.view = make_view(tables=tables)
-        # The kernel's buffers lie between server and client; this one is small.
-        with socket.socket() as slow:
-            slow.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
-            slow.connect(("127.0.0.1", site.port))
-            slow.sendall(head("/commands/wchp"))
-            while not tables.read or site.is_streaming():
-                assert (await site.get("/commands/ruok"))[0] == 200
-        assert 0 < tables.read < len(tables.paths)
+@asynccontextmanager
+async def not_reading(site, idle_s):
+    """A client that asks for a long answer and reads nothing.  Yields the answer's source."""
+    tables = Long(20_000, length=1000)
+    site.view = make_view(tables=tables)
+    # The kernel's buffers lie between server and client; this one is small.
+    with socket.socket() as slow:
+        slow.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+        slow.connect(("127.0.0.1", site.port))
+        # A busy machine may take longer than the idle time until the request is there.
+        await until(lambda: site.server._hub and any(site.server._hub.rooms.values()))
+        site.server._hub.idle_s = idle_s
+        slow.sendall(head("/commands/wchp"))
+        await until(lambda: tables.read)
+        yield tables
+
+
+async def test_others_are_answered_while_a_long_answer_is_made_piece_by_piece():
+    async with serving() as site, not_reading(site, idle_s=30) as tables:
+        assert (await site.get("/commands/ruok"))[0] == 200
+        assert site.is_streaming() and tables.read < len(tables.paths)
+
+
+async def test_a_client_that_stops_reading_is_cut_off():
+    async with serving() as site, not_reading(site, idle_s=0.05) as tables:
+        await until(lambda: not site.is_streaming())
+        assert tables.read < len(tables.paths)
 
 
 async def test_all_of_a_long_answer_arrives():

@@ -176,14 +176,18 @@ def test_a_client_can_leave_while_it_moves(restless, connect, tmp_path):
     client = connect(server.hosts)
     host, _, port = server.hosts.rpartition(":")
     leaving = socket.create_connection((host, int(port)), LIMIT_S)
-    assert figures(server.hosts)["zk_num_alive_connections"] == "3"  # one asks for this
+
+    def count_connections():
+        return int(figures(server.hosts)["zk_num_alive_connections"]) - 1  # one asks for this
+
+    until(lambda: count_connections() == 2)
     (tmp_path / "pause").touch()
     server.find(r"(pauses)")
     leaving.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
     leaving.close()  # with a reset
     (tmp_path / "pause").unlink()
     assert client.exists("/")
-    assert figures(server.hosts)["zk_num_alive_connections"] == "2"
+    until(lambda: count_connections() == 1)
 
 
 def runs(pid):
