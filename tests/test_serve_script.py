@@ -5,15 +5,23 @@ The checkout is a small copy, and its Python a script that prints how it was cal
 
 import os
 import shutil
+import signal
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 
+from tests.waiting import until
+
 ROOT = Path(__file__).resolve().parent.parent
 SHELL = '. "$ROOT/scripts/lib.sh"; '
-FAKE_PYTHON = '#!/bin/sh\necho "$0" "$@"\n'
-FAKE_COMPILE = '#!/bin/sh\n: >"$(dirname "$0")/../compiling"\n'
+FAKE_PYTHON = f"""#!/bin/sh
+case $1 in *while_running.py) [ -z "$SERVES" ] || exec "{sys.executable}" "$@"; exit ;; esac
+echo "$0" "$@"
+[ -z "$SERVES" ] || exec sleep 600
+"""
+FAKE_COMPILE = '#!/bin/sh\nsleep 600 &\necho $! "$TMPDIR" >"$ROOT/compiling"\nwait\n'
 
 
 @pytest.fixture
@@ -74,9 +82,30 @@ def test_first_start_runs_the_sources_and_compiles_for_the_next(checkout):
     ran, said = serve(checkout)
     assert ran == SOURCES
     assert said == "serve: running the Python sources, and compiling them for the next start\n"
-    ran_compile = checkout / "compiling"
-    while not ran_compile.exists():  # it runs in the background
-        pass
+
+
+def is_running(pid):
+    """A process that has ended may stay a zombie, if nothing reaps orphans."""
+    try:
+        return Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2][0] != "Z"
+    except (FileNotFoundError, ProcessLookupError):
+        return False
+
+
+@pytest.mark.parametrize(
+    ("send", "number"), [(os.kill, signal.SIGTERM), (os.killpg, signal.SIGKILL)]
+)
+def test_the_compilation_ends_with_the_server(checkout, send, number):
+    environment = {"PATH": os.environ["PATH"], "ROOT": str(checkout), "SERVES": "1"}
+    mark = checkout / "compiling"
+    with subprocess.Popen([checkout / "scripts/serve"], env=environment, process_group=0) as server:
+        try:
+            until(lambda: mark.exists() and mark.read_text().endswith("\n"))
+            compiler, scratch = mark.read_text().split()
+            assert is_running(compiler) and os.path.isdir(scratch)
+        finally:
+            send(server.pid, number)
+    until(lambda: not is_running(compiler) and not os.path.exists(scratch))
 
 
 def test_later_start_runs_the_compiled_core(checkout):
@@ -130,7 +159,7 @@ def test_failed_build_is_not_tried_again_at_each_start(checkout):
     ran, said = serve(checkout)
     assert ran == SOURCES
     assert "there is no C compiler (cc); scripts/compile tries again" in said
-    assert not (checkout / "compiling").exists()
+    assert "compiling them" not in said
 
 
 def test_plain_sources_on_request(checkout):

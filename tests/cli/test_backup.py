@@ -103,11 +103,14 @@ def test_the_same_clients_go_on_after_the_loss_of_all_disks(members, tmp_path):
     with Lock(early, "/lock"):
         refused = run("backup", file, "--server", servers)
         assert refused.exit_code == 1 and "only the superuser" in refused.output
+        assert "Pass the password with --auth" in refused.output
+        wrong = run("backup", file, "--server", servers, "--auth", "digest:super:guess")
+        assert "did not accept the user and password" in wrong.output
         assert not list(tmp_path.glob("backup*"))
         saved = run("backup", file, "--server", servers, "--auth", "digest:super:test")
         assert saved.exit_code == 0, saved.output
     assert file.stat().st_mode & 0o077 == 0
-    assert "etcd: 2 keys, 1 leases, 1 users, 1 roles" in run("snapshot", file).output
+    assert "etcd: 2 keys, 1 lease, 1 user, 1 role," in run("snapshot", file).output
 
     etcd("lock/unlock", key=b"mutex/%x" % int(early_lease))
     consul.put(f"kv/leader?release={early_session}")
@@ -240,7 +243,7 @@ def test_a_copy_of_a_data_directory_and_an_export_are_restored(restored, tmp_pat
     assert run("export", "--data-dir", restored, "--to", tmp_path / "export").exit_code == 0
     for name in ("data", "export"):
         done = run("restore", "--data-dir", tmp_path / f"from-{name}", tmp_path / name)
-        assert done.exit_code == 0 and "etcd: 2 keys, 1 leases, 1 users" in done.output
+        assert done.exit_code == 0 and "etcd: 2 keys, 1 lease, 1 user," in done.output
 
 
 def test_an_import_of_a_backup_or_an_export_does_not_turn_time_back(restored, tmp_path):
@@ -271,3 +274,13 @@ def test_zxids_stay_exact_in_floating_point_numbers_on_request(options, tmp_path
     result = run("restore", tmp_path / "file", "--data-dir", tmp_path / "data", *options)
     epoch = read_backup(str(tmp_path / "data")).state.zxid >> 32
     assert (epoch == 1003) == bool(options) == ("exceed 2^53" not in result.output)
+
+
+def test_restore_explains_misplaced_and_missing_files(tmp_path):
+    config, file = tmp_path / "zoo.cfg", tmp_path / "backup"
+    config.write_text(f"dataDir={tmp_path}/data\nclientPort=2181\n")
+    assert run("restore", config, file).output == f"zkpy: {file}: No such file or directory\n"
+    file.write_bytes(b"\0\1")
+    assert f"name the zoo.cfg first: {config} {file}" in run("restore", file, config).output
+    assert "is a zoo.cfg: name the backup after it" in run("restore", config).output
+    assert "a new server writes none until" in run("snapshot", tmp_path).output

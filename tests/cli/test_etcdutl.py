@@ -137,3 +137,13 @@ def test_a_member_that_should_join_is_refused_before_its_directory_is_converted(
     with pytest.raises(ConfigError, match="says that this member joins a cluster"):
         find_start((*START, BOTH, "--initial-cluster-state=existing"))
     assert [each.name for each in home.iterdir()] == ["member"]
+
+
+@pytest.mark.parametrize(
+    ("quota", "written"), [(1 << 20, 1 << 20), (1 << 49, "auto"), (-1, "auto")]
+)
+def test_a_printed_quota_is_never_above_what_the_memory_allows(tmp_path, quota, written):
+    flags = [f"--data-dir={tmp_path}", f"--quota-backend-bytes={quota}"]
+    done = CliRunner().invoke(zkpy, ["etcd", "--print-config", *flags])
+    assert f"\nmaxDataBytes={written}\n" in done.stdout
+    assert ("--quota-backend-bytes is lowered" in done.stderr) == (written == "auto")

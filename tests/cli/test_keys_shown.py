@@ -53,7 +53,7 @@ def test_snapshot_shows_leases_and_keys():
     for number, request in enumerate(REQUESTS.values(), start=1):
         state.apply(number, HEADER, keyspaces.write(ETCD, request))
     lines = [snapshot._show_text(fields) for fields in snapshot.list_all("image", state, False)]
-    assert lines[0].endswith("4 znodes, 0 sessions, 1 keys")
+    assert lines[0].endswith("4 znodes, 0 sessions, 1 key")
     assert lines[-2:] == [
         "etcd: lease 9 60 s",
         r"etcd: k\n  6 bytes  version 1  created 2  modified 2  lease 9",

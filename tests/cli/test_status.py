@@ -2,6 +2,7 @@
 
 import json
 import re
+import socket
 import subprocess
 import sys
 import threading
@@ -15,7 +16,7 @@ from tests.server.etcd.members import issue
 from tests.server.processes import Members
 from zkpy import __version__
 from zkpy.base.errors import ConfigError
-from zkpy.cli import status
+from zkpy.cli import srvr, status
 from zkpy.cli.main import zkpy
 from zkpy.cli.security import PLAIN, Tls
 from zkpy.cli.status import read
@@ -116,6 +117,14 @@ def test_a_server_that_does_not_run_is_exit_code_1():
     code, said = ask(f"127.0.0.1:{port}")
     assert code == 1
     assert said == f"127.0.0.1:{port}  not serving  Connection refused\n"
+
+
+def test_a_port_that_waits_for_more_may_be_of_another_protocol(monkeypatch):
+    monkeypatch.setattr(srvr, "TIMEOUT_S", 0.2)
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        address = f"127.0.0.1:{silent.getsockname()[1]}"
+        for said in (ask(address)[1], srvr.why_no_session(address)):
+            assert "or this is no port for ZooKeeper's clients" in said
 
 
 def test_a_wrong_call_is_exit_code_2(tmp_path):

@@ -125,7 +125,7 @@ def test_log_shows_one_transaction_on_each_line(data_dir):
         f"0x100000007  {head}setACL /a version 1 acl digest:u:hash:31",
         f"0x100000008  {head}check /a version 1",
         f"0x100000009  {head}error -101",
-        f"0x10000000a  {head}multi [create /a/b 1 bytes acl world:anyone:31; delete /c]",
+        f"0x10000000a  {head}multi [create /a/b 1 byte acl world:anyone:31; delete /c]",
     ]
 
 
@@ -233,11 +233,11 @@ def test_snapshot_shows_one_znode_on_each_line(data_dir):
     lines = run("snapshot", data_dir, "--data").stdout.splitlines()
     state = replayed(entries())
     assert lines[0].endswith(
-        f"image.000000010000000a: zxid 0x10000000a, digest {state.digest:#x}, 7 znodes, 1 sessions"
+        f"image.000000010000000a: zxid 0x10000000a, digest {state.digest:#x}, 7 znodes, 1 session"
     )
     assert lines[1] == "session 0x100000000000001 10000 ms"
     assert lines[3] == (
-        "/a  2 bytes  1 children  version 1  created 0x100000003  modified 0x100000006 "
+        "/a  2 bytes  1 child  version 1  created 0x100000003  modified 0x100000006 "
         "2023-11-14T22:13:20.123Z  acl digest:u:hash:31  \\xff\\x00"
     )
     assert lines[5].startswith("/e  0 bytes") and "owner 0x100000000000001" in lines[5]

@@ -909,6 +909,19 @@ def test_variables_take_both_names(name):
     assert standalone("/data", options=options).catalog.address.port == 8500
 
 
+@pytest.mark.parametrize(
+    ("more", "host"),
+    [
+        ("tickTime=2000", "127.0.0.1"),
+        ("clientPortAddress=0.0.0.0", "0.0.0.0"),  # as in a container
+        ("metricsProvider.httpHost=10.0.0.1", "10.0.0.1"),
+    ],
+)
+def test_without_a_zoo_cfg_metrics_stay_on_loopback_like_clients(more, host):
+    options = map(option_setting, (f"metricsProvider.className={PROMETHEUS}", more))
+    assert standalone("/data", options=options).admin.metrics == ClientAddress(host, 7000)
+
+
 def test_port_0_never_clashes():
     found = read(f"clientPort=0\nadmin.serverPort=0\n{METRICS}metricsProvider.httpPort=0\n")
     assert found.admin.address is not None and found.admin.metrics is not None

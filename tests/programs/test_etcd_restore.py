@@ -70,7 +70,7 @@ def restored(tmp_path, *arguments):
         zkpy, ["restore", f"--data-dir={tmp_path}/data-0", *map(str, arguments)]
     )
     assert done.exit_code == 0, done.output
-    assert "1 leases, 2 users, 2 roles" in done.output
+    assert "1 lease, 2 users, 2 roles" in done.output
     with Server(tmp_path) as server:
         yield Etcd(server.etcd_port)
 

@@ -16,5 +16,6 @@ summary.py        statistics of many values
 traffic.py        counts of the requests at one port
 web.py            HTTP requests and answers as data
 web_pages.py      keeps foreign web pages away from the HTTP ports
+words.py          counts and errors in messages
 zxid.py           transaction ids
 """

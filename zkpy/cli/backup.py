@@ -14,7 +14,9 @@ from urllib.parse import SplitResult, urlsplit
 import click
 
 from zkpy.base.errors import StorageError
+from zkpy.base.words import describe_error
 from zkpy.base.zxid import show
+from zkpy.cli.numbers import Number
 from zkpy.cli.security import Tls, tls_options
 from zkpy.offline.backups import archive
 from zkpy.storage import OsFileSystem
@@ -25,6 +27,7 @@ PIECE_BYTES: Final = 1 << 20
 REFUSAL_BYTES_MAX: Final = 500
 PROGRESS_S: Final = 5.0
 """The time between two lines of progress in a log.  A terminal shows each megabyte."""
+WRONG_PORT: Final = ". Is this the port of the admin server?"
 
 
 class Failure(Exception):
@@ -81,8 +84,8 @@ def parse_auth(_: click.Context, __: click.Parameter, text: str | None) -> str |
 )
 @click.option(
     "--timeout",
-    type=click.FloatRange(0.1),
-    default=30.0,
+    type=Number(0.1),
+    default=30,
     show_default=True,
     metavar="SECONDS",
     help="How long a member may be silent.",
@@ -152,13 +155,25 @@ def _fetch(
         answer = link.getresponse()
         if answer.status != http.HTTPStatus.OK:
             text = answer.read(REFUSAL_BYTES_MAX).decode(errors="replace")
-            raise Failure(f"{answer.status} {answer.reason}: {' '.join(text.split())}")
+            said = f"{answer.status} {answer.reason}: {' '.join(text.split())}"
+            raise Failure(f"{said}{_advise(answer.status, said, credential)}")
     except (OSError, http.client.HTTPException) as why:
-        hint = "" if isinstance(why, ssl.SSLError) else ". Is this the port of the admin server?"
-        raise Failure(f"no answer: {why}{hint}") from why
+        hint = "" if isinstance(why, ssl.SSLError) else WRONG_PORT
+        raise Failure(f"no answer: {describe_error(why)}{hint}") from why
     _copy(answer, file)
     zxid = answer.headers.get("last_zxid", "")
     return int(zxid) if zxid.isdigit() else 0
+
+
+def _advise(status: int, said: str, credential: str | None) -> str:
+    """What to add to a refusal.  The server treats a wrong password like none."""
+    if status == http.HTTPStatus.NOT_FOUND:
+        return WRONG_PORT
+    if "only the superuser" not in said:
+        return ""
+    if credential is None:
+        return ". Pass the password with --auth digest:super:PASSWORD, or in ZKPY_AUTH"
+    return ". The server did not accept the user and password of --auth (or ZKPY_AUTH)"
 
 
 def _copy(answer: http.client.HTTPResponse, file: IO[bytes]) -> None:
@@ -182,7 +197,7 @@ def _read(answer: http.client.HTTPResponse) -> bytes:
     try:
         return answer.read(PIECE_BYTES)
     except (OSError, http.client.HTTPException) as why:
-        raise Failure(f"the transfer broke off: {why}") from why
+        raise Failure(f"the transfer broke off: {describe_error(why)}") from why
 
 
 def _verify(file: IO[bytes]) -> int:

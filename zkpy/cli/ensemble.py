@@ -34,7 +34,9 @@ from zkpy import config as configs
 from zkpy.base import config_values
 from zkpy.base.config_keys import KEYS, present_name
 from zkpy.base.errors import ConfigError
+from zkpy.base.words import counted
 from zkpy.cli.formatting import append_to_files
+from zkpy.cli.numbers import Whole
 from zkpy.cli.security import PLAIN
 from zkpy.cli.serve import EXIT_NOT_YET, EXIT_REFUSED
 from zkpy.cli.status import ask_all
@@ -97,28 +99,32 @@ class Server:
 
 @click.command(short_help="Run an ensemble on this machine, to try it.")
 @click.option(
-    "--size", type=click.IntRange(1, 9), default=3, metavar="N", help="Number of voters; default 3."
+    "--size",
+    type=Whole(1, 9),
+    default=3,
+    metavar="N",
+    help="The number of voters, up to 9; default 3.",
 )
 @click.option(
     "--observers",
-    type=click.IntRange(0, 9),
+    type=Whole(0, 9),
     default=0,
     metavar="N",
-    help="Number of members without a vote; default 0.",
+    help="The number of members without a vote, up to 9; default 0.",
 )
 @click.option(
     "--port",
-    type=click.IntRange(1, 65000),
+    type=Whole(1, 65000),
     default=configs.CLIENT_PORT,
     metavar="PORT",
-    help=f"Client port of the first server; the others count up. Default {configs.CLIENT_PORT}.",
+    help=f"The first server's client port; default {configs.CLIENT_PORT}. The others count up.",
 )
 @click.option(
     "--dir",
     "directory",
     metavar="DIR",
     default=DIRECTORY,
-    help=f"Directory for the servers' data; default ./{DIRECTORY}.",
+    help=f"The directory for the servers' data; default ./{DIRECTORY}.",
 )
 @click.option(
     "-D",
@@ -146,7 +152,7 @@ def ensemble(
     for server in servers:
         write_files(server, servers)
     append_to_files()
-    click.echo(f"starting {len(servers)} servers, with their data in {directory}")
+    click.echo(f"starting {counted(len(servers), 'server')}, with the data in {directory}")
     with Running(servers) as running:
         if running.wait_until_ready():
             click.echo(describe(servers, running.processes))
@@ -176,8 +182,9 @@ def find_refusal(servers: list[Server]) -> str | None:
     if voters == [server.number for server in servers if not server.observer]:
         return None
     return (
-        f"{first.directory.parent} has the data of an ensemble with {len(voters)} voters; "
-        f"use --size {len(voters)} to continue it, or --dir to create another one"
+        f"{first.directory.parent} has the data of an ensemble with "
+        f"{counted(len(voters), 'voter')}; use --size {len(voters)} to continue it, "
+        "or --dir to create another one"
     )
 
 

@@ -1,6 +1,7 @@
 """`zkpy etcd`: run one server with etcd's flags and variables."""
 
 import os
+import textwrap
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -11,19 +12,29 @@ from zkpy import __version__
 from zkpy.base.errors import ConfigError
 from zkpy.cli.serve import add_logins, run_and_leave, run_server
 from zkpy.config import Config
-from zkpy.config.etcd_flags import Flags, read_flags
+from zkpy.config.etcd_flags import KEYS_OF_FLAGS, TRANSLATED, Flags, read_flags
 from zkpy.config.etcd_members import MemberList
 from zkpy.config.etcd_settings import find_data_dir, is_forced, load_flags
 from zkpy.config.log import read_log_variables
+from zkpy.config.properties import write_property
 from zkpy.config.urls import to_peer_urls
+from zkpy.offline.memory_limit import find_memory, warn_of_bound
 from zkpy.server.startup_retry import retry_start
 
 if TYPE_CHECKING:
     from zkpy.offline.start_plan import EtcdStart
 
 
+def list_flags() -> str:
+    """For the help.  click would break the lines at hyphens."""
+    flags = " ".join(f"--{name}" for name in sorted([*KEYS_OF_FLAGS, *TRANSLATED]))
+    lines = textwrap.wrap(flags, 72, break_on_hyphens=False)
+    return "\n  ".join(["\b\nThese flags of etcd take effect:", *lines])
+
+
 @click.command(
     context_settings={"ignore_unknown_options": True, "help_option_names": ["--help"]},
+    epilog=list_flags(),
 )
 @click.option(
     "--print-config",
@@ -35,10 +46,9 @@ if TYPE_CHECKING:
 def etcd(print_config: bool, version: bool, flags: tuple[str, ...]) -> None:
     """Run a server with etcd's flags, variables ETCD_* or --config-file.
 
-    The server opens only the ports that the flags name. One warning lists the flags that have no
-    meaning here. A flag that protects something and cannot be honoured stops the start.
-    -D KEY=VALUE sets any key of zoo.cfg. As in etcd, --initial-cluster only begins a cluster, and
-    `etcdctl member` changes it.
+    The server opens only the ports that the flags name. It warns of flags that have no meaning
+    here, and refuses to start if such a flag protects something. -D KEY=VALUE sets any key of
+    zoo.cfg.
 
     \b
     zkpy etcd --data-dir /var/lib/etcd --listen-client-urls http://127.0.0.1:2379
@@ -124,10 +134,14 @@ def load_with_certificate(flags: Flags, listed: MemberList | None) -> Config:
 
 
 def show(config: Config) -> None:
-    for warning in config.warnings:
+    data = config.limits.data
+    too_high = warn_of_bound(data, find_memory(), config.readers)
+    for warning in (*config.warnings, *too_high):
         click.echo(f"zkpy: {warning}", err=True)
     lines = {"tickTime": str(config.limits.tick_ms)}
     lines |= {key: setting.value for key, setting in config.given.lines.items()}
     lines["dataDir"] = config.data_dir
+    if data.is_quota and too_high:  # a server lowers the flag, but would obey the key
+        lines["maxDataBytes"] = "auto"
     for key, value in lines.items():
-        click.echo(f"{key}={value}".replace("\\", "\\\\"))
+        click.echo(write_property(key, value))

@@ -167,6 +167,10 @@ class Link:
 
 def check_server(text: str) -> None:
     """ValueError unless it is HOST:PORT[,...][/CHROOT]."""
+    if "://" in text:
+        raise ValueError(
+            f"{text!r} is a URL: write HOST:PORT, with the port for ZooKeeper's clients"
+        )
     try:
         for host, _ in Client(text, DEFAULT_TIMEOUT_S).hosts:
             check_host(host)

@@ -11,6 +11,7 @@ from typing import Any, Final
 import click
 
 from zkpy.base.effects import Entry, EntryKind
+from zkpy.base.words import counted
 from zkpy.base.zxid import show as show_id
 from zkpy.cli.formatting import quote_data, show_json, show_time
 from zkpy.state.keys.keyspaces import SPACES, request_of
@@ -242,7 +243,7 @@ def _show_field(name: str, value: Any) -> str:
 
 
 def _show_bytes(size: int | None) -> str:
-    return "no data" if size is None else f"{size} bytes"
+    return "no data" if size is None else counted(size, "byte")
 
 
 def _show_multi(items: list[Fields]) -> str:

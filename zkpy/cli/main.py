@@ -14,40 +14,35 @@ import click
 from zkpy import __version__
 from zkpy.base.compiled import BUILD
 from zkpy.base.errors import ConfigError, StorageError
+from zkpy.base.words import describe_error
 from zkpy.cli.formatting import escape_unprintable, suggest
 
-COMMANDS: Final = {
-    "backup": "zkpy.cli.backup",
-    "check": "zkpy.cli.check",
-    "ensemble": "zkpy.cli.ensemble",
-    "etcd": "zkpy.cli.etcd",
-    "export": "zkpy.cli.transfer",
-    "import": "zkpy.cli.transfer",
-    "init": "zkpy.cli.init",
-    "log": "zkpy.cli.log",
-    "migrate": "zkpy.cli.migrate",
-    "reconfig": "zkpy.cli.reconfig",
-    "recover": "zkpy.cli.recover",
-    "register": "zkpy.cli.register",
-    "restore": "zkpy.cli.restore",
-    "run": "zkpy.cli.run",
-    "serve": "zkpy.cli.serve",
-    "shell": "zkpy.cli.shell",
-    "simulate": "zkpy.cli.simulate",
-    "snapshot": "zkpy.cli.snapshot",
-    "status": "zkpy.cli.status",
+GROUPS: Final = {
+    "Run servers": ("serve", "ensemble", "etcd", "check"),
+    "Use servers": ("shell", "status", "register"),
+    "Manage an ensemble": ("init", "reconfig", "recover"),
+    "Back up and inspect data": ("backup", "restore", "snapshot", "log"),
+    "Move from or to Apache ZooKeeper": ("migrate", "import", "export"),
+    "Test": ("run", "simulate"),
 }
-"""Name -> module with a click command of that name; a keyword of Python has `_` behind it.
-`simulate` is a tool of maintainers, and `zkpy --help` leaves it out."""
+"""Heading in the help -> its commands."""
+COMMANDS: Final = {
+    name: f"zkpy.cli.{'transfer' if name in ('import', 'export') else name}"
+    for names in GROUPS.values()
+    for name in names
+}
+"""Name -> module with a click command of that name; a keyword of Python has `_` behind it."""
+SHORT_HELP: Final = 66
+"""The characters that are left for a command's line in a terminal of 80."""
 
 
 class LazyGroup(click.Group):
     """Imports a command when it is called, so that each one starts quickly."""
 
     def list_commands(self, ctx: click.Context) -> list[str]:
-        return sorted(COMMANDS)
+        return list(COMMANDS)
 
-    def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
+    def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command:
         module = COMMANDS.get(cmd_name)
         if module is None:
             what = "file" if "/" in cmd_name else "command"
@@ -57,6 +52,13 @@ class LazyGroup(click.Group):
         assert isinstance(command, click.Command)
         return command
 
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        width = max(map(len, COMMANDS))
+        for heading, names in GROUPS.items():
+            texts = [self.get_command(ctx, name).get_short_help_str(SHORT_HELP) for name in names]
+            with formatter.section(heading):
+                formatter.write_dl(list(zip([n.ljust(width) for n in names], texts, strict=True)))
+
     def invoke(self, ctx: click.Context) -> object:
         """What only the operator can cure is told in one line."""
         try:
@@ -64,8 +66,22 @@ class LazyGroup(click.Group):
         except BrokenPipeError:
             raise  # `| head` has read enough; click ends in silence
         except (ConfigError, StorageError, OSError) as why:
-            click.echo(f"zkpy: {why}", err=True)
+            click.echo(f"zkpy: {describe_error(why)}", err=True)
             ctx.exit(1)
+        except click.NoSuchOption as why:
+            raise suggest_key(why) from None
+
+
+def suggest_key(why: click.NoSuchOption) -> click.UsageError:
+    """`--etcd-port` means `-D etcdPort`, if the command takes keys of zoo.cfg."""
+    if why.ctx is None or not any("-D" in each.opts for each in why.ctx.command.params):
+        return why
+    from zkpy.config.images import find_key
+
+    key = find_key(why.option_name)
+    if key is None:
+        return why
+    return click.UsageError(f"No such option {why.option_name!r}. Write -D {key}=VALUE.", why.ctx)
 
 
 @click.command(cls=LazyGroup, context_settings={"help_option_names": ["-h", "--help"]})
@@ -78,7 +94,9 @@ def zkpy() -> None:
 
 
 def run(arguments: list[str]) -> None:
-    if is_short_form(arguments):
+    if arguments[:1] == ["help"]:
+        arguments = [*arguments[1:2], "--help"]
+    elif is_short_form(arguments):
         arguments = ["serve", *arguments]
     escape_unprintable()
     zkpy(args=arguments, prog_name="zkpy")

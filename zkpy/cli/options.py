@@ -7,6 +7,7 @@ from typing import Any, Final
 import click
 
 from zkpy.cli.link import check_server
+from zkpy.cli.numbers import Number
 
 SERVER: Final = "127.0.0.1:2181"
 Option = Callable[[Callable[..., Any]], Callable[..., Any]]
@@ -36,8 +37,8 @@ def source_options(command: Callable[..., Any]) -> Callable[..., Any]:
 def timeout_option(default: float) -> Option:
     return click.option(
         "--timeout",
-        type=click.FloatRange(0.1),
-        default=default,
+        type=Number(0.1),
+        default=f"{default:g}",
         show_default=True,
         metavar="SECONDS",
         help="How long to wait for a connection.",

@@ -28,6 +28,7 @@ from kazoo.hosts import collect_hosts
 from zkpy.base.hosts import check_host, is_any_address
 from zkpy.cli.child import check_command, pass_on, refuse, wait_for
 from zkpy.cli.formatting import append_to_files
+from zkpy.cli.numbers import Number, Whole
 from zkpy.cli.options import auth_option, server_option
 from zkpy.cli.refusals import explain
 from zkpy.cli.security import AuthenticatingClient, Tls, identity_options, tls_options
@@ -76,6 +77,8 @@ def _parse_base(_: click.Context, __: click.Parameter, path: str) -> str:
 def _parse_address(_: click.Context, __: click.Parameter, text: str | None) -> str | None:
     if text is None:
         return None
+    if "://" in text:
+        raise click.BadParameter(f"{text} is a URL: name only its host, and the port with --port")
     try:
         host = check_host(text.removeprefix("[").removesuffix("]"))
     except ValueError as why:
@@ -111,9 +114,11 @@ def _parse_check(_: click.Context, __: click.Parameter, url: str | None) -> str 
     short_help="Run a program, and register it while it is healthy.",
     context_settings={"allow_interspersed_args": False},
 )
-@click.option("--name", required=True, callback=_parse_name, help="The service's name.")
 @click.option(
-    "--port", required=True, type=click.IntRange(1, 65535), help="Where the program listens."
+    "--name", required=True, callback=_parse_name, metavar="NAME", help="The service's name."
+)
+@click.option(
+    "--port", required=True, type=Whole(1, 65535), metavar="PORT", help="Where the program listens."
 )
 @click.option(
     "--check",
@@ -124,8 +129,8 @@ def _parse_check(_: click.Context, __: click.Parameter, url: str | None) -> str 
 )
 @click.option(
     "--interval",
-    type=click.FloatRange(0.1),
-    default=2.0,
+    type=Number(0.1),
+    default=2,
     show_default=True,
     metavar="SECONDS",
     help="Pause between two checks, and the longest time that one may take.",
@@ -137,7 +142,10 @@ def _parse_check(_: click.Context, __: click.Parameter, url: str | None) -> str 
     help="Where callers find this machine. Default: the address that it uses towards the server.",
 )
 @click.option(
-    "--id", callback=_parse_name, help="The instance's id. Default: a new one for each start."
+    "--id",
+    callback=_parse_name,
+    metavar="ID",
+    help="The instance's id. Default: a new one for each start.",
 )
 @click.option("--tag", "tags", multiple=True, metavar="TAG", help="A tag. Repeatable.")
 @click.option(
@@ -145,8 +153,8 @@ def _parse_check(_: click.Context, __: click.Parameter, url: str | None) -> str 
 )
 @click.option(
     "--drain",
-    type=click.FloatRange(0),
-    default=2.0,
+    type=Number(0),
+    default=2,
     show_default=True,
     metavar="SECONDS",
     help="Pause between deregistering and passing SIGTERM on, in which callers move away.",

@@ -1,6 +1,7 @@
 """`zkpy restore`: fills an empty data directory with a backup."""
 
 import gc
+import os
 import time
 from collections.abc import Callable
 from functools import wraps
@@ -8,17 +9,21 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
+from zkpy.base.errors import ConfigError
+from zkpy.cli.numbers import Whole
 from zkpy.cli.serve import data_dir_option, load_config
 from zkpy.cli.snapshot import describe_backup
-from zkpy.config import Config
+from zkpy.config import Config, read_properties
 from zkpy.config.etcd_flags import Flag
 from zkpy.config.etcd_members import take_initial_cluster
+from zkpy.config.text import read_text
 
 if TYPE_CHECKING:
     from zkpy.offline.restore import RestoreOptions
 
 Command = Callable[..., None]
 
+ZOO_CFG_BYTES_MAX: Final = 1 << 20
 NEXT: Final = (
     "Start this server. If it has other members, restore the same backup there, or start them with "
     "EMPTY data directories after this one. The ensemble serves once a majority of its voters "
@@ -62,11 +67,10 @@ def note_map(_: click.Context, __: click.Parameter, given: int | None) -> None:
 )
 @click.option(
     "--bump-epoch",
-    type=click.IntRange(1, 1_000_000),
+    type=Whole(1, 1_000_000),
     metavar="N",
-    help="Raise the epoch by N instead of taking it from the clock. Zxids and the indexes of "
-    "services then stay small enough for clients in JavaScript and Lua. N must exceed the number "
-    "of epochs since the backup, those of earlier restores included.",
+    help="Keep zxids and indexes small enough for clients in JavaScript and Lua. N, such as 1000, "
+    "must exceed the number of epochs since the backup, those of other restores included.",
 )
 @click.option(
     "--skip-hash-check",
@@ -92,7 +96,7 @@ def note_map(_: click.Context, __: click.Parameter, given: int | None) -> None:
 @click.option("--wal-dir", metavar="DIR", help="The directory for the log: dataLogDir.")
 @click.option(
     "--bump-revision",
-    type=click.IntRange(0, 1 << 52),
+    type=Whole(0, 1 << 52),
     metavar="N",
     help="Raise etcd's revision by at least N. It continues above all earlier ones in any case.",
 )
@@ -163,8 +167,25 @@ def restore(
     options = RestoreOptions(
         keep_revision, bump_epoch or 0, bump_revision or 0, members, initial_cluster_token
     )
-    config = load_config(zoo_cfg, None, data_dir, settings)
+    try:
+        config = load_config(zoo_cfg, None, data_dir, settings)
+    except ConfigError:
+        if zoo_cfg is not None and is_zoo_cfg(paths[-1]):
+            raise click.UsageError(f"name the zoo.cfg first: {paths[-1]} {zoo_cfg}") from None
+        raise
+    if is_zoo_cfg(paths[-1]):
+        raise click.UsageError(f"{paths[-1]} is a zoo.cfg: name the backup after it")
     restore_backup(config, paths[-1], options, skip_hash_check, logs_from)
+
+
+def is_zoo_cfg(path: str) -> bool:
+    """Whether the file is text that sets dataDir.  A pipe is not read."""
+    if not os.path.isfile(path) or os.path.getsize(path) > ZOO_CFG_BYTES_MAX:
+        return False
+    try:
+        return any(each.key == "dataDir" for each in read_properties(read_text(path), path))
+    except ConfigError:
+        return False
 
 
 @without_collector

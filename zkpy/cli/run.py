@@ -10,6 +10,7 @@ from typing import Final
 
 import click
 
+from zkpy.base.words import describe_error
 from zkpy.cli.child import check_command, pass_on, refuse, wait_for
 from zkpy.testing.java import stand_in
 from zkpy.testing.realserver import HOST, ServerNotServing, free_ports
@@ -51,7 +52,7 @@ def run(log: str | None, command: tuple[str, ...]) -> None:
                 code = run_command(command, command_env)
                 ended = server.process is None or server.process.poll() is not None
         except (OSError, ServerNotServing) as why:
-            refuse(f"cannot start a server: {why}")
+            refuse(f"cannot start a server: {describe_error(why)}")
         finally:
             if log is not None:
                 shutil.copyfile(server.log, log)

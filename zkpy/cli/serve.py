@@ -13,6 +13,7 @@ import click
 from zkpy import config as configs
 from zkpy.base.errors import ConfigError, Obstacle, StorageError
 from zkpy.cli.formatting import append_to_files
+from zkpy.cli.numbers import Whole
 from zkpy.config import Config, Setting, images, volumes
 from zkpy.config.log import read_log_variables
 from zkpy.server import log_format
@@ -51,13 +52,14 @@ def server_options(command: Callable[..., None]) -> Callable[..., None]:
             "properties",
             metavar="KEY=VALUE",
             multiple=True,
-            help="Set a key of zoo.cfg or a system property of ZooKeeper. May be repeated. "
-            "It overrides the file.",
+            help="Set a key of zoo.cfg or a system property of ZooKeeper. It overrides the file. "
+            "Repeatable.",
         ),
         data_dir_option,
         click.option(
             "--port",
-            type=click.IntRange(0, 65535),
+            type=Whole(0, 65535),
+            metavar="PORT",
             help=f"The port for ZooKeeper's clients, or 0 for any free one. "
             f"Default without ZOO.CFG: {configs.CLIENT_PORT}.",
         ),
@@ -84,6 +86,11 @@ def serve(
 
     Without ZOO.CFG, a single server listens on 127.0.0.1. The variables of ZooKeeper's container
     images, such as ZOO_MY_ID and ZOO_SERVERS, can then configure it.
+
+    \b
+    The web console is at http://127.0.0.1:8080/; admin.serverPort moves it.
+    Two keys open the ports for the clients of etcd and Consul:
+        zkpy serve -D etcdPort=2379 -D consulPort=8500
     """
     build = partial(build_config, zoo_cfg, port, data_dir, properties)
     run_and_leave(lambda: run_server(retry_start(build)))

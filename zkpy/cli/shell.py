@@ -17,6 +17,7 @@ from kazoo.exceptions import KazooException
 from zkpy.base.errors import ConfigError
 from zkpy.cli.formatting import escape_controls, quote_data, suggest
 from zkpy.cli.link import DEFAULT_TIMEOUT_S, Link
+from zkpy.cli.numbers import Whole
 from zkpy.cli.options import auth_option, server_option, timeout_option
 from zkpy.cli.refusals import explain
 from zkpy.cli.security import Tls, tls_options
@@ -45,9 +46,7 @@ def _refuse_tls(_: click.Context, __: click.Parameter, file: str | None) -> None
     "Servers to connect to. One of them is used. Paths are relative to CHROOT.", "-server"
 )
 @timeout_option(DEFAULT_TIMEOUT_S)
-@click.option(
-    "-timeout", "session_ms", type=click.IntRange(100), hidden=True, help="As in zkCli.sh, in ms."
-)
+@click.option("-timeout", "session_ms", type=Whole(100), hidden=True, help="As in zkCli.sh, in ms.")
 @click.option("-r", "--read-only", is_flag=True, help="Accept a server that has no quorum.")
 @auth_option("Authenticate as addauth does, for example digest:user:password.")
 @tls_options

@@ -24,6 +24,8 @@ import click
 from click.core import ParameterSource
 
 from zkpy.base.compiled import COMPILED
+from zkpy.base.words import counted
+from zkpy.cli.numbers import Number, Whole
 from zkpy.simulator.histories import Summary
 from zkpy.simulator.mutants import MUTANTS, planted
 from zkpy.simulator.rules import RULES
@@ -44,61 +46,60 @@ IDLE: Final = {
 """Options that have no effect in each mode."""
 
 
-@click.command(hidden=True)
+@click.command()
 @click.option("--seed", type=int, metavar="N", help="Run this one seed and show its events.")
 @click.option(
     "--runs",
-    type=click.IntRange(1),
+    type=Whole(1),
     metavar="N",
     help=f"Seeds to run; default {RUNS}, or as many as --minutes allows.",
 )
 @click.option(
     "--minutes",
-    type=click.FloatRange(0),
+    type=Number(0),
     metavar="M",
     help="Run seeds for M minutes; with --runs, until either limit is reached.",
 )
 @click.option("--first", type=int, metavar="N", help="Start with seed N; default 1.")
 @click.option(
     "--members",
-    type=click.IntRange(1, 9),
+    type=Whole(1, 9),
     metavar="N",
-    help="Voters; drawn for each seed by default.",
+    help="The number of voters, up to 9.",
 )
 @click.option(
     "--observers",
-    type=click.IntRange(0, 9),
+    type=Whole(0, 9),
     metavar="N",
-    help="Members without a vote; drawn for each seed by default.",
+    help="The number of members without a vote, up to 9.",
 )
 @click.option(
     "--seconds",
-    type=click.IntRange(1),
+    type=Whole(1),
     metavar="S",
-    help="Simulated seconds under faults; drawn for each seed by default.",
+    help="Simulated seconds under faults.",
 )
 @click.option("--oracle-election", is_flag=True, help="Appoint leaders at random, several at once.")
 @click.option("--no-faults", is_flag=True, help="Simulate no faults.")
 @click.option(
     "--reconfig/--no-reconfig",
     default=None,
-    help="Change the members during the run; drawn for each seed by default.",
+    help="Change the members during the run.",
 )
 @click.option("--readers", is_flag=True, help="Give each member two reader processes.")
 @click.option(
     "--failover/--no-failover",
     default=None,
-    help="Replace silent leaders early, and keep clients connected; drawn for each seed by "
-    "default.",
+    help="Replace silent leaders early, and keep clients connected.",
 )
 @click.option(
     "--keys/--no-keys",
     default=None,
-    help="Simulate clients of etcd's and Consul's keys, too; drawn for each seed by default.",
+    help="Simulate clients of etcd's and Consul's keys, too.",
 )
 @click.option(
     "--jobs",
-    type=click.IntRange(1),
+    type=Whole(1),
     metavar="N",
     help="Worker processes; default: one for each processor.",
 )
@@ -111,12 +112,13 @@ IDLE: Final = {
 @click.option(
     "--mutant",
     type=click.Choice([*MUTANTS, "all"]),
-    help="Plant a known bug of ZooKeeper, named by its ticket, and look for it; `all`: each in "
-    "turn.",
+    metavar="NAME",
+    help="Plant a known bug of ZooKeeper, named by its ticket, and look for it. `all` plants "
+    "each in turn.",
 )
 @click.option(
     "--repeat",
-    type=click.IntRange(1),
+    type=Whole(1),
     default=1,
     show_default=True,
     help="Look for the planted bug N times.",
@@ -142,7 +144,11 @@ def simulate(
     mutant: str | None,
     repeat: int,
 ) -> None:
-    """Simulate ensembles under faults and check their guarantees."""
+    """Simulate ensembles under faults and check their guarantees.
+
+    No server or port is needed. The seed of a run chooses whatever the options leave open, and the
+    same seed gives the same run. The exit code is 1 if a guarantee is violated.
+    """
     if mutant is not None and COMPILED:
         raise click.UsageError("--mutant does not work with the compiled core; run the sources")
     mode = "--seed" if seed is not None else "--mutant" if mutant is not None else "many seeds"
@@ -197,10 +203,10 @@ def show_seed(seed: int, choice: Choice, mutant: str | None, html: str | None) -
 def describe(result: Result, simulation: Simulation) -> str:
     setup = simulation.plan.setup
     lines = [
-        f"{len(setup.voters)} voters, {len(setup.observers)} observers, "
-        + (f"{len(setup.strangers)} others, " if setup.changes else "")
-        + f"{len(simulation.clients)} clients, {result.virtual / SECOND:.1f} s in "
-        f"{result.cpu:.2f} s, {result.events} events, {result.elections} leaderships, "
+        f"{counted(len(setup.voters), 'voter')}, {counted(len(setup.observers), 'observer')}, "
+        + (f"{counted(len(setup.strangers), 'other')}, " if setup.changes else "")
+        + f"{counted(len(simulation.clients), 'client')}, {result.virtual / SECOND:.1f} s in "
+        f"{result.cpu:.2f} s, {result.events} events, {counted(result.elections, 'leadership')}, "
         f"trace {result.trace_hash:08x}",
         "faults: " + (", ".join(f"{k} {n}" for k, n in sorted(result.faults.items())) or "none"),
     ]
@@ -208,7 +214,8 @@ def describe(result: Result, simulation: Simulation) -> str:
         checked = result.summary
         lines.append(
             f"checked: {checked.commits} commits, {checked.reads} reads, "
-            f"{checked.events} watch events, {checked.expired} expiries"
+            f"{counted(checked.events, 'watch event')}, "
+            f"{counted(checked.expired, 'expiry', 'expiries')}"
         )
     lines.append(f"VIOLATION {result.text}" if result.violation else "no violation")
     if result.violation is not None and result.violation.rule in RULES:
@@ -341,7 +348,7 @@ def report(total: Total, wall: float) -> str:
     faults = ", ".join(f"{kind} {count}" for kind, count in sorted(total.faults.items()))
     cuts = ", ".join(f"{call} {count}" for call, count in sorted(total.boundaries.items()))
     return (
-        f"{total.seeds} seeds, {hours:.2f} simulated hours in {wall:.0f} s "
+        f"{counted(total.seeds, 'seed')}, {hours:.2f} simulated hours in {wall:.0f} s "
         f"({total.cpu:.0f} s of CPU: {speed:.0f}x real time, {total.events} events)\n"
         f"{total.elections} leaderships, {total.commits} commits, {total.acknowledged} writes "
         f"acknowledged, {total.reads} reads, {total.watch_events} watch events, "
@@ -401,8 +408,9 @@ def hunt_once(name: str, first: int, choice: Choice) -> float | None:
             cpu += result.cpu
             if result.violation is not None:
                 tried = seed - first + 1
-                click.echo(f"{name}: seed {seed}, after {tried} seeds, {cpu:.1f} s: {result.text}")
+                seeds = counted(tried, "seed")
+                click.echo(f"{name}: seed {seed}, after {seeds}, {cpu:.1f} s: {result.text}")
                 return cpu
             seed += 1
-    click.echo(f"{name}: not found by {seed - first} seeds, {cpu:.0f} s")
+    click.echo(f"{name}: not found by {counted(seed - first, 'seed')}, {cpu:.0f} s")
     return None

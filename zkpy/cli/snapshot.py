@@ -12,6 +12,7 @@ from typing import Any, Final
 
 import click
 
+from zkpy.base.words import counted
 from zkpy.base.zxid import show as show_id
 from zkpy.cli.formatting import quote_data, show_json, show_time
 from zkpy.etcd.users import ROLES, USERS
@@ -82,17 +83,19 @@ def describe_backup(path: str, backup: Backup) -> str:
     taken = "" if backup.taken_ms is None else f", taken at {show_time(backup.taken_ms)}"
     lines = [f"{path} is {backup.kind}{taken}. It is complete and intact."]
     if state.zxid:
-        lines.append(f"  ZooKeeper: {state.node_count:,} znodes, at zxid {show_id(state.zxid)}")
+        lines.append(f"  ZooKeeper: {_list(znode=state.node_count)}, at zxid {show_id(state.zxid)}")
     if ETCD in state.keys.spaces or ETCD_AUTH in state.keys.spaces:
-        lines.append(
-            f"  etcd: {etcd.table.count:,} keys, {len(etcd.leases):,} leases, "
-            f"{_count(auth, USERS):,} users, {_count(auth, ROLES):,} roles, "
-            f"at revision {etcd.revision}"
-        )
+        users, roles = _count(auth, USERS), _count(auth, ROLES)
+        counts = _list(key=etcd.table.count, lease=len(etcd.leases), user=users, role=roles)
+        lines.append(f"  etcd: {counts}, at revision {etcd.revision}")
     if CONSUL in state.keys.spaces:
         keys = _count(consul, stored_key(b""))
-        lines.append(f"  Consul: {keys:,} keys, at index {consul.revision}")
+        lines.append(f"  Consul: {_list(key=keys)}, at index {consul.revision}")
     return "\n".join([*lines, *[f"Note: {note}." for note in backup.notes]])
+
+
+def _list(**counts: int) -> str:
+    return ", ".join(counted(count, noun, grouped=True) for noun, count in counts.items())
 
 
 def _count(keys: Keyspace, prefix: bytes) -> int:
@@ -193,8 +196,8 @@ def _show_text(fields: Fields) -> str:
     if "image" in fields:
         return (
             f"{fields['image']}: zxid {show_id(fields['zxid'])}, digest {fields['digest']:#x}, "
-            f"{fields['znodes']} znodes, {fields['sessions']} sessions"
-            + (f", {fields['keys']} keys" if "keys" in fields else "")
+            f"{counted(fields['znodes'], 'znode')}, {counted(fields['sessions'], 'session')}"
+            + (f", {counted(fields['keys'], 'key')}" if "keys" in fields else "")
         )
     if "timeout" in fields:
         return f"session {show_id(fields['session'])} {fields['timeout']} ms"
@@ -209,7 +212,7 @@ def _show_key(fields: Fields) -> str:
     lease = f"  lease {fields['lease']}" if fields["lease"] else ""
     data = f"  {quote_data(fields['data'])}" if "data" in fields else ""
     return (
-        f"{fields['space']}: {quote_data(fields['key'])}  {fields['bytes']} bytes  "
+        f"{fields['space']}: {quote_data(fields['key'])}  {counted(fields['bytes'], 'byte')}  "
         f"version {fields['version']}  created {fields['create_revision']}  "
         f"modified {fields['mod_revision']}{lease}{data}"
     )
@@ -219,8 +222,8 @@ def _show_znode(fields: Fields) -> str:
     owner = f"  owner {show_id(fields['owner'])}" if fields["owner"] else ""
     data = f"  {quote_data(fields['data'])}" if fields.get("data") is not None else ""
     return (
-        f"{quote_data(fields['path'])}  {fields['data_length']} bytes  "
-        f"{fields['num_children']} children  version {fields['version']}  "
+        f"{quote_data(fields['path'])}  {counted(fields['data_length'], 'byte')}  "
+        f"{counted(fields['num_children'], 'child', 'children')}  version {fields['version']}  "
         f"created {show_id(fields['czxid'])}  modified {show_id(fields['mzxid'])} "
         f"{show_time(fields['mtime'])}{owner}  acl {','.join(fields['acl'])}{data}"
     )

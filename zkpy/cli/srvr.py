@@ -1,6 +1,5 @@
 """The four-letter word `srvr`, which tells the commands why a server gives them no session."""
 
-import contextlib
 import socket
 import ssl
 from typing import Final
@@ -13,25 +12,35 @@ from zkpy.cli.security import PLAIN, Tls
 TIMEOUT_S: Final = 2.0
 
 
+class SilentError(TimeoutError):
+    """The port accepts a connection, and does not answer.  A port for HTTP waits for more."""
+
+
 def ask_srvr(host: str, port: int, tls: Tls = PLAIN) -> list[str]:
     """The lines of the answer; every server answers this word.  OSError if there is no server."""
     try:
         asking = socket.create_connection((host, port), TIMEOUT_S)
     except UnicodeError as why:  # not a valid host name
         raise OSError(f"{host}: {why}") from None
-    with asking, tls.wrap(asking, host) as link:
-        link.sendall(b"srvr")
-        link.settimeout(TIMEOUT_S)
-        said = b"".join(iter(lambda: link.recv(4096), b""))
+    try:
+        with asking, tls.wrap(asking, host) as link:
+            link.sendall(b"srvr")
+            link.settimeout(TIMEOUT_S)
+            said = b"".join(iter(lambda: link.recv(4096), b""))
+    except TimeoutError:
+        raise SilentError("the server hangs, or this is no port for ZooKeeper's clients") from None
     return said.decode(errors="replace").splitlines()
 
 
 def why_no_session(servers: str, tls: Tls = PLAIN) -> str:
-    """The reason, from the first server of HOST:PORT[,...] that accepts a connection."""
+    """The reason, from the first server of HOST:PORT[,...] that answers."""
+    hint = ""
     for host, port in collect_hosts(servers)[0]:
-        with contextlib.suppress(OSError):  # try the next one
+        try:
             return f"{join_address(host, port)} {_find_reason(host, port, tls)}"
-    return f"no server answers at {servers}"
+        except OSError as why:  # try the next one
+            hint = f": {why}" if isinstance(why, SilentError) else hint
+    return f"no server answers at {servers}{hint}"
 
 
 def _find_reason(host: str, port: int, tls: Tls) -> str:

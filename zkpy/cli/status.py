@@ -23,11 +23,13 @@ from zkpy import config as configs
 from zkpy.admin.view import read_version
 from zkpy.base.errors import ConfigError
 from zkpy.base.hosts import join_address
+from zkpy.base.words import counted
 from zkpy.cli.formatting import show_json
 from zkpy.cli.link import check_server
+from zkpy.cli.numbers import Number
 from zkpy.cli.options import SERVER
 from zkpy.cli.security import Tls, tls_options
-from zkpy.cli.srvr import ask_srvr
+from zkpy.cli.srvr import SilentError, ask_srvr
 from zkpy.config import Config
 from zkpy.config.member_lines import is_wildcard
 
@@ -60,7 +62,7 @@ class Found:
     def __str__(self) -> str:
         if not self.mode:
             return f"not serving  {self.why}"
-        clients = f"{self.clients} client{'s' * (self.clients != 1)}"
+        clients = counted(self.clients, "client")
         facts = ", ".join(filter(None, (f"zxid {self.zxid}", clients, self.version)))
         return f"{self.mode:11}  {facts}{self.why and f'; {self.why}'}"
 
@@ -70,7 +72,7 @@ class Found:
 @click.option(
     "--wait",
     "patience_s",
-    type=click.FloatRange(0),
+    type=Number(0),
     default=0,
     metavar="SECONDS",
     help="Wait up to this time for all servers to serve; default 0.",
@@ -184,6 +186,8 @@ def ask(tls: Tls, place: Place) -> Found:
         return read(shown, ask_srvr(*place, tls))
     except ssl.SSLError as why:
         return Found(shown, why=f"no agreement on TLS: {why.reason or why}")
+    except SilentError as why:
+        return Found(shown, why=f"no answer: {why}")
     except TimeoutError:
         return Found(shown, why="no answer")
     except OSError as why:

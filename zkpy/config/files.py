@@ -10,7 +10,7 @@ from zkpy.base.membership import SERVER_ID_MAX
 from zkpy.config.build import parse
 from zkpy.config.config import Config
 from zkpy.config.given import MEMBER, is_member
-from zkpy.config.http import LOOPBACK
+from zkpy.config.http import LOOPBACK, PROMETHEUS
 from zkpy.config.properties import Setting, read_properties
 from zkpy.config.text import decode_text, read_bytes, read_text
 
@@ -58,6 +58,10 @@ def standalone(data_dir: str, port: int = CLIENT_PORT, options: Iterable[Setting
     if port == CLIENT_PORT and _replace_client_port(given):
         settings = [each for each in settings if not each.key.startswith("clientPort")]
     merged = {setting.key: setting for setting in settings} | given
+    host, provider = merged.get("clientPortAddress"), merged.get("metricsProvider.className")
+    if host and host.where == "default" and provider and provider.value == PROMETHEUS:
+        metrics = Setting("metricsProvider.httpHost", LOOPBACK, "default")
+        merged.setdefault(metrics.key, metrics)
     return from_settings(merged.values(), "the command line")
 
 

@@ -60,7 +60,8 @@ class Admin:
         "metricsProvider.httpPort", "metricsProvider.httpHost", "7000", ANY_IPV4
     )
     """The port and the address of a separate listener that serves only `/metrics`. The server opens
-    it only if `metricsProvider.className` names the provider for Prometheus."""
+    it only if `metricsProvider.className` names the provider for Prometheus. A server without a
+    zoo.cfg opens it on 127.0.0.1, unless an option sets the address for clients."""
     secure_metrics: ClientAddress | None = listen(
         "metricsProvider.httpsPort", "metricsProvider.httpHost", "", ANY_IPV4
     )

@@ -158,6 +158,11 @@ def _is_switched_off(name: str, given: Mapping[str, str]) -> bool:
     return not any(re.search("(CLIENT|SSL)_KEY_?STORE|TLS_CERT|CFG_", each) for each in given)
 
 
+def find_key(option: str) -> str | None:
+    """The key that an option such as `--etcd-port` spells; None if there is none."""
+    return {_squeeze(key): key for key in KEYS}.get(_squeeze(option.replace("-", "")))
+
+
 def _squeeze(name: str) -> str:
     return re.sub("[._]", "", name).lower()
 

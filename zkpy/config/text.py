@@ -43,9 +43,9 @@ def decode_text(data: bytes, name: str, errors: str = "strict", line: int = 1) -
     surrogates, for a caller whose format says what they mean.
     """
 
-    def fail(at: int, why: str) -> ConfigError:
+    def fail(at: int, why: str, remedy: str = ": save the file as UTF-8") -> ConfigError:
         number = line + len(re.findall(rb"\r\n|\r|\n", data[:at]))
-        return ConfigError(f"{name}:{number}: {why}: save the file as UTF-8")
+        return ConfigError(f"{name}:{number}: {why}{remedy}")
 
     if data.startswith(_UTF16_MARKS):
         try:
@@ -53,8 +53,8 @@ def decode_text(data: bytes, name: str, errors: str = "strict", line: int = 1) -
         except UnicodeDecodeError:
             raise fail(0, "damaged UTF-16") from None
     elif b"\0" in data:
-        why = "a null byte: the file is damaged, or in UTF-16 without a byte-order mark"
-        raise fail(data.index(0), why)
+        why = "a null byte: the file is no text, is damaged, or is UTF-16 without a byte-order mark"
+        raise fail(data.index(0), why, ": name a text file in UTF-8")
     else:
         try:
             text = data.decode("utf-8", errors).removeprefix("\ufeff")

@@ -13,6 +13,7 @@ from typing import Final
 import attrs
 
 from zkpy.base.errors import InUseError, StorageError
+from zkpy.base.words import counted
 from zkpy.base.zxid import epoch_of, show
 from zkpy.config import Config
 from zkpy.offline import keys_file
@@ -57,13 +58,14 @@ class Moved:
     """Keys of clients of other protocols."""
 
     def __str__(self) -> str:
-        kept = f", {self.sessions} sessions" if self.sessions else ""
-        keys = f", {self.keys} keys" if self.keys else ""
-        gone = f"; {self.ended} ephemeral znodes ended with their sessions" if self.ended else ""
+        kept = f", {counted(self.sessions, 'session')}" if self.sessions else ""
+        keys = f", {counted(self.keys, 'key')}" if self.keys else ""
+        owners = "its session" if self.ended == 1 else "their sessions"
+        gone = f"; {counted(self.ended, 'ephemeral znode')} ended with {owners}" * bool(self.ended)
         last = "transaction" if self.uncertain == 1 else f"{self.uncertain} transactions"
         doubt = f"; the last {last} may not have reached a majority"
-        ttls = f"; {self.ttls} TTL znodes: {TTL_WARNING}" if self.ttls else ""
-        lost = f"; {self.lost} sessions ended: {LOST_ADVICE}" if self.lost else ""
+        ttls = f"; {counted(self.ttls, 'TTL znode')}: {TTL_WARNING}" if self.ttls else ""
+        lost = f"; {counted(self.lost, 'session')} ended: {LOST_ADVICE}" if self.lost else ""
         return (
             f"{self.place}: {self.znodes} znodes{kept}{keys}, as of zxid {show(self.zxid)}{gone}"
             f"{doubt if self.uncertain else ''}{ttls}{lost}"

@@ -78,15 +78,19 @@ class Segment:
 
 def find_segments(fs: FileSystem, path: str) -> list[str]:
     """The log files that `path` means, in order; StorageError if there are none."""
-    return _find(fs, path, SEGMENT_PREFIX, "log")
+    return _find(fs, path, SEGMENT_PREFIX, "log", "if dataLogDir is set, name that directory")
 
 
 def find_snapshots(fs: FileSystem, path: str) -> list[str]:
     """The snapshot files that `path` means, oldest first; StorageError if there are none."""
-    return _find(fs, path, SNAPSHOT_PREFIX, "snapshot")
+    advice = (
+        "a new server writes none until its log reaches snapCount or snapSizeLimitInKb. "
+        "`zkpy log` prints that log, and `zkpy backup` saves the present data"
+    )
+    return _find(fs, path, SNAPSHOT_PREFIX, "snapshot", advice)
 
 
-def _find(fs: FileSystem, path: str, prefix: str, what: str) -> list[str]:
+def _find(fs: FileSystem, path: str, prefix: str, what: str, advice: str) -> list[str]:
     if not fs.is_dir(path):
         if not fs.exists(path):
             raise StorageError(f"{path}: no such file or directory")
@@ -95,10 +99,7 @@ def _find(fs: FileSystem, path: str, prefix: str, what: str) -> list[str]:
         numbers = numbers_of(fs.listdir(directory), prefix)
         if numbers:
             return [join(directory, f"{prefix}{number:016x}") for number in numbers]
-    raise StorageError(
-        f"{path}: no {what} found"
-        + ("; if dataLogDir is set, name that directory" if what == "log" else "")
-    )
+    raise StorageError(f"{path}: no {what} found; {advice}")
 
 
 def _places(fs: FileSystem, path: str) -> list[str]:

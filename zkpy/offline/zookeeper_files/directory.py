@@ -15,6 +15,7 @@ from typing import Final
 import attrs
 
 from zkpy.base.errors import CorruptionError, StorageError
+from zkpy.base.words import counted
 from zkpy.base.zxid import epoch_of, make, show
 from zkpy.offline.zookeeper_files.log import LogFollower, log_files
 from zkpy.offline.zookeeper_files.snapshot import read_snapshot, unpack
@@ -59,9 +60,9 @@ class Loaded:
     def __str__(self) -> str:
         tree = self.tree
         return (
-            f"{self.snapshot} and {self.replayed} later transactions: {len(tree.nodes)} "
-            f"znodes, {len(tree.sessions)} sessions, epoch {self.current_epoch}, "
-            f"last zxid {show(tree.zxid)}"
+            f"{self.snapshot} and {counted(self.replayed, 'later transaction')}: "
+            f"{counted(len(tree.nodes), 'znode')}, {counted(len(tree.sessions), 'session')}, "
+            f"epoch {self.current_epoch}, last zxid {show(tree.zxid)}"
         )
 
 

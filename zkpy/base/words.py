@@ -1,0 +1,14 @@
+"""Parts of messages for people."""
+
+
+def counted(count: int, noun: str, plural: str = "", *, grouped: bool = False) -> str:
+    """Such as "1 lease" and "2 leases".  `grouped` separates the thousands."""
+    number = f"{count:,}" if grouped else str(count)
+    return f"{number} {noun if count == 1 else plural or f'{noun}s'}"
+
+
+def describe_error(why: BaseException) -> str:
+    """The text of an error, without the `[Errno 2]` of an OSError, and with its file first."""
+    if not isinstance(why, OSError) or not why.strerror:
+        return str(why)
+    return why.strerror if why.filename is None else f"{why.filename}: {why.strerror}"
