@@ -6,8 +6,8 @@ import click
 import pytest
 from click.testing import CliRunner
 
-from zkpy.cli import main
 from zkpy.cli.main import COMMANDS, zkpy
+from zkpy.cli.main import run as start
 
 PARSED = {
     name: command
@@ -48,7 +48,7 @@ def test_each_way_to_ask_gives_help_without_ranges(name, capsys):
     assert run(name, "-h").output == said
     assert not re.search(r"RANGE|x[<>]=|default: \d+\.0\b(?!\.)", said)
     with pytest.raises(SystemExit, match="0"):
-        main(["help", name])
+        start(["help", name])
     assert capsys.readouterr().out.startswith(f"Usage: zkpy {name} ")
 
 

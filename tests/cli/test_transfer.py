@@ -225,7 +225,7 @@ def test_an_export_warns_of_ttl_znodes(members, tmp_path):
     done = run("import", member, "--from", write(tmp_path, history.tree), "--without-logs")
     assert done.exit_code == 0, done.output
     done = run("export", member, "--to", str(tmp_path / "back"))
-    assert "TTL znodes: ZooKeeper deletes them unless it has zookeeper.extended" in done.output
+    assert "1 TTL znode: ZooKeeper keeps TTL znodes only with zookeeper.extended" in done.output
 
 
 def test_an_export_may_have_thousands_of_acls(members, tmp_path):

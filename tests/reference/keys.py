@@ -33,9 +33,7 @@ dataDir=/var/lib/zkpy
 clientPort=2181
 ```
 
-`zkpy check zoo.cfg` prints the settings that would take effect, the line that each comes from, \
-and any warnings. It starts no server, and exits with code 1 if a server would refuse the file. \
-With `--all` it also prints the keys that you have not set.
+`zkpy check zoo.cfg` prints the settings that would take effect, and any warnings.
 
 - `zkpy serve -D key=value` overrides the file. If a key stands in the file twice, the later line \
 counts.
@@ -43,8 +41,10 @@ counts.
 - Write switches as `true` or `false`; `yes` and `no` work too. ZooKeeper reads `1` and `on` as \
 false for most switches, so zkpy does the same and logs a warning. If the switch protects \
 something, as `enforce.auth.enabled` does, the server refuses to start instead.
-- A key may have the prefix `zookeeper.` of ZooKeeper's system properties. ZooKeeper ignores such \
-a line in a file, so zkpy logs a warning when it applies one.
+- ZooKeeper's system properties work in the file too, with or without the prefix `zookeeper.`. \
+zkpy warns of a line that ZooKeeper would ignore.
+- Each key that begins with `consul` may begin with `catalog` instead. If you set both names, \
+their values must agree.
 - zkpy also accepts [ZooKeeper's other keys](ignored-keys.md), and warns that they have no \
 effect."""
 
@@ -119,11 +119,7 @@ def describe(keys, docstring):
         f"Default{f' of `{name}`' if len(keys) > 1 else ''}: `{value}`."
         for name, value in defaults.items()
     ]
-    notes += [f"zkpy also reads this key as `{key.also}`." for key in keys if key.also]
-    if keys[0].former:
-        notes.append(f"Also read as {' and '.join(f'`{key.former}`' for key in keys)}.")
-    if any(key.option for key in keys):
-        notes.append("ZooKeeper reads it only as a `-D` option; zkpy also reads it in the file.")
+    notes += [f"Other name: `{name}`." for name in (keys[0].also, keys[0].former) if name]
     names = [f"`{key.name}`" for key in keys]
     if len(names) > 2:
         notes.append(f"The same applies to {', '.join(names[1:-1])} and {names[-1]}.")

@@ -132,9 +132,8 @@ def restore(
     `etcdctl snapshot save` of zkpy or of etcd 3.4 to 3.6. It may also be the directory of
     `zkpy export`, or a copy of a data directory.
 
-    Restore the same backup on every member, or on one and start the others empty. The ensemble
-    serves once a majority runs. Zxids, revisions and indexes continue above all that clients have
-    seen. Sessions and locks end. The command takes the flags of `etcdutl snapshot restore`.
+    Restore the same backup on every member, or on one and start the others empty. Sessions and
+    locks end. The command takes the flags of `etcdutl snapshot restore`.
     """
     from zkpy.offline.restore import RestoreOptions
 

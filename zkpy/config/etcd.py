@@ -40,10 +40,9 @@ class Etcd:
     certificate_users: bool = key("etcdCertificateUsers", config_values.flag, "true")
     """If true, a client without a token acts as the user in the common name of its certificate."""
     manages_members: bool = key("etcdManagesMembers", config_values.flag, "false")
-    """If true, etcd's clients may add and remove members.  While etcd's users are on, only `root`
-    may do so; otherwise every client may.  A voter with the weight 0 then gets its vote once it has
-    all data, and a member that has been removed stops.  `zkpy etcd` sets this key, and it needs
-    `reconfigEnabled=true`."""
+    """If true, etcd's clients may add and remove members; while etcd's users are on, only `root`
+    may.  A voter with the weight 0 then gets its vote once it has all data, and a removed member
+    stops.  The key needs `reconfigEnabled=true`."""
 
     @property
     def has_secure_metrics(self) -> bool:

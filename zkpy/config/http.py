@@ -59,9 +59,8 @@ class Admin:
     metrics: ClientAddress | None = listen(
         "metricsProvider.httpPort", "metricsProvider.httpHost", "7000", ANY_IPV4
     )
-    """The port and the address of a separate listener that serves only `/metrics`. The server opens
-    it only if `metricsProvider.className` names the provider for Prometheus. A server without a
-    zoo.cfg opens it on 127.0.0.1, unless an option sets the address for clients."""
+    """The port and the address of a listener for `/metrics` alone, which needs
+    `metricsProvider.className`. Without a zoo.cfg and `clientPortAddress`, it is on 127.0.0.1."""
     secure_metrics: ClientAddress | None = listen(
         "metricsProvider.httpsPort", "metricsProvider.httpHost", "", ANY_IPV4
     )
@@ -76,8 +75,7 @@ class Admin:
     metrics_of_jvm: bool = key(
         "metricsProvider.exportJvmInfo", config_values.system_property, unset=True
     )
-    """The key is accepted so that ZooKeeper's files work unchanged.  The metrics of the process are
-    exported with either value."""
+    """The server exports the metrics of its process with either value."""
 
 
 def read_admin(given: Given) -> Admin:
@@ -166,11 +164,9 @@ class Catalog:
     token_file: str = key(
         "consulTokenFile", config_values.string, unset="", former="catalogTokenFile"
     )
-    """A file that ties Consul's tokens to users. Each line has a token, a space, and
-    `user:password`. A `#` begins a comment at the start of a line, or between spaces. The server
-    warns of a `#` after a space, since that may be meant either way. A token that is not listed,
-    and is not `user:password` itself, counts as no token. The server reads the file when it
-    starts."""
+    """A file that ties Consul's tokens to users, read at the start. Each line has a token, a space,
+    and `user:password`. A `#` at the start of a line or between spaces begins a comment. See
+    docs/reference/consul.md."""
     tokens: Mapping[str, str] = attrs.field(factory=dict, repr=False)
     """Token -> `user:password`, if that file was read (`zkpy.config.tokens`)."""
 

@@ -36,10 +36,9 @@ def parse_client_auth(text: str) -> bool:
 class OneCertificate:
     certificate: str | None = key(CERTIFICATE, config_values.string)
     """A PEM file with this server's certificate, followed by those of intermediate authorities.  If
-    it is set, the ports for clients, HTTP and other members accept only TLS. The settings `ssl.*`
-    and the switches for individual ports, such as `consulHttps`, override it, and so does
-    `http://` in a URL for etcd's clients.  A warning names each port that stays open without TLS.
-    The server reads the files again when they change."""
+    it is set, the ports for clients, HTTP and other members accept only TLS. The keys `ssl.*` and
+    a setting for one port, such as `consulHttps`, override it.  The server warns of each port
+    without TLS, and reads the files again when they change."""
     private_key: str | None = key(KEY, config_values.string)
     """A PEM file with the private key, unless `tls.certFile` contains it."""
     authority: str | None = key(AUTHORITY, config_values.string)

@@ -30,12 +30,12 @@ from zkpy.storage import OsFileSystem
 from zkpy.storage.fs import TEMP_SUFFIX, join, make_dirs, parent, remove_tree, write_new
 from zkpy.storage.inspect import read_running
 
-LOST_ADVICE: Final = "they began here without zookeeperPasswords=true"
+LOST_ADVICE: Final = "a session that begins here needs zookeeperPasswords=true"
 LOOK_S: Final = 0.05
 """The time between two looks whether the server has stopped."""
 RETURN_MS: Final = 60_000
 """Exported sessions have at least this timeout until their clients come back."""
-TTL_WARNING: Final = "ZooKeeper deletes them unless it has zookeeper.extendedTypesEnabled=true"
+TTL_WARNING: Final = "ZooKeeper keeps TTL znodes only with zookeeper.extendedTypesEnabled=true"
 
 
 @attrs.define(frozen=True)

@@ -96,7 +96,7 @@ class Check:
     output: str = ""
     caller: str = ""
     """The address that a call goes to: that of the client which has registered the check.  "" if
-    only `catalogCheckNetworks` allows it."""
+    only `consulCheckNetworks` allows it."""
     seal: str = ""
     """Proves that a server has set `caller`: see `zkpy.consul.catalog.check_signatures`."""
     uses_tls: bool = False

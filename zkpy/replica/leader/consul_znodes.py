@@ -24,7 +24,7 @@ def is_consuls(path: str) -> bool:
 
 def records_for(path: str) -> list[str]:
     """The places of the registrations whose instance this znode could be.  The leader need not know
-    `catalogPath`, and the name of a service may have slashes, so each ancestor may be that path."""
+    `consulPath`, and the name of a service may have slashes, so each ancestor may be that path."""
     above, _, node = path.rpartition("/")
     if len(node) > 4 * NAME_MAX:
         return []
