@@ -2,7 +2,7 @@
 
 The navigation repeats the lists of docs/README.md.  A page that is not listed there follows the
 last page of its folder.  The pages at the top of the repository become part of the site, so that
-links to them work in both places.
+links to them work in both places.  A diagram is shown below the paragraph that links to it.
 """
 
 import posixpath
@@ -22,6 +22,7 @@ FROM_TOP = {
 """Path relative to docs -> path in the site."""
 LINK = re.compile(r"(?<=\]\()(?!\w+:)[^)#\s]+")
 ENTRY = re.compile(r"- \[(.+?)\]\(([^)#]+)\)")
+DIAGRAM = re.compile(r"\[([^]]+)\]\(([^)]+\.mermaid)\)(.*\n(?:.+\n)*)")
 
 
 def on_config(config):
@@ -56,4 +57,8 @@ def on_page_markdown(markdown, page, **_):
         target = posixpath.relpath(target, "/docs")
         return posixpath.relpath(FROM_TOP.get(target, target), posixpath.dirname(path) or ".")
 
-    return LINK.sub(move, markdown)
+    def show(link):
+        diagram = (DOCS / source).parent.joinpath(link[2]).read_text(encoding="utf-8")
+        return f"{link[1]}{link[3]}\n```mermaid\n{diagram}```\n"
+
+    return LINK.sub(move, DIAGRAM.sub(show, markdown))

@@ -23,7 +23,8 @@ theme:
     - media: "(prefers-color-scheme: dark)"
       scheme: slate
 
-plugins: [search]
+# With `offline`, the search also works in pages that are opened as files.
+plugins: [search, offline]
 markdown_extensions:
   - pymdownx.highlight
   - pymdownx.superfences:

@@ -15,7 +15,7 @@ PAGE = """\
 <!doctype html>
 <meta charset="utf-8">
 <title>This page has moved</title>
-<script>location.replace("{page}" + (location.hash || "#{section}"))</script>
+<meta http-equiv="refresh" content="0; url={page}#{section}">
 <p>This page has <a href="{page}#{section}">moved</a>.</p>
 """
 
