@@ -1,15 +1,18 @@
 """Follows docs/tutorial.md as a reader does: saves its programs, and types each of its commands."""
 
+import json
 import os
 import re
+import shutil
 import signal
 import subprocess
 import sys
 
 import pytest
 
+from tests import debian
 from tests.pages import example, examples
-from tests.waiting import LIMIT_S, until
+from tests.waiting import LIMIT_S, PATIENT_ETCDCTL, until
 from zkpy.testing.realserver import HOST, free_ports
 
 PAGE = "docs/tutorial.md"
@@ -25,7 +28,7 @@ class Terminal:
             self.process = subprocess.Popen(
                 ["bash", "-ec", command],
                 cwd=directory,
-                env=os.environ | {"PATH": path, "PYTHONUNBUFFERED": "1"},
+                env=os.environ | PATIENT_ETCDCTL | {"PATH": path, "PYTHONUNBUFFERED": "1"},
                 stdin=subprocess.PIPE,
                 stdout=output,
                 stderr=subprocess.STDOUT,
@@ -57,10 +60,15 @@ class Terminal:
 
 
 class Reader:
-    """Types the commands of the page, with free ports in place of 2181 to 2184."""
+    """Types the commands of the page, with free ports in place of the servers' own."""
 
     def __init__(self, directory):
-        self.directory, self.first = directory, free_ports(4)[0]
+        self.directory = directory
+        self.ports = {
+            str(first + number): str(port)
+            for first in (2181, 2379, 8500)
+            for number, port in enumerate(free_ports(4))
+        }
         self.typed, self.terminals = set(), []
         for each in examples(PAGE):
             if each.language == "python":
@@ -72,7 +80,7 @@ class Reader:
         # A server of another test could take 8080 before a member opens it.
         text = re.sub(r"(?m)^zkpy ensemble", r"\g<0> -D admin.serverPort=0", text)
         text = re.sub(r"zkpy shell (?!-s)", r"\g<0>-s 127.0.0.1:2181 ", text)
-        return re.sub(r"\b218[1-4]\b", lambda port: str(self.first + int(port[0]) - 2181), text)
+        return re.sub(r"\b\d{4}\b", lambda port: self.ports.get(port[0], port[0]), text)
 
     def type(self, part, changes=None):
         blocks = (each.text for each in examples(PAGE) if each.language == "sh")
@@ -109,7 +117,8 @@ def start_servers(reader):
 
     ensemble = reader.type("zkpy ensemble")
     ensemble.shows("Ctrl-C stops all")
-    assert example("docs/guides/operations/ensemble.md", "zkpy ensemble") in reader.typed
+    plain = example("docs/guides/operations/ensemble.md", "zkpy ensemble").strip()
+    assert any(each.startswith(plain) for each in reader.typed)
     until(lambda: sorted(reader.ask_roles()) == ["follower", "follower", "leader", "observer"])
     assert reader.type("create /report").succeeds() == "Created /report\nempty\n"
     return ensemble
@@ -163,11 +172,21 @@ def register_brokers_and_consumers(reader):
     brokers.succeeds(b"\n")
 
 
+def use_consul_and_etcd(reader):
+    printed = reader.type("service/register").succeeds()
+    (instance,) = json.loads(printed)
+    assert (instance["ServiceName"], instance["ServicePort"]) == ("orders", 8000)
+    if not debian.install("etcd-client", lambda: shutil.which("etcdctl")):
+        pytest.skip("the last step needs etcdctl: apt-get install etcd-client")
+    assert reader.type("etcdctl").succeeds() == "OK\n/colour\nblue\n"
+
+
 @pytest.mark.ensemble
 def test_a_reader_gets_through_the_tutorial(reader):
     ensemble = start_servers(reader)
     kill_the_leader_under_a_lock(reader, ensemble)
     publish_a_configuration(reader)
     register_brokers_and_consumers(reader)
+    use_consul_and_etcd(reader)
     assert ensemble.interrupt() == 0
     assert reader.typed == {each.text for each in examples(PAGE) if each.language == "sh"}
