@@ -17,6 +17,7 @@ from zkpy.cli.numbers import Whole
 from zkpy.config import Config, Setting, images, volumes
 from zkpy.config.log import read_log_variables
 from zkpy.server import log_format
+from zkpy.server.own_memory import limit_reserves
 from zkpy.server.startup_retry import retry_start
 
 if TYPE_CHECKING:
@@ -101,6 +102,7 @@ def run_and_leave(run: Callable[[], int]) -> NoReturn:
     from zkpy.embedded.process import end_with_parent  # here: its package imports asyncio
 
     try:
+        limit_reserves()
         start_logging()
         end_with_parent()
         code = run()

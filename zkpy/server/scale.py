@@ -6,13 +6,12 @@ connection, and end the heaviest ones.  So a request costs nothing here, and an 
 high, as for an answer that thousands of clients share, does no harm while there is memory.
 """
 
-import os
-import resource
 from collections.abc import Callable, Iterable
 from typing import Final, NamedTuple
 
 from zkpy.base.data_limits import DataLimits
 from zkpy.server.log_limits import FailureLog
+from zkpy.server.own_memory import find_used
 
 GROWTH: Final = 64
 """A byte from a client may take this much memory, if it belongs to a short watch."""
@@ -91,16 +90,3 @@ class Scale:
 
 def _size_of(load: Load) -> int:
     return load.size
-
-
-def find_used() -> int:
-    """The memory of this process; 0 where the system does not tell.  Under `ulimit`, pages count
-    that were never touched, such as most of a thread's stack."""
-    try:
-        with open("/proc/self/statm", "rb") as file:
-            pages = file.read().split()
-    except OSError:
-        return 0
-    limits = [resource.getrlimit(kind)[0] for kind in (resource.RLIMIT_DATA, resource.RLIMIT_AS)]
-    resident, mapped = int(pages[1]), int(pages[5])
-    return (mapped if max(limits) > 0 else resident) * os.sysconf("SC_PAGE_SIZE")
