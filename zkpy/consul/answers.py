@@ -5,11 +5,12 @@ not be encoded again.
 """
 
 import json
+import re
 from collections.abc import Iterable
 from http import HTTPStatus
 from typing import Final, NamedTuple
 
-from zkpy.base.steps import Steps, batched
+from zkpy.base.steps import Steps
 from zkpy.base.web import JSON, TEXT, Response
 from zkpy.consul.errors import Refusal
 from zkpy.consul.query import Query
@@ -18,7 +19,7 @@ PIECE_BYTES: Final = 256 * 1024
 ITEMS_AT_ONCE: Final = 200
 """The items of a list that share a step."""
 _COMPACT: Final = json.JSONEncoder(separators=(",", ":"), check_circular=False)
-_PRETTY: Final = json.JSONEncoder(indent=4)
+_TOKEN: Final = re.compile(rb'"(?:[^"\\]++|\\.)*+"|\[\]|\{\}|[][{},:]|[^][{},:"\s]+')
 FRESH: Final = (("X-Consul-KnownLeader", "true"), ("X-Consul-LastContact", "0"))
 _LEADERLESS: Final = (("X-Consul-KnownLeader", "false"), ("X-Consul-LastContact", "0"))
 DONE: Final = Response(HTTPStatus.OK, JSON, b"")
@@ -81,14 +82,30 @@ def show(
 ) -> Steps[Answer]:
     """The answer with this JSON as its body."""
     if "pretty" in query.parameters:
-        parts = _PRETTY.iterencode(json.loads(b"".join(pieces)))
-        text = bytearray()
-        for batch in batched(parts):
-            text += "".join(batch).encode()
-            yield
-        pieces = [bytes(text + b"\n")]
+        pieces = yield from _indent(pieces)
     body = pieces[0] if len(pieces) == 1 else pieces
     return Answer(Response(status, JSON, body, headers=headers_of(index, has_leader)), index)
+
+
+def _indent(pieces: list[bytes]) -> Steps[list[bytes]]:
+    """Lay JSON out as `json.dumps(indent=4)` does.  To parse it would take several times its size
+    in memory.  No piece ends within a string or a number."""
+    laid_out, text, line = [], bytearray(), b"\n"
+    for piece in pieces:
+        for token in _TOKEN.findall(piece):
+            if token in (b"[", b"{"):
+                line += b"    "
+                text += token + line
+            elif token in (b"]", b"}"):
+                line = line[:-4]
+                text += line + token
+            else:
+                text += b"," + line if token == b"," else b": " if token == b":" else token
+            if len(text) >= PIECE_BYTES:
+                laid_out.append(bytes(text))
+                text.clear()
+                yield
+    return [*laid_out, bytes(text + b"\n")]
 
 
 def headers_of(index: int, has_leader: bool = True) -> tuple[tuple[str, str], ...]:
