@@ -30,22 +30,24 @@ from zkpy.wire.http2 import PREFACE
 
 VALUE = bytes(100_000)
 SHORT = "memory is short"
+EVERY_KEY = b"GET /v1/kv/?recurse%b HTTP/1.1\r\nHost: localhost\r\n\r\n"
 
 
 class Server(Member):
-    """A single server with all three protocols, under `ulimit -d`."""
+    """A single server with all three protocols, under `ulimit -d`, or `-v`."""
 
-    def __init__(self, directory, mib):
+    def __init__(self, directory, mib, flag="-d"):
         super().__init__(1, directory, free_ports(3))
         self.etcd, self.consul, self.mib = self.quorum_port, self.election_port, mib
         self.write_files(
             f"etcdPort={self.etcd}\ncatalogPort={self.consul}\nmaxClientCnxns=0\n"
             "4lw.commands.whitelist=mntr\n"
         )
-        self.links = ExitStack()
+        self.flag, self.links = flag, ExitStack()
 
     def command(self):
-        return ["sh", "-c", f'ulimit -d {self.mib << 10}; exec "$@"', "sh", *super().command()]
+        script = f'ulimit {self.flag} {self.mib << 10}; exec "$@"'
+        return ["sh", "-c", script, "sh", *super().command()]
 
     def start(self):
         super().start()
@@ -171,10 +173,65 @@ def history_behind_a_frozen_watcher(server):
     watch = pb.WatchRequest(create_request=pb.WatchCreateRequest(key=b"state"))
     server.connect(server.etcd, HELLO + call(1, "Watch/Watch") + say(1, watch))
     for _ in range(server.mib * 3 // 2):
-        try:
-            assert server.ask_etcd("put", key=b"state", value=10 * VALUE)[0] == 200
-        except (ConnectionResetError, BrokenPipeError):  # the writer is the heaviest connection
-            until(lambda: server.has_logged(SHORT), explain=lambda: server.text)
+        assert server.ask_etcd("put", key=b"state", value=10 * VALUE)[0] == 200
+
+
+# --- clients that ask for all data many times over, in rows too short to be shared with an answer
+
+ROW = bytes(3000)
+
+
+def count_parts(server):
+    """The number of transactions with 60 rows that fill four fifths of the bound."""
+    return int(server.monitor()["zk_stored_bytes_max"]) * 4 // 5 // len(ROW) // 60
+
+
+def ask_consul(*operations):
+    body = json.dumps([{"KV": each} for each in operations]).encode()
+    head = b"PUT /v1/txn HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n"
+    return head % len(body) + body
+
+
+def status_of(link):
+    """0 if the server has dropped the connection."""
+    with suppress(ConnectionError):
+        return int(link.recv(12)[9:] or 0)
+    return 0
+
+
+def transactions_of_consul(server):
+    value = base64.b64encode(ROW).decode()
+    for part in range(count_parts(server)):
+        rows = [{"KV": {"Verb": "set", "Key": f"{part}/{n}", "Value": value}} for n in range(60)]
+        assert server.http(server.consul, "PUT", "/v1/txn", rows)[0] == 200
+    write = {"Verb": "set", "Key": "turn"}
+    for times in (1, 4, 16):
+        asked = ask_consul(write, *[{"Verb": "get-tree", "Key": "0/"}] * times)
+        links = [server.connect(server.consul, asked) for _ in range(100)]
+        assert 200 in [status_of(link) for link in links]
+    asked = ask_consul(write, *[{"Verb": "get-tree", "Key": ""}] * 16)
+    assert status_of(server.connect(server.consul, asked)) == 413
+    assert status_of(server.connect(server.consul, EVERY_KEY % b"&pretty")) in (0, 200, 503)
+
+
+def transactions_of_etcd(server):
+    def text(data):
+        return base64.b64encode(data).decode()
+
+    for part in range(count_parts(server)):
+        puts = [{"key": text(b"%d/%d" % (part, n)), "value": text(ROW)} for n in range(60)]
+        body = {"success": [{"request_put": each} for each in puts]}
+        assert server.http(server.etcd, "POST", "/v3/kv/txn", body)[0] == 200
+    write = pb.RequestOp(request_put=pb.PutRequest(key=b"turn"))
+    read = pb.RequestOp(request_range=pb.RangeRequest(key=b"0/", range_end=b"00"))
+    for times in (1, 4, 16, 127):
+        txn = pb.TxnRequest(success=[write, *[read] * times])
+        for _ in range(100):
+            server.connect(server.etcd, HELLO + call(1, "KV/Txn") + say(1, txn, ends=True))
+        assert server.ask_etcd("put", key=b"turn")[0] == 200
+    every = {"request_range": {"key": text(b"0"), "range_end": text(b"z")}}
+    assert b"memory" in server.http(server.etcd, "POST", "/v3/kv/txn", {"success": [every] * 2})[1]
+    assert server.ask_etcd("range", key=b"0", range_end=b"z")[0] == 200
 
 
 # --- clients that hold memory without end, at a server that is nearly full
@@ -258,8 +315,7 @@ def watches_of_keys(server):
 
 def unread_lists_of_consul(server):
     def act():
-        query = b"GET /v1/kv/?recurse HTTP/1.1\r\nHost: localhost\r\n\r\n"
-        return [server.connect(server.consul, query) for _ in range(10)][-1].recv(12)
+        return [server.connect(server.consul, EVERY_KEY % b"") for _ in range(10)][-1].recv(12)
 
     until(lambda: act() == b"HTTP/1.1 503" or server.has_logged(SHORT))
 
@@ -280,6 +336,7 @@ def blocking_queries(server):
 
 
 WRITERS = [znodes, etcds_keys, consuls_keys, services, history_behind_a_frozen_watcher]
+ASKERS = [transactions_of_consul, transactions_of_etcd]
 HOLDERS = [
     *(unread_znodes, unfinished_znodes, watches_of_znodes, connections_of_zookeeper),
     *(unread_ranges, unfinished_puts, watches_of_keys, connections_of_etcd),
@@ -287,9 +344,9 @@ HOLDERS = [
 ]
 
 
-def outlive(directory, mib, runaways):
+def outlive(directory, mib, runaways, flag="-d"):
     """Returns the peak memory in MiB."""
-    server = Server(directory, mib)
+    server = Server(directory, mib, flag)
     server.start()
     try:
         if runaways[0] in HOLDERS:
@@ -306,7 +363,7 @@ def outlive(directory, mib, runaways):
 
 
 def main(mib="160", *names):
-    for runaway in WRITERS + HOLDERS:
+    for runaway in WRITERS + ASKERS + HOLDERS:
         if runaway.__name__ in names or not names:
             with tempfile.TemporaryDirectory() as directory:
                 peak = outlive(Path(directory), int(mib), [runaway])

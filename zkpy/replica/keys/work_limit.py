@@ -7,6 +7,8 @@ an entry is applied: every member has to apply it alike, also from the log of an
 
 The unit of work is one key that a range returns.  Other work counts as a multiple of that, and some
 of it counts more in plain Python.  `tests/bench/steps.py --largest` shows whether the weights fit.
+
+The same walk finds the size of a transaction's answer, which may have all data many times over.
 """
 
 from bisect import bisect_left
@@ -16,9 +18,10 @@ from typing import Final
 from zkpy.base.compiled import COMPILED
 from zkpy.state.keys import consul_rules
 from zkpy.state.keys.etcd_rules import end_of, first_key_needed, is_sorted, rows_needed
+from zkpy.state.keys.history import size_of
 from zkpy.state.keys.keyspace import Keyspace
 from zkpy.state.keys.refusals import RESOURCE_EXHAUSTED, Refusal
-from zkpy.state.keys.row import SHARED_ROW_BYTES
+from zkpy.state.keys.row import SHARED_ROW_BYTES, key_of
 from zkpy.state.keys.table import ALL, BLOCK
 from zkpy.wire.consul import ConsulRequest, Operation, Verb
 from zkpy.wire.etcd import (
@@ -50,18 +53,20 @@ ENCODED: Final = 4
 times when it is encoded."""
 FEW_OPERATIONS: Final = 16
 """The size of a single value matters only beyond this many operations."""
+ROW_BYTES: Final = 100
+"""The memory of a row in the answer to a transaction, besides its own bytes."""
 _NO_KEYS: Final = Keyspace()
 
 
-def check_work(request: object, keys: Keyspace, limit: int) -> None:
+def check_work(request: object, keys: Keyspace, limit: int) -> int:
     """Raise a Refusal if the request is more work than `limit`, or if it adds a key to a lease
-    whose end would then be."""
+    whose end would then be.  Returns the bytes that are copied for its answer."""
     if type(request) is PutRequest:
         if request.lease:
             _check_room(keys, request.lease, request.key, limit // DELETED)
-        return
+        return 0
     if type(request) is RangeRequest and not request.range_end:
-        return
+        return 0
     estimate = _Estimate(keys, limit)
     if type(request) is TxnRequest:
         estimate.add_txn(request)
@@ -72,6 +77,7 @@ def check_work(request: object, keys: Keyspace, limit: int) -> None:
     elif type(request) is ConsulRequest:
         for operation in request.operations:
             estimate.add_consul(operation, len(request.operations) == 1)
+    return estimate.answer_bytes
 
 
 def check_length(request: object, limit: int) -> None:
@@ -99,6 +105,7 @@ class _Estimate:
         self._keys = keys
         self._limit = limit
         self._work = 0
+        self.answer_bytes = 0
         self._operations = 0
         self._put_keys: list[bytes] = []
         """The keys that the request has put so far, in order.  A later range may contain them."""
@@ -127,6 +134,25 @@ class _Estimate:
             size = sum(map(len, table.between(start, end, most))) + sum(new)
             self._add(copies * size // BYTES_A_UNIT)
 
+    def _add_answer(self, start: bytes, end: bytes | None, most: int, keys_only: bool) -> None:
+        """Call it after `_add_rows`, which refuses a range that would take too long here."""
+        rows, new = self._keys.table.between(start, end, most), self._sizes_put(start, end)
+        size = sum(map(len, map(key_of, rows) if keys_only else rows))
+        self.answer_bytes += size + sum(new) + ROW_BYTES * (len(rows) + len(new))
+
+    def _add_old_answer(self, request: RangeRequest, first: int) -> None:
+        """The rows of a range that the changes from the `first` one on have replaced."""
+        start, end = request.key, end_of(request.key, request.range_end)
+        sizes: dict[bytes, int] = {}
+        for change in self._keys.history[first:]:
+            if start <= change.key and (end is None or change.key < end):
+                sizes.setdefault(change.key, size_of(change))
+        self.answer_bytes += sum(sizes.values())
+
+    def _add_answer_of(self, key: bytes) -> None:
+        new = self._sizes_put(key, key + b"\0")
+        self.answer_bytes += max([len(self._keys.table.get(key) or b""), *new])
+
     def _sizes_put(self, start: bytes, end: bytes | None) -> list[int]:
         """The bytes of each put that the request has made into a range so far."""
         behind = len(self._put_keys) if end is None else bisect_left(self._put_keys, end)
@@ -139,8 +165,12 @@ class _Estimate:
     def add_range(self, request: RangeRequest) -> None:
         keys = self._keys
         if request.revision > 0:
-            self._add(EXAMINED * (len(keys.history) - keys.since(request.revision + 1)))
+            first = keys.since(request.revision + 1)
+            self._add(EXAMINED * (len(keys.history) - first))
+            if self._operations:
+                self._add_old_answer(request, first)
         if self._is_cheap(request.range_end):
+            self._add_answer_of(request.key)
             return
         most = rows_needed(request)
         weight = EXAMINED if request.keys_only else LISTED
@@ -160,11 +190,15 @@ class _Estimate:
             self._add(sum([min(len(row), SHARED_ROW_BYTES) for row in rows]) // BYTES_A_UNIT)
         else:
             self._add_rows(start, end, weight, ENCODED, most)
+        if not is_alone:
+            self._add_answer(start, end, most, request.keys_only)
 
     def add_delete(self, request: DeleteRangeRequest) -> None:
+        end = end_of(request.key, request.range_end)
         if not self._is_cheap(request.range_end):
-            end = end_of(request.key, request.range_end)
             self._add_rows(request.key, end, DELETED, ENCODED if request.prev_kv else 1)
+        if request.prev_kv:
+            self._add_answer(request.key, end, ALL, False)
 
     def add_txn(self, request: TxnRequest) -> None:
         """Both branches count, because the compares are decided only when it is applied."""
@@ -191,23 +225,33 @@ class _Estimate:
                 self.add_txn(inner)
 
     def _add_put(self, request: PutRequest) -> None:
-        place = bisect_left(self._put_keys, request.key)
-        self._put_keys.insert(place, request.key)
-        self._put_sizes.insert(place, len(request.key) + len(request.value))
+        if request.prev_kv:
+            self._add_answer_of(request.key)
+        self._note_put(request.key, request.value)
         if request.lease:
             _check_room(self._keys, request.lease, request.key, self._limit // DELETED)
         if not self._is_cheap(b""):
             before = self._keys.table.get(request.key) or b""
             self._add((ENCODED if request.prev_kv else 1) * len(before) // BYTES_A_UNIT)
 
+    def _note_put(self, key: bytes, value: bytes) -> None:
+        place = bisect_left(self._put_keys, key)
+        self._put_keys.insert(place, key)
+        self._put_sizes.insert(place, len(key) + len(value))
+
     def add_consul(self, operation: Operation, is_alone: bool) -> None:
         verb = operation.verb
+        if operation.value and not is_alone:
+            self._note_put(consul_rules.stored_key(operation.key), operation.value)
         if verb in (Verb.GET_TREE, Verb.DELETE_TREE):
             start, end = consul_rules.watched(operation.key, True)
             if verb == Verb.GET_TREE:
                 self._add_rows(start, end, CONSUL_LISTED, 0)  # the port writes values in steps
+                self._add_answer(start, end, ALL, False)
             else:
                 self._add_rows(start, end, DELETED, 1)
+        elif verb == Verb.GET:
+            self._add_answer_of(consul_rules.stored_key(operation.key))
         elif verb == Verb.LOCK:
             lease = consul_rules.lease_of(operation.session)
             key = consul_rules.stored_key(operation.key)

@@ -1,5 +1,6 @@
 """The handlers of /v1/kv and /v1/txn.  `zkpy.consul.kv` says what the requests mean."""
 
+import asyncio
 from collections.abc import Awaitable
 from functools import partial
 from http import HTTPStatus
@@ -15,7 +16,6 @@ from zkpy.consul.errors import Refusal
 from zkpy.server.consul.callers import Call
 from zkpy.server.consul.key_store import KeyStore
 from zkpy.server.consul.long_answers import LongAnswers
-from zkpy.server.http.step_runner import StepRunner
 from zkpy.state.keys import consul_rules
 from zkpy.wire.consul import ConsulResponse, Operation, Verb
 
@@ -23,8 +23,9 @@ from zkpy.wire.consul import ConsulResponse, Operation, Verb
 @attrs.define
 class Keys:
     _store: KeyStore
-    _step_runner: StepRunner
     _long_answers: LongAnswers
+    _listing: asyncio.Lock = attrs.field(factory=asyncio.Lock, init=False)
+    """Transactions that list keys take turns, because each holds a copy of them until it ends."""
 
     def read(self, call: Call) -> Awaitable[Response]:
         operation = kv.parse_read(call.query, self._key_of(call))
@@ -65,15 +66,18 @@ class Keys:
 
     async def transact(self, call: Call) -> Response:
         operations = kv.parse_txn(read_json(call.request.body))
+        if all(each.verb != Verb.GET_TREE for each in operations):
+            return await self._transact(call, operations)
+        async with self._listing:
+            return await self._transact(call, operations)
+
+    async def _transact(self, call: Call, operations: list[Operation]) -> Response:
         is_read = all(each.verb in kv.READS for each in operations)
         response = ConsulResponse(errors=kv.find_keyless(operations))
         if not response.errors:
             response = await self._store.transact(call, operations, is_read=is_read)
         show = partial(self._show_txn, call, response, is_read)
-        if is_read:  # the answer to a write that has been carried out must not be refused
-            answer = await self._long_answers.make(show)
-        else:
-            answer = await self._step_runner.finish(show())
+        answer = await self._long_answers.make(show, is_owed=not is_read)
         return attrs.evolve(answer.response, headers=answers.FRESH)
 
     def _show_txn(self, call: Call, response: ConsulResponse, is_read: bool) -> Steps[Answer]:

@@ -23,9 +23,9 @@ class LongAnswers:
     _making: asyncio.Lock = attrs.field(factory=asyncio.Lock, init=False)
     _under_way: int = attrs.field(default=0, init=False)
 
-    async def make(self, begin: Callable[[], Steps[Answer]]) -> Answer:
+    async def make(self, begin: Callable[[], Steps[Answer]], *, is_owed: bool = False) -> Answer:
         """An answer of one step waits for no other.  A longer one begins again in its turn.
-        Raises Refusal."""
+        Raises Refusal, unless it `is_owed` for a write that has been carried out."""
         if self._under_way:
             try:
                 next(begin())
@@ -35,13 +35,13 @@ class LongAnswers:
         self._under_way += 1
         try:
             async with self._making:
-                return await self._step_runner.finish(self._weighed(begin()))
+                return await self._step_runner.finish(self._weighed(begin(), is_owed))
         finally:
             self._under_way -= 1
 
-    def _weighed(self, steps: Steps[Answer]) -> Steps[Answer]:
+    def _weighed(self, steps: Steps[Answer], is_owed: bool) -> Steps[Answer]:
         size = 0
-        while self._scale.admits(size):
+        while is_owed or self._scale.admits(size):
             try:
                 next(steps)
             except StopIteration as end:

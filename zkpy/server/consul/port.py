@@ -1,4 +1,4 @@
-"""Consul's port (`catalogPort`): takes each request to the handler of its route.
+"""Consul's port (`consulPort`): takes each request to the handler of its route.
 
 On the way, a request passes the rules against foreign web pages and the check of its token, and may
 be passed on to another data centre.  `zkpy.consul.routes` lists the routes.
@@ -113,7 +113,7 @@ class CatalogSite:
         records = Records(driver, replica, watch, config.limits.frame_bytes_max)
         self._check_runner = CheckRunner(watch, step_runner, records, calls, sessions.keep)
         parts = {
-            "keys": Keys(self._store, step_runner, long_answers),
+            "keys": Keys(self._store, long_answers),
             "sessions": sessions,
             "registrations": Registrations(watch, records, calls, sessions),
             "port": self,

@@ -1,0 +1,44 @@
+"""Refuses requests on keys whose answers would not fit into the memory.
+
+A transaction can ask for all data a hundred times over.  One that also writes is applied by every
+member, and again at each start, so it has to be refused before it is in the log.
+"""
+
+from typing import Final
+
+from zkpy.base.limits import Limits
+from zkpy.state.keys.refusals import RESOURCE_EXHAUSTED, TOO_MANY_REQUESTS, Refusal
+from zkpy.state.size import show_bytes
+
+PARTS: Final = 8
+"""One answer may take the clients' memory divided by this.  It is copied several times."""
+AT_ONCE: Final = 4
+"""The answers of all open requests together may be this many times as large as one."""
+
+
+class AnswerRoom:
+    def __init__(self, limits: Limits) -> None:
+        share = limits.data.client_bytes // PARTS
+        self._bytes_max = max(share, 2 * limits.etcd_request_bytes_max) if share else 0
+        """The limit for one answer, which has room for the largest value; 0: no limit."""
+        self._reserved: dict[int, int] = {}
+        self._bytes = 0
+
+    def reserve(self, number: int, size: int) -> None:
+        """Note the estimated size of a request's answer, or raise a Refusal."""
+        if not self._bytes_max:
+            return
+        if size > self._bytes_max:
+            raise Refusal(
+                RESOURCE_EXHAUSTED,
+                f"zkpy: the answer would take {show_bytes(size)}, and the server has memory for "
+                f"{show_bytes(self._bytes_max)}: ask for less at once",
+            )
+        if self._bytes + size > AT_ONCE * self._bytes_max:
+            raise Refusal(*TOO_MANY_REQUESTS)
+        self._reserved[number] = size
+        self._bytes += size
+
+    def release(self, number: int) -> None:
+        if self._bytes:
+            self._bytes -= self._reserved.pop(number, 0)
