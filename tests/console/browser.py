@@ -51,17 +51,20 @@ KEYS = {
     "ArrowRight": 39,
     "Enter": 13,
     "Escape": 27,
+    "Tab": 9,
 }
 FIND = """
-((text, kind) => {
+((text, kind, focuses) => {
   const words = element => (element.getAttribute("aria-label") ||
     element.labels?.[0]?.innerText || element.innerText || "").trim();
-  const all = [...document.querySelectorAll(kind)].filter(element => !element.closest("[inert]"));
+  const all = [...document.querySelectorAll(kind)].filter(element => !element.closest("[inert]") &&
+    (element.closest("dialog") || !document.querySelector("dialog[open]")));
   const seen = all.filter(element => element.getClientRects().length);
   const found = seen.find(element => words(element) === text) ||
     seen.find(element => words(element).includes(text));
   if (!found) return null;
   found.scrollIntoView({ block: "center" });
+  if (focuses) found.focus();
   const box = found.getBoundingClientRect();
   return [box.x + Math.min(box.width / 2, 60), box.y + box.height / 2];
 })
@@ -207,6 +210,19 @@ class Page:
         x, y = self.wait(f"({FIND})({json.dumps(text)}, {json.dumps(kind)})")
         for kind in ("mousePressed", "mouseReleased"):
             self.call("Input.dispatchMouseEvent", type=kind, x=x, y=y, button="left", clickCount=1)
+
+    def enter(self, text):
+        """Press Enter on the button with this text or label.  A click would miss a button that
+        moves while the parts of the page arrive."""
+        self.wait(f"({FIND})({json.dumps(text)}, 'button', true)")
+        self.press("Enter")
+
+    def go(self, address):
+        """Follow a link within the page, and wait until the page has taken it."""
+        self.run(
+            "new Promise(taken => { addEventListener('hashchange', () => taken());"
+            f"location.hash = {json.dumps(address)}; }})"
+        )
 
     def type(self, text):
         self.call("Input.insertText", text=text)

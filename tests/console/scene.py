@@ -78,7 +78,7 @@ def shop(hosts):
         stack.callback(waiting.cancel)
         for number, client in enumerate(clients, 1):
             instance = ServiceInstance("orders", f"10.0.0.{number}", 8080, f"orders-{number}")
-            service = ServiceRegistration(client, "/services", instance.with_metadata(zone="x"))
+            service = ServiceRegistration(client, "/providers", instance.with_metadata(zone="x"))
             service.register(timeout=20)
             if number == 3:
                 service.put_in_service(False)

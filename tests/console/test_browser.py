@@ -3,11 +3,14 @@
 import json
 
 import pytest
-from kazoo.security import make_acl, make_digest_acl
+from kazoo.client import KazooState
+from kazoo.security import make_acl, make_digest_acl, make_digest_acl_credential
 
 from tests.console.browser import Browser, find_browser
 from tests.console.ensemble import Consoles
 from tests.console.scene import shop
+from tests.waiting import until
+from zkpy import __version__
 
 pytestmark = [
     pytest.mark.slow,
@@ -17,7 +20,10 @@ pytestmark = [
         reason="there is no Chromium: apt-get install chromium",
     ),
 ]
+SUPERUSER = make_digest_acl_credential("super", "pw")
 ROW = "[role=treeitem]"
+FOCUS_ON = "document.activeElement.innerText === '%s'"
+NO_DIALOG = "!document.querySelector('dialog')"
 HOSTILE = "<img src=x onerror=document.title='caught'>"
 TURNED = "invoice\u202efdp.exe"
 
@@ -25,6 +31,8 @@ TURNED = "invoice\u202efdp.exe"
 @pytest.fixture(scope="module")
 def ensemble(tmp_path_factory):
     with Consoles(tmp_path_factory.mktemp("console")) as ensemble:
+        for each in ensemble.members:
+            each.add_settings(f"DigestAuthenticationProvider.superDigest={SUPERUSER}")
         ensemble.start()
         yield ensemble
 
@@ -66,12 +74,14 @@ def test_the_tree_is_browsed_by_keyboard_and_mouse(page):
     page.see("/config")
     page.press("ArrowRight")
     page.see("shop")
+    visited = page.run("history.length")
     page.press("ArrowDown")
-    page.wait("location.hash.startsWith('#/tree/config/')")
+    page.wait("/^. .config.[a-z]+ · Keys · server [1-3]$/.test(document.title)")
+    assert page.run("history.length") == visited
     page.press("/")
     page.type("/locks/reports")
     page.press("Enter")
-    page.see("held by worker-7, 1 wait")
+    page.see("held by worker-7, 1 waiting")
     page.press("/")
     page.type("limit")
     page.press("Enter")
@@ -92,9 +102,8 @@ def test_changes_appear_as_they_happen(browser, ensemble, client):
     page.see("second", "changed 1 time")
     client.create("/live/below", b"")
     page.see("1 child")
-    page.click("live", ROW)
-    page.press("ArrowRight")
-    page.see("below")
+    page.wait("!!document.querySelector('[data-path=\"/live/below\"]')")
+    page.wait("document.querySelector('article .names')?.innerText === 'below'")
     client.delete("/live", recursive=True)
     page.see("There is no such znode")
     client.create("/live", b"third")
@@ -106,8 +115,6 @@ def test_markup_and_odd_characters_in_znodes_are_text(page, client):
     for name in (HOSTILE, TURNED, " spaced"):
         client.create(f"/names/{name}", HOSTILE.encode())
     page.run("location.hash = '#/tree/names'")
-    page.click("names", ROW)
-    page.press("ArrowRight")
     page.see(HOSTILE, "invoiceU+202Efdp.exe", "U+0020spaced")
     page.run(f"location.hash = '#/tree/names/' + encodeURIComponent({json.dumps(HOSTILE)})")
     page.wait(f"document.querySelector('pre.data')?.innerText === {json.dumps(HOSTILE)}")
@@ -157,9 +164,9 @@ def test_a_user_sees_and_edits_what_the_acl_allows(page, ensemble, client):
     page.see("one\nthree")
 
     page.click("Delete")
-    page.see("It cannot be brought back")
+    page.see("This cannot be undone")
     page.press("Escape")
-    page.wait("!document.querySelector('dialog')")
+    page.wait(NO_DIALOG)
     assert client.exists("/private")
     page.click("Delete")
     page.click("Delete it")
@@ -169,20 +176,104 @@ def test_a_user_sees_and_edits_what_the_acl_allows(page, ensemble, client):
     assert "console: delete '/private' by 'ann'" in log and "secret" not in log
 
 
-def test_json_is_compared_value_by_value(page):
-    page.run("location.hash = '#/tree/app/limits'")
+@pytest.mark.parametrize("blank", ["", " "])
+def test_json_is_edited_on_many_lines_and_keeps_its_form(page, client, blank):
+    stored = '{"a":_"x, y: z",_"b":_[1,_{}]}'.replace("_", blank)
+    path = client.create("/json-", stored.encode(), sequence=True)
+    page.run(f"location.hash = '#/tree{path}'")
+    page.see('"x, y: z"')
     page.click("Edit")
-    page.click("Data of /app/limits")
+    text = page.wait("document.querySelector('textarea')?.value")
+    assert text == json.dumps(json.loads(stored), indent=2)
     page.press("a", modifiers=2)
-    page.type('{"owner": "shop", "limits": {"orders": 300, "mails": 50}, "open": true}')
-    page.click("Compare")
-    page.see('-     "orders": 200,\n+     "orders": 300,\n')
+    page.type(text.replace("1", "2"))
+    for key in ("Tab", "Enter"):
+        page.press(key)
+    page.see("-     1,\n+     2,\n")
+    page.press("Enter")
+    assert client.get(path)[0] == stored.encode()
+    for key in ("Tab", "Enter"):
+        page.press(key)
+    page.wait(FOCUS_ON % "Edit")
+    client.sync(path)
+    assert client.get(path)[0] == stored.replace("1", "2").encode()
+
+
+def test_a_subtree_is_deleted_after_a_look_at_its_size(page, client):
+    client.create(f"/old/{HOSTILE}/a", b"", makepath=True)
+    page.run("location.hash = '#/tree/old'")
+    page.see("1 child")
+    page.click("Delete")
+    page.see("This deletes 3 znodes")
+    assert page.run(FOCUS_ON % "Cancel")
+    client.create("/old/new", b"")
+    page.click("Delete 3 znodes")
+    page.see("Nothing was deleted")
+    page.click("Count again")
+    page.click("Delete 4 znodes")
+    page.see("There is no such znode")
+    page.wait(f"{NO_DIALOG} && document.activeElement.matches('main, article')")
+    client.sync("/")
+    assert not client.exists("/old")
+
+
+def test_an_acl_is_edited(page, client):
+    client.create("/guarded", b"", acl=[make_acl("world", "anyone", all=True)])
+    page.run("location.hash = '#/tree/guarded'")
+    page.click("Edit ACL")
+    page.wait(FOCUS_ON % "Cancel")
+    page.click("change the ACL", "label")
+    page.click("Add entry")
+    page.type(HOSTILE)
+    page.press("Tab")
+    page.type("pw")
+    page.click("Save")
+    page.see("you can no longer change the ACL")
+    assert page.run(FOCUS_ON % "Cancel")
+    page.click("Save anyway")
+    page.see("Anyone may read, write, create, delete\n", f"User {HOSTILE} may read")
+    page.wait(FOCUS_ON % "Edit ACL")
+
+
+def test_folders_instances_sessions_and_leases_go_at_a_follower(page, ensemble):
+    leader = ensemble.leader
+    leader.etcd("lease/grant", {"ID": 0xABCDEF12, "TTL": 600})
+    leader.etcd("kv/put", {"key": b"old/a"})
+    leader.consul("kv/old/a")
+    leader.consul("agent/service/register", {"Name": "web", "ID": HOSTILE})
+    session = leader.consul("session/create")["ID"]
+    client = ensemble.add_client(leader.hosts)
+    states = []
+    client.add_listener(states.append)
+    held = f"{client.client_id[0]:#x}"
+    for address, opener, verb, result in (
+        ("etcd/old/", "Delete folder", "Delete 1 key", "There are no keys here"),
+        ("consul/old/", "Delete folder", "Delete 1 key", "There are no keys here"),
+        ("services/web", "Deregister", "Deregister it", "This service has no instance"),
+        ("sessions/abcdef12", "End lease abcdef12", "End the lease", "No lease fits"),
+        (f"sessions/{session}", f"End session {session}", "End the session", "No session fits"),
+        (f"sessions/{held}", f"End session {held}", "End the session", "No session fits"),
+    ):
+        if address.endswith(held):
+            log_in(page, "super", "pw")
+        page.go(f"#/{address}")
+        page.enter(opener)
+        page.see(verb)
+        assert page.run(FOCUS_ON % "Cancel")
+        page.click(verb)
+        page.wait(NO_DIALOG)
+        page.see(result)
+    assert leader.consul("session/list", method="GET") == []
+    until(lambda: KazooState.LOST in states)
 
 
 def test_a_follower_that_is_killed_and_returns_is_shown(browser, ensemble, client):
     victim = ensemble.follower
     page, its = browser.open(ensemble.leader.url), browser.open(victim.url)
     page.see(f"Server {victim.number}\tfollower\t✔ serving")
+    page.wait(
+        f"document.querySelector('.members').innerText.split('zkpy {__version__}').length == 4"
+    )
     its.see("live")
     victim.end()
     page.see(f"Server {victim.number} does not answer", "One more failure stops all writes")

@@ -1,36 +1,29 @@
 """etcd's and Consul's parts of the console in a real browser."""
 
 import json
-from functools import partial
 
 import pytest
 
 from tests.console.browser import Browser
 from tests.console.ensemble import ConsoleServer
-from tests.console.test_browser import HOSTILE, ROW, log_in, pytestmark
-from tests.server.all_ports import send
+from tests.console.test_browser import FOCUS_ON, HOSTILE, ROW, log_in, pytestmark
 from zkpy.testing.realserver import free_ports, opens_session
 
 __all__ = ["pytestmark"]
+TOO_WIDE = """[...document.querySelectorAll('html, .wide')]
+  .filter(each => each.scrollWidth > each.clientWidth).map(each => each.innerText)"""
 
 
 @pytest.fixture(scope="module")
 def server(tmp_path_factory):
-    etcd, consul = free_ports(2)
     server = ConsoleServer(1, tmp_path_factory.mktemp("stores"), free_ports(3))
-    server.write_files(f"etcdPort={etcd}\ncatalogPort={consul}\n")
+    server.write_files("")
     server.start()
     try:
         server.until(lambda _: opens_session(server.client_port))
-        yield server.url, partial(call, etcd, "POST", "/v3/"), partial(call, consul, "PUT", "/v1/")
+        yield server.url, server.etcd, server.consul
     finally:
         server.end()
-
-
-def call(port, method, prefix, route, body):
-    status, answer = send(port, method, prefix + route, body)
-    assert status == 200, answer
-    return answer
 
 
 @pytest.fixture(scope="module")
@@ -46,7 +39,7 @@ def test_a_key_is_found_edited_and_compared_with_its_past(browser, server):
     etcd("kv/put", {"key": odd, "value": b"one"})
     page = browser.open(f"{url}#/etcd/?find=odd")
     page.click("onerror", "[role=status] a")
-    page.see("one", "at revision 2")
+    page.see("one", "at revision 2", "odd ?%#0xFF/")
     shared = page.run("location.href")
     page.close()
 
@@ -77,6 +70,11 @@ def test_consuls_keys_are_browsed_by_keyboard_and_change_live(browser, server):
     consul("kv/shop/size", b"9")
     page.see("green", "size")
     page.click("Delete")
+    page.wait(FOCUS_ON % "Cancel")
+    page.press("Enter")
+    page.wait(FOCUS_ON % "Delete")
+    assert consul("kv/shop/colour?raw", method="GET") == "green"
+    page.press("Enter")
     page.click("Delete it")
     page.see("There is no such key")
     page.close()
@@ -94,6 +92,30 @@ def test_a_failing_service_is_shown_with_its_output_until_it_heals(browser, serv
     page.wait(f"document.querySelector('pre.data')?.innerText === {json.dumps(HOSTILE)}")
     consul("agent/check/pass/service:web", b"")
     page.see("1 instance: 1 passing")
+    page.close()
+
+
+def test_every_page_fits_a_phone(browser, server):
+    url, etcd, consul = server
+    long = "a-very-long-name-" * 5
+    consul("agent/service/register", {"Name": long, "Tags": [long], "Check": {"TTL": "1h"}})
+    consul("session/create", {"Name": long})
+    etcd("lease/grant", {"ID": 7, "TTL": 600})
+    etcd("kv/put", {"key": f"{long}/7".encode(), "lease": 7})
+    page = browser.open(url, width=375)
+    for address, *texts in (
+        ("", "in critical state"),
+        ("services/", long),
+        (f"services/{long}", "Deregister"),
+        ("sessions/", f"{long}/7", "its locks are released", "this console"),
+        (f"etcd/{long}/", "Delete folder"),
+    ):
+        page.go(f"#/{address}")
+        page.see(*texts)
+        assert page.run(TOO_WIDE) == [], address
+    rows = "[...document.querySelectorAll('nav a')].map(each => each.offsetTop)"
+    assert len(set(page.run(rows))) == 1
+    assert page.run("document.querySelector('header').offsetHeight") < 90, "it has two rows"
     page.close()
 
 

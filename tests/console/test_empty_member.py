@@ -12,7 +12,6 @@ from tests.console.ensemble import Consoles
 from tests.programs.processes import read
 from tests.server.all_ports import send
 from tests.waiting import until
-from zkpy.testing.realserver import free_ports
 
 JSON = {"Content-Type": "application/json"}
 REQUESTS = [
@@ -22,15 +21,16 @@ REQUESTS = [
 ] + [(f"{store}/create", {"path": "new", "data": ""}) for store in ("etcd", "consul")]
 
 
-def protect(ensemble, etcd, consul):
-    assert send(consul, "PUT", "/v1/kv/secret", b"1")[0] == 200
+def protect(ensemble):
+    server = ensemble.members[0]
+    server.consul("kv/secret", b"1")
     for route, request in (
         ("kv/put", {"key": b"secret"}),
         ("auth/user/add", {"name": "root", "password": "pw"}),
         ("auth/user/grant", {"user": "root", "role": "root"}),
         ("auth/enable", {}),
     ):
-        assert send(etcd, "POST", f"/v3/{route}", request)[0] == 200
+        server.etcd(route, request)
     client = KazooClient(ensemble.hosts, auth_data=[("digest", "ann:pw")])
     client.start(timeout=30)
     for path in ("/own", "/zkpy/kv"):
@@ -46,12 +46,10 @@ def ask_if_served(port, name, body):
 
 
 def test_a_stranger_gets_nothing_from_a_member_that_is_catching_up(tmp_path):
-    ensemble, ports = Consoles(tmp_path), [free_ports(2) for _ in range(3)]
-    for server, (etcd, consul) in zip(ensemble.members, ports, strict=True):
-        server.add_settings(f"etcdPort={etcd}\ncatalogPort={consul}")
+    ensemble = Consoles(tmp_path)
     with ensemble, ThreadPoolExecutor(len(REQUESTS)) as pool:
         ensemble.start()
-        protect(ensemble, *ports[0])
+        protect(ensemble)
         empty = ensemble.follower
         others = [server.process for server in ensemble.members if server is not empty]
         empty.end()

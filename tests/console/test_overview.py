@@ -7,6 +7,7 @@ import attrs
 import pytest
 
 from tests.admin.test_admin import STATUS
+from zkpy import __version__
 from zkpy.admin.history import COLUMNS, History
 from zkpy.admin.metrics import Metrics
 from zkpy.admin.view import NS_PER_MS, ServerView
@@ -159,7 +160,11 @@ def test_members_are_asked_where_the_configuration_says(lines, places):
 
 def test_the_answer_to_srvr_is_read_from_every_server():
     text = "Zookeeper version: 3.9.5\nConnections: 7\nZxid: 0x100000005\nMode: follower\n"
-    assert read_answer(text) == Answer("follower", 0x1_0000_0005, 6), "one of them asks this"
+    found = Answer("follower", 0x1_0000_0005, 6, version="ZooKeeper 3.9.5")
+    assert read_answer(text) == found, "one of the connections asks this"
+    older = read_answer(text.replace("3.9.5", "3.9.5-zkpy-0.1.0, built on 2026-11-24 00:00 UTC"))
+    members = see(view_of(LINES), {2: older, 3: GONE})
+    assert [each.version for each in members] == [f"zkpy {__version__}", "zkpy 0.1.0", ""]
     idle = "This ZooKeeper instance is not currently serving requests\nno quorum\n"
     assert read_answer(idle) == Answer(why="no quorum")
     assert read_answer("srvr is not executed because it is not in the whitelist.\n") is None

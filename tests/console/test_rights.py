@@ -10,15 +10,15 @@ from zkpy.config import option_setting, standalone
 from zkpy.config.reach import CONSUL, ETCD, ZOOKEEPER, why_out_of_reach
 from zkpy.console.key_requests import ON_CONSUL, ON_ETCD
 from zkpy.replica.zookeeper.identities import digest_id
+from zkpy.server.http.console import ON_TREE
 from zkpy.wire.codes import CreateMode, OpCode, Perm
 from zkpy.wire.records import ACL, OPEN_ACL, CreateRequest, ExistsRequest
 
 LOOPS = ["uvloop"]
 ANN = ["ann", "pw"]
 ANNS = [ACL(int(Perm.ALL), "digest", digest_id(b"ann:pw"))]
-ON_TREE = ("node", "children", "search", "uses", "sessions", "locks", "set", "create", "delete")
 EVERY_REQUEST = (
-    *ON_TREE,
+    *(name for name in ON_TREE if name != "login"),
     *(f"etcd/{name}" for name in ON_ETCD if name != "login"),
     *(f"consul/{name}" for name in ON_CONSUL),
 )
@@ -30,6 +30,10 @@ QUESTION = {
     "version": 2,
     "data": "",
     "name": "a",
+    "node": "a",
+    "id": "a",
+    "as_of": "99",
+    "acl": [],
 }
 REQUIRED = ("enforce.auth.enabled=true", "enforce.auth.schemes=digest")
 
@@ -82,7 +86,8 @@ async def test_the_acl_of_consuls_keys_decides(tmp_path):
 async def test_a_required_login_holds_for_every_request(tmp_path):
     async with serving(tmp_path, *REQUIRED) as clients:
         for request in EVERY_REQUEST:
-            assert (await clients.console(request, **QUESTION))[0] in (401, 403), request
+            asked = {**QUESTION, "id": "0x1"} if request == "end" else QUESTION
+            assert (await clients.console(request, **asked))[0] in (401, 403), request
         for request in ("children", "consul/children"):
             assert (await clients.console(request, path="/", size=9, login=ANN))[0] == 200
         for command in ("dump", "watches", "watches_by_path"):

@@ -61,21 +61,21 @@ def test_locks_are_recognised_in_every_format(family):
     found = Tree({f"/lock/{name}": name[-2:].encode() for name in names}).find("/lock")
     assert [row[1] for row in found.rows] == ["11", "12"]
     if marker != "lease-":
-        assert found.says == "held by 11, 1 wait"
+        assert found.says == "held by 11, 1 waiting"
 
 
 def test_the_order_of_a_lock_survives_the_overflow_of_its_numbers():
     prefix = "0" * 32 + "__lock__"
     znodes = {f"/l/{prefix}-2147483648": b"second", f"/l/{prefix}2147483647": b"first"}
     found = Tree(znodes).find("/l")
-    assert found is not None and found.says == "held by first, 1 wait"
+    assert found is not None and found.says == "held by first, 1 waiting"
 
 
 def test_readers_hold_a_lock_together():
     kinds = ("rlock", "rlock", "lock", "rlock")
     znodes = {f"/l/{'0' * 32}__{kind}__{at:010}": b"" for at, kind in enumerate(kinds)}
     found = Tree(znodes).find("/l")
-    assert found is not None and found.says == "held by 2 readers, 2 wait"
+    assert found is not None and found.says == "held by 2 readers, 2 waiting"
 
 
 def test_the_revision_in_force_of_a_configuration_is_named():

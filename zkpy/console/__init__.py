@@ -8,6 +8,8 @@ loads.
     overview.py        the first screen: the verdict, figures, and how they are said
     attention.py       what needs attention, and what to do about it
     tree.py            znodes: read, listed, searched, changed
+    subtree.py         a znode with all below it: counted and deleted
+    acl.py             the ACL of a znode, replaced
     znode_purposes.py  locks, elections, services ... recognised by their znodes
     sessions.py        sessions, and what each one holds
     key_requests.py    the requests about etcd and Consul

@@ -197,7 +197,7 @@ def _bound(facts: Facts) -> Iterator[Notice]:
             BAD if size >= bound * NEARLY_FULL else CARE,
             f"The data take {size / bound:.0%} of maxDataBytes ({show_bytes(bound)}).",
             "At the bound, writes that add data are refused. Delete data, or raise maxDataBytes "
-            "and the memory: see docs/guides/operations/sizing.md.",
+            "and give each member three times as much memory.",
         )
 
 
@@ -246,8 +246,8 @@ def _protection(facts: Facts) -> Iterator[Notice]:
         yield Notice(
             NOTE,
             "This server does not make other members authenticate.",
-            "Keep their ports behind a firewall, or set sslQuorum=true: "
-            "see docs/guides/operations/tls.md.",
+            "Keep their ports behind a firewall, or give each member a certificate and set "
+            "sslQuorum=true.",
         )
 
 

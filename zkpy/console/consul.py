@@ -6,10 +6,11 @@ from collections.abc import Sequence
 from typing import Any, Final
 from urllib.parse import quote
 
-from zkpy.console.stores import GONE, SEPARATOR, Document, Port, describe_key
+from zkpy.console.stores import GONE, SEPARATOR, Document, Port, describe_key, to_text
 from zkpy.console.tree import AT_ONCE, FOUND_MAX, Refused, Rest
-from zkpy.state.keys.consul_rules import stored_key
+from zkpy.state.keys.consul_rules import look_up, stored_key
 from zkpy.state.keys.keyspace import Keyspace
+from zkpy.state.keys.row import MODIFIED, number_of
 
 STATUSES: Final = ("critical", "warning", "passing")
 """The worst comes first."""
@@ -24,7 +25,9 @@ Outputs = dict[tuple[str, str, str], str]
 class ConsulApi:
     """A `KeyStore`, and the other lists of Consul.  `user` is `user:password`, Consul's token."""
 
-    def __init__(self, port: Port, user: str | None, rest: Rest) -> None:
+    def __init__(self, port: Port, keys: Keyspace, user: str | None, rest: Rest) -> None:
+        """Nothing from `keys` may be shown unless Consul's API has allowed it."""
+        self._keys = keys
         self._port = port
         self._rest = rest
         basic = base64.b64encode((user or "").encode()).decode()
@@ -69,6 +72,34 @@ class ConsulApi:
     async def delete(self, key: bytes, version: int) -> bool:
         return bool(await self._call("DELETE", f"kv/{quote(key)}?cas={version}"))
 
+    async def count(self, prefix: bytes) -> tuple[int, int]:
+        rows, revision = await self._read_rows(prefix)
+        return len(rows), revision
+
+    async def delete_all(self, prefix: bytes, as_of: int) -> int | None:
+        """Consul's API has no condition for a prefix, so a key that is written between the check
+        and the deletion goes too.  A transaction takes the prefix literally, whereas a URL with
+        `a//` could mean `a/`."""
+        rows, _ = await self._read_rows(prefix)
+        for row in rows:
+            if number_of(row, MODIFIED) > as_of:
+                return None
+            await self._rest()
+        operation = {"KV": {"Verb": "delete-tree", "Key": to_text(prefix)}}
+        await self._call("PUT", "txn", json.dumps([operation]).encode())
+        return len(rows)
+
+    async def _read_rows(self, prefix: bytes) -> tuple[list[bytes], int]:
+        """The rows with the prefix and the present revision, if the user may read all the rows.
+        Consul's API leaves out the others, but would delete them."""
+        listed = await self._call("GET", f"kv/{quote(prefix)}?keys") or []
+        _, rows = look_up(self._keys, stored_key(prefix), True)
+        if rows and len(rows) != len(listed):
+            raise Refused(
+                409, "You may not read all of these keys, or another client is changing them."
+            )
+        return rows, self._keys.revision
+
     async def children(self, prefix: bytes, size: int, after: bytes) -> Document:
         """Consul's API does not count the keys in a folder."""
         keys = await self._call("GET", f"kv/{quote(prefix)}?keys&separator=/") or []
@@ -94,11 +125,11 @@ class ConsulApi:
 
     # --- locks and sessions
 
-    async def list_locks(self, keys: Keyspace, find: str, size: int) -> Document:
+    async def list_locks(self, find: str, size: int) -> Document:
         """The locked keys.  The keyspace only says where to look: each row is read as the user."""
         sessions = {each["ID"]: each for each in await self._call("GET", "session/list")}
         rows: list[Document] = []
-        for key in sorted(await self._find_locked(keys)):
+        for key in sorted(await self._find_locked()):
             entry = await self._get_if_allowed(key)
             session = sessions.get(entry.get("Session")) if entry else None
             if (
@@ -114,9 +145,9 @@ class ConsulApi:
             rows.append({"name": entry["Key"], "holder": holder, "owner": session["ID"]})
         return {"rows": rows, "more": False}
 
-    async def _find_locked(self, keys: Keyspace) -> list[bytes]:
+    async def _find_locked(self) -> list[bytes]:
         start, found = stored_key(b""), list[bytes]()
-        for lease in list(keys.leases.values()):
+        for lease in list(self._keys.leases.values()):
             found += [key.removeprefix(start) for key in lease.keys if key.startswith(start)]
             await self._rest()
         return found
@@ -140,7 +171,25 @@ class ConsulApi:
         ]
         return {"rows": rows, "found": len(found)}
 
+    async def destroy_session(self, id: str) -> Document:
+        await self._call("PUT", f"session/destroy/{quote(id, safe='')}")
+        return {}
+
     # --- services
+
+    async def deregister(self, name: str, node: str, id: str) -> Document:
+        """Consul's API reports success also for an instance that it cannot remove."""
+        entity = json.dumps({"Node": node, "ServiceID": id}).encode()
+        await self._call("PUT", "catalog/deregister", entity)
+        left = await self._call("GET", f"catalog/service/{quote(name, safe='')}") or []
+        if any((each["Node"], each["ServiceID"]) == (node, id) for each in left):
+            raise Refused(
+                409,
+                "The instance is still there. Either its program has registered it again, or it is "
+                "not registered through Consul's API. If a client of ZooKeeper has registered it, "
+                "delete its znode or end its session.",
+            )
+        return {}
 
     async def list_services(self, find: str, status: str, size: int) -> Document:
         """The services with `find` in their name or a tag, and with this status if one is given.

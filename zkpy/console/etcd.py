@@ -3,6 +3,7 @@
 import asyncio
 import base64
 import json
+import re
 from collections.abc import AsyncIterator, Sequence
 from typing import Any, Final
 
@@ -32,8 +33,12 @@ class EtcdKeys:
     """A `KeyStore`.  `token` is etcd's token for the user, which the page keeps between its
     requests, because the check of a password takes 50 ms."""
 
-    def __init__(self, port: Port, login: Sequence[str] | None, token: str, rest: Rest) -> None:
+    def __init__(
+        self, port: Port, keys: Keyspace, login: Sequence[str] | None, token: str, rest: Rest
+    ) -> None:
+        """Nothing from `keys` may be shown unless etcd's API has allowed it."""
         self.token = token
+        self._keys = keys
         self._port = port
         self._login = login
         self._rest = rest
@@ -73,8 +78,7 @@ class EtcdKeys:
         raise Refused(status, f"etcd's API refused it: {why}.")
 
     async def _range(self, start: bytes, end: bytes, **options: object) -> Document:
-        range_end = b"\0" if end == TOP else end
-        return await self._call("kv/range", key=start or b"\0", range_end=range_end, **options)
+        return await self._call("kv/range", **_name_range(start, end), **options)
 
     async def _get(self, key: bytes, revision: int = 0) -> Document | None:
         found = await self._call("kv/range", key=key, revision=revision) if key else {}
@@ -118,6 +122,20 @@ class EtcdKeys:
         return bool(answer.get("succeeded"))
 
     # --- many keys
+
+    async def count(self, prefix: bytes) -> tuple[int, int]:
+        found = await self._range(prefix, end_of(prefix), count_only=True)
+        return int(found.get("count", 0)), int(found["header"]["revision"])
+
+    async def delete_all(self, prefix: bytes, as_of: int) -> int | None:
+        keys = _name_range(prefix, end_of(prefix))
+        older = {**keys, "target": "MOD", "result": "LESS", "mod_revision": as_of + 1}
+        answer = await self._call(
+            "kv/txn", compare=[older], success=[{"request_delete_range": keys}]
+        )
+        if not answer.get("succeeded"):
+            return None
+        return int(answer["responses"][0]["response_delete_range"].get("deleted", 0))
 
     async def _find_readable(self, prefix: bytes) -> list[Range]:
         """The ranges below the prefix that the user may read.  etcd refuses a range unless the user
@@ -202,22 +220,22 @@ class EtcdKeys:
 
     # --- locks and leases
 
-    async def list_locks(self, keys: Keyspace, find: str, size: int) -> Document:
+    async def list_locks(self, find: str, size: int) -> Document:
         """Locks and elections.  Each candidate has the key `name/lease`, and the oldest candidate
         holds the lock.  The keyspace only says where to look: each row is read as the user."""
         await self._find_readable(b"")
         rows: list[Document] = []
-        for name in sorted(await self._find_lock_names(keys, find)):
+        for name in sorted(await self._find_lock_names(find)):
             row = await self._read_lock(name)
             if row is not None and len(rows) == size:
                 return {"rows": rows, "more": True}
             rows += [row] if row else []
         return {"rows": rows, "more": False}
 
-    async def _find_lock_names(self, keys: Keyspace, find: str) -> set[bytes]:
+    async def _find_lock_names(self, find: str) -> set[bytes]:
         """The locks with `find` in the key of a candidate, which has their name and a lease."""
         names: set[bytes] = set()
-        for lease, held in list(keys.leases.items()):
+        for lease, held in list(self._keys.leases.items()):
             ending = b"/%x" % lease
             for key in held.keys:
                 if key.endswith(ending) and find in to_text(key):
@@ -262,6 +280,17 @@ class EtcdKeys:
             if "grantedTTL" in lease  # otherwise it has ended meanwhile
         ]
         return {"rows": rows, "found": len(ids)}
+
+    async def revoke_lease(self, id: str) -> Document:
+        if not re.fullmatch("-?[0-9a-f]{1,16}", id):
+            raise Refused(400, "The id of a lease is a hexadecimal number.")
+        await self._call("lease/revoke", ID=str(int(id, 16)))
+        return {}
+
+
+def _name_range(start: bytes, end: bytes) -> Document:
+    """The fields of a request for this range."""
+    return {"key": start or b"\0", "range_end": b"\0" if end == TOP else end}
 
 
 def end_of(prefix: bytes) -> bytes:

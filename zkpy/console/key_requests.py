@@ -13,8 +13,7 @@ from zkpy.console import stores
 from zkpy.console.consul import STATUSES, ConsulApi
 from zkpy.console.etcd import EtcdKeys
 from zkpy.console.stores import Document, KeyStore, check_revision, to_key
-from zkpy.console.tree import ROWS_MAX, Refused, Rest, read_data
-from zkpy.state.keys.keyspace import Keyspace
+from zkpy.console.tree import ROWS_MAX, Refused, Rest, check_as_of, read_data
 
 
 @attrs.frozen
@@ -22,8 +21,6 @@ class Asked:
     """One request.  The properties raise Refused if their argument is unsound."""
 
     question: Mapping[str, Any]
-    keys: Keyspace
-    """The protocol's keyspace.  Nothing from it may be shown unless the protocol has allowed it."""
     rest: Rest
 
     def text(self, name: str) -> str:
@@ -31,6 +28,16 @@ class Asked:
         if not isinstance(value, str | None):
             raise Refused(400, f"The argument {name} must be a text.")
         return value or ""
+
+    def required(self, name: str) -> str:
+        """An empty name could widen a request: Consul would remove a node instead of a service."""
+        if not self.text(name):
+            raise Refused(400, f"The argument {name} must not be empty.")
+        return self.text(name)
+
+    @property
+    def prefix(self) -> bytes:
+        return to_key(self.required("path"))
 
     @property
     def key(self) -> bytes:
@@ -80,18 +87,27 @@ _ON_KEYS: Final[dict[str, Callable[[KeyStore, Asked], Awaitable[Document]]]] = {
     "set": _set,
     "create": _create,
     "delete": lambda store, asked: stores.delete(store, asked.key, asked.version),
+    "count": lambda store, asked: stores.count(store, asked.prefix),
+    "delete-all": lambda store, asked: stores.delete_all(
+        store, asked.prefix, check_as_of(asked.question.get("as_of"))
+    ),
 }
 ON_ETCD: Final[dict[str, Callable[[EtcdKeys, Asked], Awaitable[Document]]]] = {
     **_ON_KEYS,
     "login": lambda etcd, asked: etcd.log_in(),
     "history": lambda etcd, asked: etcd.history(asked.key, asked.version),
-    "locks": lambda etcd, asked: etcd.list_locks(asked.keys, asked.text("find"), asked.size),
+    "locks": lambda etcd, asked: etcd.list_locks(asked.text("find"), asked.size),
     "leases": lambda etcd, asked: etcd.list_leases(asked.text("find"), asked.size),
+    "end": lambda etcd, asked: etcd.revoke_lease(asked.required("id")),
 }
 ON_CONSUL: Final[dict[str, Callable[[ConsulApi, Asked], Awaitable[Document]]]] = {
     **_ON_KEYS,
-    "locks": lambda consul, asked: consul.list_locks(asked.keys, asked.text("find"), asked.size),
+    "locks": lambda consul, asked: consul.list_locks(asked.text("find"), asked.size),
     "sessions": lambda consul, asked: consul.list_sessions(asked.text("find"), asked.size),
+    "end": lambda consul, asked: consul.destroy_session(asked.required("id")),
+    "deregister": lambda consul, asked: consul.deregister(
+        *map(asked.required, ("name", "node", "id"))
+    ),
     "services": _list_services,
     "service": lambda consul, asked: consul.read_service(asked.text("name"), asked.size),
 }

@@ -11,7 +11,7 @@ from typing import Final
 import attrs
 
 from zkpy.admin.members import member_specs
-from zkpy.admin.view import ServerView
+from zkpy.admin.view import ServerView, read_version, version_text
 from zkpy.base.hosts import join_address
 from zkpy.base.zxid import epoch_of
 from zkpy.config import ServerSpec
@@ -34,6 +34,8 @@ class Answer:
     why: str = ""
     """Why it serves none, in its own words, if it knows."""
     reached: bool = True
+    version: str = ""
+    """`zkpy 0.2.0` or `ZooKeeper 3.9.5`; empty while it serves no clients."""
     since_ms: int | None = None
     """Since when it is in this state, if it has changed while a page was open."""
 
@@ -53,6 +55,7 @@ class Member:
     clients: int | None = None
     since: int | None = None
     why: str = ""
+    version: str = ""
 
     @property
     def in_touch(self) -> bool:
@@ -64,7 +67,7 @@ def list_members(view: ServerView, answers: Mapping[int, Answer], settled: int) 
     status = view.status
     if status.standalone:
         return []
-    own = Answer(view.mode, status.zxid, status.connections)
+    own = Answer(view.mode, status.zxid, status.connections, version=read_version(version_text()))
     known, places = {**answers, status.server_id: own}, find_places(view)
     return [
         _describe(view, sid, spec, places.get(sid), known.get(sid), settled)
@@ -111,6 +114,7 @@ def _describe(
     )
     if answer is None:
         return attrs.evolve(member, behind=view.status.lags.get(sid))
+    member = attrs.evolve(member, version=answer.version)
     if not answer.mode:
         return attrs.evolve(member, since=answer.since_ms, why=answer.why)
     return attrs.evolve(

@@ -12,7 +12,7 @@ import base64
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, Final, Protocol
 
-from zkpy.console.tree import SHOWN_BYTES, Refused
+from zkpy.console.tree import GROWN, SHOWN_BYTES, Refused
 
 SEPARATOR: Final = b"/"
 GONE: Final = "There is no such key."
@@ -41,6 +41,13 @@ class KeyStore(Protocol):
         """Write the key if it has this version.  Its lease, lock and flags stay."""
 
     async def delete(self, key: bytes, version: int) -> bool: ...
+
+    async def count(self, prefix: bytes) -> tuple[int, int]:
+        """The number of keys with the prefix, and the revision at which they were counted."""
+
+    async def delete_all(self, prefix: bytes, as_of: int) -> int | None:
+        """Delete all keys with the prefix in one step, and return their number.  If one of them was
+        written after the revision `as_of`, delete none and return None."""
 
 
 def to_text(key: bytes) -> str:
@@ -91,3 +98,15 @@ async def delete(store: KeyStore, key: bytes, version: int) -> Document:
     if not await store.delete(key, version):
         raise Refused(409, CHANGED)
     return {}
+
+
+async def count(store: KeyStore, prefix: bytes) -> Document:
+    keys, as_of = await store.count(prefix)
+    return {"count": keys, "as_of": str(as_of)}
+
+
+async def delete_all(store: KeyStore, prefix: bytes, as_of: int) -> Document:
+    deleted = await store.delete_all(prefix, as_of)
+    if deleted is None:
+        raise Refused(409, GROWN)
+    return {"deleted": deleted}

@@ -6,6 +6,7 @@ server serves its clients.
 
 import base64
 import binascii
+import re
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from itertools import islice
@@ -17,10 +18,12 @@ from zkpy.base.errors import ZkError
 from zkpy.base.zxid import show
 from zkpy.console.znode_purposes import Purpose, find_lock, recognise
 from zkpy.replica.status import Tables
+from zkpy.state.acl import allowed
 from zkpy.state.lifetimes import TTL_MS_MAX, is_container, is_session, is_ttl
 from zkpy.state.paths import ROOT, SYSTEM_PATHS, lineage, parent, prefix_of
 from zkpy.state.registration_paths import RECORDS
 from zkpy.wire.codes import CreateMode, ErrorCode, OpCode, Perm
+from zkpy.wire.forwarding import Identities
 from zkpy.wire.jute import Record
 from zkpy.wire.records import (
     ACL,
@@ -32,6 +35,7 @@ from zkpy.wire.records import (
     GetDataRequest,
     SetDataRequest,
     Stat,
+    SyncRequest,
 )
 
 SHOWN_BYTES: Final = 64 * 1024
@@ -44,6 +48,7 @@ SEARCHED_MAX: Final = 200_000
 """Names that one search looks at."""
 VISITED_MAX: Final = 5000
 """Parents that one search reads, each by a request."""
+GROWN: Final = "Another client has written there since the count. Nothing was deleted."
 PERMISSIONS: Final = {
     Perm.READ: "read",
     Perm.WRITE: "write",
@@ -87,7 +92,7 @@ REASONS: Final = {
     ),
     ErrorCode.AUTH_FAILED: (403, "This server does not accept digest users."),
     ErrorCode.THROTTLED_OP: (503, "Too many users have this console open."),
-    ErrorCode.QUOTA_EXCEEDED: (409, "A quota does not allow that much data."),
+    ErrorCode.QUOTA_EXCEEDED: (409, "A quota or maxDataBytes does not allow that much data."),
     ErrorCode.BAD_ARGUMENTS: (
         400,
         "ZooKeeper does not allow this path: a name is not empty, . or .., and has neither emoji "
@@ -121,6 +126,8 @@ class Reader:
     rest: Rest
     catalog: str | None = None
     """The znode above the services of Consul's catalog, if this server has one."""
+    on_loopback: bool = False
+    """Whether the browser has come over loopback."""
 
     # --- one znode ------------------------------------------------------------------------
 
@@ -180,6 +187,19 @@ class Reader:
 
     def sees(self, path: str) -> bool:
         return self.tables.may_read(self.client.session, path)
+
+    @property
+    def identities(self) -> Identities:
+        return self.tables.identities_of(self.client.session)
+
+    def may(self, perm: Perm, path: str) -> bool:
+        """Whether the ACL of the znode gives this user the permission.  The answer serves for
+        warnings: the leader decides on each change."""
+        return allowed(self.tables.tree.acl_of(path), perm, self.identities)
+
+    async def catch_up(self) -> None:
+        """Wait until this member has applied every acknowledged write."""
+        await self.client.request(OpCode.SYNC, SyncRequest(ROOT))
 
     def is_catalogs(self, path: str) -> bool:
         """Whether the znode belongs to the catalog.  The page of services shows such znodes,
@@ -379,10 +399,21 @@ async def create(reader: Reader, path: str, data: object) -> dict[str, Any]:
 
 
 async def delete(reader: Reader, path: str, version: object) -> dict[str, Any]:
-    if path in SYSTEM_PATHS:
-        raise Refused(400, "The server itself needs this znode: it cannot be deleted.")
+    check_deletable(path)
     await reader.client.request(OpCode.DELETE, DeleteRequest(path, check_version(version)))
     return {}
+
+
+def check_deletable(path: str) -> None:
+    if path in SYSTEM_PATHS:
+        raise Refused(400, "The server itself needs this znode: it cannot be deleted.")
+
+
+def check_as_of(value: object) -> int:
+    """The zxid or revision of a count.  It travels as text, because JavaScript would round it."""
+    if not isinstance(value, str) or not re.fullmatch("[0-9]{1,19}", value):
+        raise Refused(400, "A deletion of many keys names the as_of of their count.")
+    return int(value)
 
 
 async def read_data(rest: Rest, data: object) -> bytes:

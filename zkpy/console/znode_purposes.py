@@ -15,6 +15,7 @@ from urllib.parse import unquote
 
 import attrs
 
+from zkpy.base.words import counted
 from zkpy.console.members import BAD, CARE, WELL
 from zkpy.consul.catalog.instances import decode
 from zkpy.formats.contenders import (
@@ -119,7 +120,7 @@ async def find_lock(source: Source, path: str, data: bytes, names: Sequence[str]
         kind = "Election" if family is CURATOR_LATCH else "Lock or election"
         who = await _name(source, path, found[0])
         held = f"held by {who}" if holders == 1 else f"held by {holders} readers"
-        said = f"{held}, {len(found) - holders} wait"
+        said = f"{held}, {len(found) - holders} waiting"
     purpose = Purpose(kind, path, said, WELL, ("Turn", "Name", "Client", "Znode"))
     for at, each in enumerate(found[:ROWS_MAX]):
         below = prefix_of(path) + each.name
@@ -238,7 +239,7 @@ def _brief(value: object) -> str:
 
 
 def _count(number: int, word: str) -> str:
-    return f"{number:,} {word}{'' if number == 1 else 's'}"
+    return counted(number, word, grouped=True)
 
 
 def _if_short(data: bytes) -> bytes:

@@ -19,12 +19,14 @@ from zkpy.replica.zookeeper.counts import ResponseSizes, ServingCounts
 from zkpy.replica.zookeeper.links import ClientLink
 from zkpy.replica.zookeeper.watches import WatchTable
 from zkpy.state.acl import allowed
+from zkpy.state.apply import ReplicatedState
 from zkpy.state.keys.keyspace import Keyspace
 from zkpy.state.listing import Listing
 from zkpy.state.quota import Excess, Quota
 from zkpy.state.size import stored_bytes
 from zkpy.state.tree import DataTree
 from zkpy.wire.codes import EventType, Perm
+from zkpy.wire.forwarding import Identities
 from zkpy.wire.peer import Role, Standing
 from zkpy.zab.counts import Counts, Timings
 from zkpy.zab.zab import Lost, Zab
@@ -203,6 +205,15 @@ class Tables:
         link = self._replica.clients.links.by_session.get(session)
         return "" if link is None else link.address
 
+    def identities_of(self, session: int) -> Identities:
+        """Who the session's client is; empty if it is not connected here."""
+        link = self._replica.clients.links.by_session.get(session)
+        return () if link is None else link.identities
+
+    @property
+    def state(self) -> ReplicatedState:
+        return self._replica.state
+
     @property
     def tree(self) -> DataTree:
         return self._replica.state.tree
@@ -221,8 +232,7 @@ class Tables:
     def has_user(self, session: int) -> bool:
         """Whether an ACL names the user as whom the session's client has authenticated, or may
         name it: only so many lists are read."""
-        link = self._replica.clients.links.by_session.get(session)
-        identities = () if link is None else link.identities
+        identities = self.identities_of(session)
         names = [name for scheme, name in identities if scheme == "digest"]
         lists = list(islice(self._replica.state.tree.distinct_acls(), ACLS_READ_MAX))
         return (

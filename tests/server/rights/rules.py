@@ -181,7 +181,9 @@ ZOOKEEPER = {
 ENDS_THE_CONNECTION = {OpCode.SASL}
 """A login that this server does not offer."""
 
-_ON_KEYS = dict.fromkeys(("node", "set", "create", "delete"), May.ROOT)
+_ON_KEYS = dict.fromkeys(
+    ("node", "set", "create", "delete", "count", "delete-all", "end"), May.ROOT
+)
 _LISTS = dict.fromkeys(("children", "search", "locks"), May.ANYONE)
 CONSOLE = {
     **_ON_KEYS,
@@ -190,7 +192,7 @@ CONSOLE = {
     "node": May.ROOT_HERE,
     **{f"{store}/{name}": may for store in ("etcd", "consul") for name, may in _ON_KEYS.items()},
     **{f"{store}/{name}": may for store in ("etcd", "consul") for name, may in _LISTS.items()},
-    "etcd/history": May.ROOT,
+    **dict.fromkeys(("set-acl", "etcd/history", "consul/deregister"), May.ROOT),
     **dict.fromkeys(("etcd/login", "etcd/leases"), May.ANYONE),
     **dict.fromkeys(("consul/sessions", "consul/services", "consul/service"), May.ANYONE),
 }

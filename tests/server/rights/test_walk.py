@@ -26,6 +26,7 @@ from tests.simulator.malformed_input import packet
 from tests.waiting import until
 from zkpy.admin.commands import COMMANDS
 from zkpy.admin.documents import BY_NAME
+from zkpy.base.zxid import show
 from zkpy.console.key_requests import ON_CONSUL, ON_ETCD
 from zkpy.consul.routes import ROUTES
 from zkpy.etcd.json_codec import to_pieces
@@ -227,6 +228,8 @@ class Intruder:
         yield "snapshot", May.ROOT, partial(read_http, wait)
 
     def ask_console(self):
+        session = show(self.owner.zk.client_id[0])
+        ids = {"": session, "etcd": f"{LEASE:x}", "consul": self.owner.session}
         for name, may in rules.CONSOLE.items():
             store, _, verb = name.rpartition("/")
             path = {"": PATH, "etcd": KEY.decode(), "consul": "secret"}[store]
@@ -241,6 +244,10 @@ class Intruder:
                 "size": 10,
                 "text": "e",
                 "name": SERVICE,
+                "node": NODE,
+                "id": SERVICE if verb == "deregister" else ids[store],
+                "as_of": str(2**62),
+                "acl": [{"scheme": "world", "id": "anyone", "perms": ["read"]}],
             }
             wait = send(self.admin_port, "POST", f"/console/api/{name}", question)
             yield f"console {name}", may, partial(read_http, wait)

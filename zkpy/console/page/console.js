@@ -1,8 +1,8 @@
 // The page: one view at a time, chosen by the address, and one stream of news from the server.
 
 import { isKnown, listen, logIn, logOut, user } from "./api.js";
+import { dialog } from "./dialog.js";
 import { clock, fill, h, SIGNS, unescape } from "./dom.js";
-import { dialog } from "./edit.js";
 import * as holders from "./holders.js";
 import * as node from "./node.js";
 import * as overview from "./overview.js";
@@ -25,6 +25,8 @@ const ROUTES = new Map(Object.entries({ tree: "keys", etcd: "keys", consul: "key
 /** `stores` are those for which this server has a port. */
 const state = { overview: null, columns: [], history: [], stores: null };
 let view = null;
+/** The parts of the tab's title. */
+const title = { sign: "", page: "", server: "zkpy" };
 
 // --- the view ------------------------------------------------------------------------------
 
@@ -32,6 +34,7 @@ let view = null;
 function route() {
   const [, first, escaped, query] = location.hash.match(/^#?\/?([^/?]*)\/?([^?]*)\??(.*)/s);
   const name = ROUTES.get(first) ?? "overview";
+  const hadFocus = main.contains(document.activeElement);
   if (view !== views[name]) {
     view?.close?.();
     view = views[name];
@@ -46,6 +49,10 @@ function route() {
   }
   view.show?.(rest, new URLSearchParams(query), first);
   view.update?.(state);
+  const page = document.querySelector("nav [aria-current]").textContent;
+  const path = first === "tree" ? `/${rest}` : rest;
+  entitle({ page: path ? `${path} · ${page}` : page });
+  if (hadFocus && !main.contains(document.activeElement)) main.focus({ preventScroll: true });
 }
 
 /** Draw the view from the beginning. */
@@ -67,23 +74,25 @@ function take(news) {
     document.querySelector("nav [data-view=keys]").hash = state.stores[0]?.link(state.stores[0].root) ?? "#/tree/";
     if (sample && sample[0] !== state.history.at(-1)?.[0]) state.history.push(sample);
     while (state.history[0]?.[0] < at / 1000 - KEPT_S) state.history.shift();
-    fill(document.getElementById("name"), server.alone ? server.host : `server ${server.id}, ${server.mode || "not serving"}`);
-    entitle(SIGNS[verdict.level]);
+    entitle({ sign: SIGNS[verdict.level], server: server.alone ? server.host : `server ${server.id}` });
+    fill(document.getElementById("name"), title.server, !server.alone && `, ${server.mode || "not serving"}`);
     view.update?.(state);
   }
   if ("changed" in news) view.changed?.(news.changed, []);
   if (news.stores) view.changed?.([], news.stores);
 }
 
-/** The title of the tab begins with a sign. */
-const entitle = (sign) => (document.title = `${sign} ${document.getElementById("name").textContent}`);
+function entitle(changes) {
+  const { sign, page, server } = Object.assign(title, changes);
+  document.title = `${sign} ${page} · ${server}`;
+}
 
 /** Show whether there is news; `trouble` says why there is none, and what to do. */
 function tell(trouble) {
   const text = trouble ?? "live";
   if (line.textContent !== text) fill(line, text);
   document.body.className = trouble ? "lost" : "live";
-  if (trouble) entitle(SIGNS.bad);
+  if (trouble) entitle({ sign: SIGNS.bad });
 }
 
 let end = new AbortController();
@@ -125,7 +134,7 @@ let hidden = null;
 document.addEventListener("visibilitychange", () => {
   clearTimeout(hidden);
   asleep = false;
-  if (document.hidden) hidden = setTimeout(() => ((asleep = true), entitle("…"), end.abort()), HIDDEN_MS);
+  if (document.hidden) hidden = setTimeout(() => ((asleep = true), entitle({ sign: "…" }), end.abort()), HIDDEN_MS);
 });
 
 // --- the user --------------------------------------------------------------------------------

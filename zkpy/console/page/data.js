@@ -38,6 +38,16 @@ export function indent(text) {
   });
 }
 
+/** JSON that is stored on one line is edited on many.  Returns the text to edit, and the function
+ *  that gives an edited text the stored form again, with the same blanks. */
+export function unfold(text) {
+  const end = text.endsWith("\n") ? "\n" : "";
+  const folder = (blank) => (edited) =>
+    isJson(edited) ? edited.replace(TOKEN, (token, open, close) => (open ? open + close : /^[,:]$/.test(token) ? token + blank : token.trim())) + end : edited;
+  const fold = isJson(text) && ["", " "].map(folder).find((each) => each(text) === text);
+  return fold ? [indent(text), fold] : [text, (edited) => edited];
+}
+
 export function hex(raw) {
   const lines = [];
   for (let at = 0; at < raw.length; at += 16) {

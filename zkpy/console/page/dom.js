@@ -16,7 +16,7 @@ export function h(tag, properties, ...children) {
 }
 
 const kept = (children) =>
-  children.flat(Infinity).filter((each) => each !== null && each !== undefined && each !== false);
+  children.flat(Infinity).filter((each) => each !== null && each !== undefined && each !== false && each !== "");
 
 /** Replace what an element holds. */
 export function fill(element, ...children) {
@@ -31,23 +31,30 @@ export function renew(element, ...children) {
   const same = made.childNodes.length === element.childNodes.length &&
     [...made.childNodes].every((each, at) => each.isEqualNode(element.childNodes[at]));
   if (same) return;
-  // A user of the keyboard stays on the link or button with the same text.
   const active = element.contains(document.activeElement) && document.activeElement !== element ? document.activeElement : null;
-  const label = (each) => each.firstChild?.textContent;
   element.replaceChildren(...made.childNodes);
-  if (active) [...element.querySelectorAll(active.tagName)].find((each) => label(each) === label(active))?.focus({ preventScroll: true });
+  if (active) refocus(element, active);
+}
+
+/** The element `old` had the focus and is gone.  A user of the keyboard stays on the element with the
+ *  same label below `home`, or else near it. */
+export function refocus(home, old) {
+  const label = (each) => each.ariaLabel ?? (each.matches("pre") ? each.className : each.firstChild?.textContent);
+  const twin = [...home.querySelectorAll(old.tagName)].find((each) => label(each) === label(old) && !each.disabled);
+  (twin ?? home.closest("[tabindex]"))?.focus({ preventScroll: true });
 }
 
 const ODD = /[\p{Cc}\p{Cf}\p{Co}\p{Cs}\p{Cn}\p{Zl}\p{Zp}]|(?! )\p{Zs}|^ | $/gu;
 const ODD_IN_TEXT = /(?![\n\t])[\p{Cc}\p{Cf}\p{Co}\p{Cs}\p{Cn}\p{Zl}\p{Zp}]/gu;
 
-/** Text of strangers: characters that are invisible, or turn the direction, appear by number. */
+/** Text of strangers: characters that are invisible, or turn the direction, appear by number.  So
+ *  does a byte of a key that is not UTF-8. */
 export function shown(text, many = false) {
   const found = [];
   let at = 0;
   for (const odd of text.matchAll(many ? ODD_IN_TEXT : ODD)) {
-    const number = odd[0].codePointAt(0).toString(16).toUpperCase().padStart(4, "0");
-    found.push(text.slice(at, odd.index), h("span", { class: "odd" }, `U+${number}`));
+    const code = odd[0].codePointAt(0).toString(16).toUpperCase().padStart(4, "0");
+    found.push(text.slice(at, odd.index), h("span", { class: "odd" }, /^DC[89A-F].$/.test(code) ? `0x${code.slice(2)}` : `U+${code}`));
     at = odd.index + odd[0].length;
   }
   found.push(text.slice(at));
@@ -109,11 +116,13 @@ export function remember(values) {
 
 export const place = (path) => h("a", { class: "path", href: link(path) }, shown(path));
 
-/** The heads of a table's columns; `figures` names those with numbers. */
-export const head = (names, figures = []) =>
-  h("thead", {}, h("tr", {}, names.map((each) => h("th", { scope: "col", class: figures.includes(each) && "figure" }, each))));
-
-export const table = (heads, rows) => h("div", { class: "wide" }, h("table", {}, heads, h("tbody", {}, rows)));
+/** A table with these columns; `figures` names those with numbers.  Each cell gets the name of its
+ *  column, which a narrow screen shows in place of the head. */
+export function table(names, figures, rows) {
+  for (const row of rows) [...row.cells].forEach((each, at) => (each.dataset.name = names[at]));
+  const heads = names.map((each) => h("th", { scope: "col", class: figures.includes(each) && "figure" }, each));
+  return h("div", { class: "wide" }, h("table", {}, h("thead", {}, h("tr", {}, heads)), h("tbody", {}, rows)));
+}
 
 /** The most rows that the server puts into one list. */
 const ROWS_MAX = 2000;

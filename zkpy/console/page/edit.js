@@ -1,19 +1,10 @@
 // Changes of a znode or key: with the version that was read, after a look at the difference.
 
 import { ask } from "./api.js";
-import { editable, encode, indent, isJson } from "./data.js";
-import { count, fill, h, shown } from "./dom.js";
+import { editable, encode, indent, isJson, unfold } from "./data.js";
+import { button, dialog } from "./dialog.js";
+import { fill, h, shown } from "./dom.js";
 import { znodes } from "./stores.js";
-
-/** A question in front of the page; Escape is the answer no. */
-export function dialog(title, ...children) {
-  const box = h("dialog", { "aria-label": title, onclose: () => box.remove() }, h("h2", {}, title), children);
-  document.body.append(box);
-  box.showModal();
-  return box;
-}
-
-const button = (text, act, kind = null) => h("button", { type: "button", class: kind, onclick: act }, text);
 
 // --- the difference ----------------------------------------------------------------------------
 
@@ -68,31 +59,40 @@ export function edit(store, home, node, done) {
   let { version, czxid } = node.stat;
   /** The znode as another client has left it meanwhile. */
   let newer = null;
-  const box = h("textarea", { "aria-label": `Data of ${node.path}`, spellcheck: "false", rows: Math.min(24, Math.max(6, base.split("\n").length + 1)) });
-  box.value = base;
+  const box = h("textarea", { "aria-label": `Data of ${node.path}`, spellcheck: "false" });
+  let fold;
+  const begin = () => {
+    [box.value, fold] = unfold(base);
+    box.rows = Math.min(24, Math.max(6, box.value.split("\n").length + 1));
+    write();
+  };
+  const mine = () => fold(box.value);
   const title = h("h2", { class: "path" }, shown(node.path));
   const meanwhile = h("p", { class: "warning" });
   const below = h("div", { "aria-live": "polite" });
   const cancel = button("Cancel", done);
-  const foot = (...parts) => fill(below, parts.slice(0, -1), h("div", { class: "bar" }, parts.at(-1), cancel));
+  const foot = (...parts) => {
+    fill(below, parts.slice(0, -1), h("div", { class: "bar" }, parts.at(-1), cancel));
+    // The next Tab reaches the buttons.  A second Enter must not save what was not looked at.
+    ([...home.querySelectorAll("textarea, .difference")].at(-1) ?? home).focus();
+  };
 
   const write = () => {
     fill(home, title, meanwhile, box, below);
     foot(button("Compare", review, "main"));
-    box.focus();
   };
 
   const review = () => {
-    if (box.value === base) return foot(h("p", {}, "Nothing is changed."), button("Compare", review, "main"));
-    fill(home, title, meanwhile, h("p", {}, `This replaces ${store.version} ${version}:`), difference(base, box.value), below);
-    foot(isJson(base) && !isJson(box.value) && h("p", { class: "warning" }, "▲ It was valid JSON, and no longer is."),
+    if (mine() === base) return foot(h("p", {}, "Nothing is changed."), button("Compare", review, "main"));
+    fill(home, title, meanwhile, h("p", {}, `This replaces ${store.version} ${version}:`), difference(base, mine()), below);
+    foot(isJson(base) && !isJson(mine()) && h("p", { class: "warning" }, "▲ It was valid JSON, and no longer is."),
       [button("Save", save, "main"), button("Back", write)]);
   };
 
   const save = async () => {
     if (newer) return conflict(newer);
     try {
-      await ask(`${store.api}set`, { path: node.path, data: encode(box.value.replaceAll("\n", ends)), version });
+      await ask(`${store.api}set`, { path: node.path, data: encode(mine().replaceAll("\n", ends)), version });
       done();
     } catch (why) {
       if (why.answer.node) conflict(why.answer.node);
@@ -113,14 +113,14 @@ export function edit(store, home, node, done) {
       h("p", { class: "warning" }, `▲ Another client changed this ${store.noun}: it has ${store.version} ${version} now. Nothing of yours is saved.`),
       h("div", { class: "sides" },
         h("section", {}, h("h3", {}, "Their change"), difference(before, base)),
-        h("section", {}, h("h3", {}, "Your change"), difference(before, box.value))),
+        h("section", {}, h("h3", {}, "Your change"), difference(before, mine()))),
       below);
-    foot([button("Edit yours", write, "main"), button("Edit theirs", () => ((box.value = base), write()))]);
+    foot([button("Edit yours", write, "main"), button("Edit theirs", begin)]);
   };
 
-  write();
+  begin();
   return {
-    isDirty: () => box.value !== base,
+    isDirty: () => mine() !== base,
     /** The znode was read again while it is edited; `now` may be a refusal. */
     changed(now) {
       if (now.stat ? now.stat.version === version && now.stat.czxid === czxid : now.status !== 404) return;
@@ -149,22 +149,4 @@ export function add(store, above) {
     h("form", { onsubmit: create }, h("label", {}, "Name", name), h("label", {}, "Data", data),
       said,
       h("div", { class: "bar" }, h("button", { class: "main" }, "Create"), button("Cancel", () => box.close()))));
-}
-
-export function confirmDelete(store, node) {
-  const { path, stat } = node;
-  const said = h("div", { "aria-live": "polite" });
-  const remove = async () => {
-    try {
-      await ask(`${store.api}delete`, { path, version: stat.version });
-      box.close();
-    } catch (why) {
-      fill(said, h("p", { class: "warning" }, why.message));
-    }
-  };
-  const box = dialog(`Delete this ${store.noun}?`,
-    h("p", { class: "path" }, shown(path)),
-    h("p", {}, `It has ${store.version} ${stat.version} and ${count(stat.data_length, "byte")}${stat.num_children ? `, and ${count(stat.num_children, "child", "children")}` : ""}. It cannot be brought back.`),
-    said,
-    h("div", { class: "bar" }, button("Delete it", remove, "danger"), button("Keep it", () => box.close())));
 }

@@ -1,8 +1,9 @@
 // The locks of all three protocols, and the sessions and leases that hold them.
 
 import { ask } from "./api.js";
-import { ago, count, duration, fill, h, head, link, more, number, renew, shown, table } from "./dom.js";
+import { ago, count, duration, fill, h, link, more, number, renew, shown, table } from "./dom.js";
 import { paced } from "./pace.js";
+import { ender } from "./repair.js";
 import { consul, etcd, znodes } from "./stores.js";
 
 const PAGE = 15;
@@ -54,14 +55,14 @@ function part(title, read) {
 
 const none = (what) => h("p", { class: "quiet" }, box.value.trim() ? `No ${what} fits this search.` : `There is no ${what} at the moment.`);
 const key = (store, path, text = path) => h("a", { class: "path", href: store.link(path) }, shown(text));
-const held = (store, each) =>
+const held = (store, each) => each.holds.length > 0 &&
   h("ul", {}, each.holds.map((path) => h("li", {}, key(store, path))), each.more > 0 && h("li", {}, `and ${count(each.more, "more", "more")}`));
 
 async function readLocks(question, widen) {
   const answers = await Promise.all(offered.map((store) => ask(`${store.api}locks`, question).catch((why) => ({ rows: [], why }))));
   const rows = answers.flatMap((answer, at) => answer.rows.map((each) => lock(offered[at], each)));
   return [
-    rows.length ? table(head(["Lock", "Protocol", "Holder", "Session or lease", "Waiting"], ["Waiting"]), rows) : none("lock"),
+    rows.length ? table(["Lock", "Protocol", "Holder", "Session or lease", "Waiting"], ["Waiting"], rows) : none("lock"),
     answers.some((each) => each.more) && more(rows.length, null, widen),
     answers.map(({ why }, at) => why && h("p", { class: "quiet" }, `The locks of ${offered[at].title} are not shown. ${why.message}`))];
 }
@@ -77,9 +78,11 @@ const lock = (store, each) => h("tr", {},
 const list = (request, noun, heads, figures, row) => async (question, widen) => {
   const { rows, found, of_checks: others } = await ask(request, question);
   return [
-    rows.length ? [table(head(heads, figures), rows.map((each) => h("tr", {}, row(each)))), more(rows.length, found, widen)] : none(noun),
-    others > 0 && h("p", { class: "quiet below" }, `Only a search lists the ${count(others, "session")} of Consul's TTL checks.`)];
+    rows.length ? [table([...heads, ""], figures, rows.map((each) => h("tr", {}, row(each)))), more(rows.length, found, widen)] : none(noun),
+    others > 0 && h("p", { class: "quiet below" }, `This list leaves out ${count(others, "session")} that ${others === 1 ? "belongs to a TTL check" : "belong to TTL checks"} of Consul. A search includes such sessions.`)];
 };
+
+const end = (store, id, effect) => h("td", { class: "figure" }, ender(store, id, effect, () => parts.forEach((each) => each.now())));
 
 const LISTS = [
   [znodes, "ZooKeeper's sessions", list("sessions", "session", ["Session", "Client", "Holds", "Watches", "Last request", "Timeout"], ["Watches", "Timeout"], (each) => [
@@ -88,18 +91,21 @@ const LISTS = [
     h("td", {}, held(znodes, each)),
     h("td", { class: "figure" }, each.watches === null ? "" : number(each.watches)),
     h("td", {}, each.answered ? ago(each.answered) : ""),
-    h("td", { class: "figure" }, duration(each.timeout_ms))])],
+    h("td", { class: "figure" }, duration(each.timeout_ms)),
+    end(znodes, each.session, "Its ephemerals are deleted.")])],
   [etcd, "etcd's leases", list("etcd/leases", "lease", ["Lease", "Holds", "Time left", "Granted for"], ["Time left", "Granted for"], (each) => [
     h("th", { scope: "row", class: "path" }, each.id),
     h("td", {}, held(etcd, each)),
     h("td", { class: "figure" }, duration(each.left_s * 1000)),
-    h("td", { class: "figure" }, duration(each.ttl_s * 1000))])],
+    h("td", { class: "figure" }, duration(each.ttl_s * 1000)),
+    end(etcd, each.id, "Its keys are deleted.")])],
   [consul, "Consul's sessions", list("consul/sessions", "session", ["Session", "Name", "Node", "When it ends", "TTL"], ["TTL"], (each) => [
     h("th", { scope: "row", class: "path" }, each.id),
     h("td", {}, shown(each.name)),
     h("td", {}, shown(each.node)),
     h("td", {}, each.behavior === "delete" ? "its keys are deleted" : "its locks are released"),
-    h("td", { class: "figure" }, each.ttl ? shown(each.ttl) : "none")])],
+    h("td", { class: "figure" }, each.ttl ? shown(each.ttl) : "none"),
+    end(consul, each.id, each.behavior === "delete" ? "The keys that it has locked are deleted." : "Its locks are released.")])],
 ];
 
 function client(address) {

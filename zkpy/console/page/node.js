@@ -1,24 +1,31 @@
 // One znode or key: its data, what else is known of it, and what it is used for.
 
-import { ask, user } from "./api.js";
+import { access, editAcl } from "./acl.js";
+import { ask } from "./api.js";
 import { decode, editable, hex, indent, isJson, textOf } from "./data.js";
-import { ago, bytes, count, duration, fill, h, link, renew, shown } from "./dom.js";
-import { add, confirmDelete, edit } from "./edit.js";
+import { button } from "./dialog.js";
+import { ago, bytes, count, duration, fill, h, link, number, renew, shown } from "./dom.js";
+import { add, edit } from "./edit.js";
 import { forget, history } from "./history.js";
 import { paced } from "./pace.js";
+import { deleteAll, deleteOne } from "./repair.js";
 import { etcd, lineage, znodes } from "./stores.js";
 import { use } from "./uses.js";
 
+const LISTED = 30;
 let home, told;
 let [store, path] = [null, "/"];
 let view = null;
 let known = null;
 let editing = null;
 let turn = 0;
+/** Gives the focus back after the next drawing. */
+let restore = null;
 
 /** `learn` is told how many children each znode has that is read. */
 export function open(element, learn) {
   [home, told, known] = [element, learn, null];
+  fill(home, h("p", { class: "quiet" }, "Looking …"));
   forget();
 }
 
@@ -28,7 +35,10 @@ export const isEdited = () => editing !== null && editing.isDirty();
 export const drop = () => (editing = null);
 
 export function show(wantedStore, wanted) {
-  if (wanted !== path || wantedStore !== store) [view, home.inert] = [null, true]; // until it shows the wanted one
+  if (wanted !== path || wantedStore !== store) {
+    if (home.contains(document.activeElement)) restore = () => home.focus();
+    [view, home.inert] = [null, true]; // until it shows the wanted one
+  }
   [store, path] = [wantedStore, wanted];
   return reading.now();
 }
@@ -39,6 +49,8 @@ const reading = paced(async () => {
   if (!home.isConnected) return;
   const mine = ++turn;
   const answer = await ask(`${store.api}node`, { path }).catch((why) => ({ why: why.message, status: why.status }));
+  if (mine === turn && !editing && (answer.stat?.num_children || store.isFolder(path)))
+    answer.children = await ask(`${store.api}children`, { path, size: LISTED }).catch(() => null);
   if (mine !== turn) return;
   if (editing) return editing.changed(answer);
   known = answer;
@@ -54,9 +66,26 @@ function crumbs() {
 function draw() {
   if (editing) return;
   home.inert = false;
-  if (!known.stat) return void fill(home, crumbs(), missing());
-  if (store === znodes) renew(home, crumbs(), use(known.use), data(), stat(), acl());
-  else renew(home, crumbs(), data(), aboutKey(), store === etcd && history(known, draw));
+  if (!known.stat) renew(home, crumbs(), missing());
+  else if (store === znodes) renew(home, crumbs(), use(known.use), data(), children(), stat(), access(known, () => editAcl(known, () => reading.now())));
+  else renew(home, crumbs(), data(), children(), aboutKey(), store === etcd && history(known, draw));
+  if (document.activeElement.matches("body, main, article")) restore?.();
+  restore = null;
+}
+
+/** The first children of a znode, or the first keys in a folder. */
+function children() {
+  if (!known.children && !store.isFolder(path)) return null;
+  const { rows = [], more, total } = known.children ?? {};
+  const row = ({ name, children: below }) =>
+    h("li", {}, h("a", { class: "path", href: store.link(store.join(path, name)) }, shown(name)), below > 0 && h("small", {}, ` ${number(below)}`));
+  return h("section", {},
+    h("div", { class: "bar" }, h("h3", {}, store === znodes ? "Children" : "Keys"),
+      store !== znodes && h("span", { class: "acts" },
+        !known.stat && button("Add key", () => add(store, path)),
+        path !== store.root && button("Delete folder", () => deleteAll(store, path)))),
+    rows.length ? h("ul", { class: "names" }, rows.map(row)) : h("p", { class: "quiet" }, "There are no keys here."),
+    more && h("p", { class: "quiet below" }, total ? `The tree has all ${number(total)}.` : "The tree has the others."));
 }
 
 /** A folder need not be a key, and a user may be allowed to read only a part of it. */
@@ -64,9 +93,8 @@ function missing() {
   if (!store.isFolder(path) || ![403, 404].includes(known.status))
     return h("p", { class: "notice" }, known.status === 404 ? `There is no such ${store.noun}. This page shows it as soon as it is created.` : known.why);
   const hint = (keys, text) => h("li", {}, keys.map((each) => h("kbd", {}, each)), " ", text);
-  return h("section", {},
-    h("div", { class: "bar" }, h("span", {}, "Choose a key on the left."), h("span", { class: "acts" }, h("button", { type: "button", onclick: () => add(store, path) }, "Add key"))),
-    h("ul", { class: "quiet hints" }, hint(["↑", "↓"], "choose a key"), hint(["→", "←"], "open and close a folder"), hint(["/"], "search")));
+  return [children(),
+    h("ul", { class: "quiet hints roomy" }, hint(["↑", "↓"], "choose a key"), hint(["→", "←"], "open and close a folder"), hint(["/"], "search"))];
 }
 
 // --- data ------------------------------------------------------------------------------------
@@ -86,14 +114,15 @@ function data() {
       h("span", { class: "acts" },
         h("button", { type: "button", disabled: editable(known) === null, onclick: begin }, "Edit"),
         h("button", { type: "button", disabled: known.stat.kind === "ephemeral", onclick: () => add(store, store === znodes || store.isFolder(path) ? path : store.parent(path)) }, store === znodes ? "Add child" : "Add key"),
-        h("button", { type: "button", onclick: () => confirmDelete(store, known) }, "Delete"))),
+        button("Delete", () => (known.stat.num_children ? deleteAll(store, path) : deleteOne(store, known))))),
     size ? h("pre", { tabindex: 0, class: "data" }, shown(views[chosen], true)) : h("p", { class: "quiet" }, known.data === null ? "null" : "empty"),
-    raw.length < size && h("p", { class: "quiet" }, `These are the first ${bytes(raw.length)}.`));
+    raw.length < size && h("p", { class: "quiet" }, `These are the first ${count(raw.length, "byte")}.`));
 }
 
 function begin() {
   editing = edit(store, home, known, () => {
     editing = null;
+    restore = () => (home.querySelector(".acts button:enabled") ?? home).focus();
     reading.now();
   });
 }
@@ -127,16 +156,3 @@ function aboutKey() {
 
 const details = (said) =>
   h("section", {}, h("h3", {}, "Details"), h("dl", {}, said.filter(Boolean).map(([name, value]) => h("div", {}, h("dt", {}, name), h("dd", {}, value)))));
-
-const subject = ({ scheme, id }) => {
-  if (scheme === "world") return "Anyone";
-  if (scheme === "digest" || scheme === "sasl") return ["User ", shown(id.split(":")[0])];
-  return [`${scheme} `, shown(id)];
-};
-
-function acl() {
-  return h("section", {}, h("h3", {}, "Access"),
-    h("ul", {}, known.acl.map((each) => h("li", {}, subject(each), " may ", each.perms.length === 5 ? "do everything" : each.perms.join(", ") || "do nothing"))),
-    user() && h("p", { class: "quiet" }, "You act as ", shown(user()), "."));
-}
-

@@ -1,6 +1,6 @@
 // The first screen: is it well, and if not, what is to be done?
 
-import { ago, bytes, count, duration, fill, h, head, number, renew, shown, sign, status, table } from "./dom.js";
+import { ago, bytes, count, duration, fill, h, number, renew, shown, sign, table } from "./dom.js";
 import { chart } from "./chart.js";
 import { STORES } from "./stores.js";
 
@@ -56,11 +56,10 @@ function ensemble(members) {
       h("td", {}, sign(each.level), " ", each.state, each.since ? [" since ", ago(each.since)] : ""),
       h("td", { class: "figure" }, each.behind === null ? "" : each.behind ? count(each.behind, "change") : "0"),
       h("td", { class: "figure" }, each.clients === null ? "" : number(each.clients)),
+      h("td", {}, shown(each.version)),
       h("td", { class: "path" }, shown(each.address)));
   return [h("h2", {}, "Ensemble"),
-    h("div", { class: "wide" }, h("table", {},
-      head(["Server", "Role", "State", "Behind", "Connections", "Address"], ["Behind", "Connections"]),
-      h("tbody", {}, members.map(row))))];
+    table(["Server", "Role", "State", "Behind", "Connections", "Version", "Address"], ["Behind", "Connections"], members.map(row))];
 }
 
 function ports({ overview, columns, history }) {
@@ -73,13 +72,14 @@ function ports({ overview, columns, history }) {
       h("td", {}, port.entrances.map((each) => h("div", {}, h("span", { class: "path" }, shown(each.address)), each.needs && h("small", {}, ` ${each.needs}`)))),
       h("td", {}, h("a", { href: store.link(store.root) }, count(port.keys, store.noun)), ", ",
         h("a", { href: "#/sessions/" }, count(port.sessions, store.view === "etcd" ? "lease" : "session")),
-        failing.map((each) => h("a", { class: "beside", href: `#/services/?status=${each}` }, `${count(overview.checks[each], "check")}: `, status(each)))),
+        failing.map((each) => h("div", {}, sign(each === "critical" ? "bad" : "care"), " ",
+          h("a", { href: `#/services/?status=${each}` }, count(overview.checks[each], "check"), each === "critical" ? " in critical state" : " with a warning")))),
       h("td", { class: "figure" }, number(last("requests"))),
       h("td", { class: "figure" }, number(last("errors"))),
       h("td", { class: "figure" }, last("latency") ? milliseconds(last("latency")) : "–"));
   };
   const figures = ["Requests/s", "Errors/s", "Mean latency"];
-  return [h("h2", {}, "Protocols"), table(head(["Protocol", "Port", "Holds", ...figures], figures), overview.ports.map(row))];
+  return [h("h2", {}, "Protocols"), table(["Protocol", "Port", "Holds", ...figures], figures, overview.ports.map(row))];
 }
 
 const brief = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });

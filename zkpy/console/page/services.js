@@ -1,8 +1,9 @@
 // The services of Consul's catalog with their health: all of them, or the instances of one.
 
 import { ask } from "./api.js";
-import { count, fill, h, head, link, more, number, remember, renew, shown, status, table } from "./dom.js";
+import { count, fill, h, link, more, number, remember, renew, shown, status, table } from "./dom.js";
 import { paced } from "./pace.js";
+import { deregisterer } from "./repair.js";
 
 const PAGE = 100;
 const STATUSES = ["critical", "warning", "passing"];
@@ -39,7 +40,7 @@ const reading = paced(async () => {
   const asked = name ? ask("consul/service", { name, size }) : ask("consul/services", { find: box.value.trim(), status: wanted, size });
   const answer = await asked.catch((why) => ({ why: why.message }));
   if (mine !== turn) return;
-  if (answer.why) return void (fill(filters), fill(body, h("p", { class: "notice" }, answer.why)));
+  if (answer.why) return void (fill(filters), renew(body, h("p", { class: "notice" }, answer.why)));
   const rest = more(answer.rows.length, answer.found, () => ((size += 4 * PAGE), reading.now()));
   renew(body, name ? instances(answer) : services(answer), rest);
 }, 1500);
@@ -52,14 +53,14 @@ function services({ rows, counts }) {
     h("button", { type: "button", "aria-pressed": state === wanted, onclick: () => choose(state) }, label, " ", h("small", {}, number(many)));
   renew(filters, button("", "All", all), STATUSES.map((each) => button(each, status(each), counts[each])));
   if (!rows.length) return h("p", { class: "notice" }, "No service fits this search.");
-  return table(head(["Service", "Health", "Instances", "Failing checks", "Tags", "Why it fails"], ["Instances"]), rows.map((each) =>
+  return table(["Service", "Health", "Instances", "Failing checks", "Tags", "Why it fails"], ["Instances"], rows.map((each) =>
     h("tr", {},
       h("th", { scope: "row" }, h("a", { href: link(`/${each.name}`, "services") }, shown(each.name))),
       h("td", { class: "short" }, status(each.status)),
       h("td", { class: "figure" }, number(each.instances)),
       h("td", { class: "short quiet" }, tally({ ...each.checks, passing: 0 })),
       h("td", {}, tags(each.tags)),
-      h("td", { class: "output" }, shown(each.output, true)))));
+      h("td", { class: "output" }, each.output ? shown(each.output, true) : null))));
 }
 
 const tally = (counts) => STATUSES.filter((each) => counts[each]).map((each) => `${number(counts[each])} ${each}`).join(", ");
@@ -77,7 +78,8 @@ const instance = (each) =>
     h("div", { class: "bar" }, h("h2", {}, shown(each.id)), status(each.status),
       h("span", { class: "path" }, shown(`${each.address.includes(":") ? `[${each.address}]` : each.address}:${each.port}`)),
       h("span", { class: "quiet" }, "on ", shown(each.node)),
-      h("span", {}, tags([...each.tags, ...Object.entries(each.meta).map((pair) => pair.join("="))]))),
+      h("span", {}, tags([...each.tags, ...Object.entries(each.meta).map((pair) => pair.join("="))])),
+      deregisterer(name, each, () => reading.now())),
     h("ul", {}, each.checks.filter((check) => !check.of_node || check.status !== "passing").map((check) =>
       h("li", {}, status(check.status), " ", shown(check.name),
         check.output && (check.status === "passing" ? h("span", { class: "quiet" }, ": ", shown(check.output.slice(0, 120), true)) : h("pre", { class: "data" }, shown(check.output, true)))))));

@@ -18,13 +18,15 @@ let current = "/";
 /** How many children the current znode has. */
 let below = 0;
 let searching = 0;
+/** The path that the user has just chosen in the tree.  A path that comes from a link is opened. */
+let chosen = null;
 
 export function open(main) {
   input = h("input", { type: "search", "aria-label": "Go to a path, or search names", list: "paths", oninput: suggest });
   list = h("div", { role: "tree", tabindex: 0, "aria-label": "Keys", onkeydown: press });
   found = h("div", { role: "status" });
   tabs = h("div", { class: "tabs", role: "navigation", "aria-label": "Protocols" });
-  const detail = h("article", {});
+  const detail = h("article", { tabindex: -1 });
   fill(main, h("h1", { class: "hidden" }, "Keys"), h("div", { class: "tree" },
     h("div", { class: "side" }, tabs,
       h("form", { role: "search", onsubmit: search }, input, h("datalist", { id: "paths" })), found, list),
@@ -36,8 +38,7 @@ export function open(main) {
 /** Show a key, and open the branches that lead to it. */
 export async function show(rest, query, view) {
   const wanted = STORES.find((each) => each.view === view);
-  const isFirst = wanted !== store;
-  if (isFirst) {
+  if (wanted !== store) {
     [store, input.value] = [wanted, ""];
     input.placeholder = store === znodes ? "Search names, or go to a /path" : "Search keys";
     branches.clear();
@@ -47,8 +48,12 @@ export async function show(rest, query, view) {
   [current, below] = [store.pathOf(rest), 0];
   node.show(store, current);
   if (query.has("find")) look((input.value = query.get("find")), query.get("below") ?? store.root);
-  const above = lineage(store, current).filter((each) => each !== current || each === store.root || (isFirst && store.isFolder(each)));
-  await Promise.all(above.filter((each) => !branches.has(each)).map((each) => toggle(each, true)));
+  const opens = current === store.root || (current !== chosen && (store === znodes || store.isFolder(current)));
+  chosen = null;
+  const above = lineage(store, current).filter((each) => each !== current || opens);
+  const loaded = Promise.all(above.filter((each) => !branches.has(each)).map((each) => toggle(each, true)));
+  draw(); // without a quorum, the answers take seconds
+  await loaded;
   draw();
   list.querySelector("[aria-selected=true]")?.scrollIntoView({ block: "nearest" });
 }
@@ -109,7 +114,8 @@ const more = (path) => branches.get(path).reading.now(branches.get(path).rows.at
 /** All visible rows from the top: {path, depth, ...} for keys, {note} for words between them. */
 function rows(path = store.root, depth = 0, known = { children: null }, toCurrent = lineage(store, current)) {
   const branch = branches.get(path);
-  const made = [{ path, depth, known, opened: Boolean(branch) }];
+  const isLeaf = store === znodes && branch?.loaded && !branch.why && !branch.rows.length;
+  const made = [{ path, depth, known, opened: Boolean(branch) && !isLeaf }];
   if (!branch) return made;
   if (branch.why) made.push({ note: branch.why.message, depth });
   else if (!branch.rows.length && (!branch.loaded || store !== znodes)) made.push({ note: branch.loaded ? "There are no keys here." : "Looking …", depth: depth + 1 });
@@ -142,7 +148,7 @@ function line(row, at) {
   const choose = (event) => {
     if (event.target.className === "twist") return toggle(path);
     if (store.isFolder(path)) toggle(path, path !== current || !opened);
-    location.hash = store.link(path);
+    if (path !== current) location.hash = store.link((chosen = path));
   };
   return h("div", { ...indent, role: "treeitem", id: `row${at}`, "aria-level": row.depth + 1, "aria-selected": path === current, "aria-expanded": canOpen(row) ? opened : null, "data-path": path, onclick: choose },
     h("span", { class: "twist", "aria-hidden": "true" }, canOpen(row) ? (opened ? "▾" : "▸") : ""),
@@ -157,7 +163,7 @@ function press(event) {
   const row = visible[at];
   const go = (to) => {
     if (to?.more !== undefined) more(to.more);
-    else if (to) location.hash = store.link(to.path);
+    else if (to && to.path !== current) location.replace(store.link((chosen = to.path))); // no entry in the browser's history
   };
   const acts = {
     ArrowDown: () => go(visible[at + 1]),

@@ -2,7 +2,7 @@
 // recognises them; here they become tables.
 
 import { ask } from "./api.js";
-import { ago, count, fill, h, head, place, renew, shown, sign } from "./dom.js";
+import { ago, count, fill, h, place, renew, shown, sign, table } from "./dom.js";
 import { paced } from "./pace.js";
 import { znodes } from "./stores.js";
 
@@ -35,7 +35,7 @@ function found({ uses, looked, complete }) {
   if (!uses.length) words.push(h("p", {}, "No locks, elections, queues, services, configurations or Kafka brokers here."));
   const kinds = [...new Set(uses.map((each) => each.kind))].map((kind) => [kind, uses.filter((each) => each.kind === kind)]);
   return [words, kinds.map(([kind, some]) => h("section", {}, h("h2", {}, kind), some.map((each) => h("details", { open: some.length < 6 },
-    h("summary", {}, sign(each.level), " ", each.path && [place(each.path), " "], shown(each.says)), table(each)))))];
+    h("summary", {}, sign(each.level), " ", each.path && [place(each.path), " "], shown(each.says)), details(each)))))];
 }
 
 function cell(value) {
@@ -45,12 +45,10 @@ function cell(value) {
   return value.at ? ago(value.at) : String(value);
 }
 
-const table = ({ heads, rows, more }) =>
-  rows.length > 0 && h("div", { class: "wide" }, h("table", {},
-    head(heads),
-    h("tbody", {}, rows.map((row) => h("tr", {}, row.map((each) => h("td", { class: each?.length < 40 && "short" }, cell(each))))))),
-    more > 0 && h("p", { class: "quiet" }, `and ${count(more, "more", "more")}`));
+const details = ({ heads, rows, more }) => rows.length > 0 && [
+  table(heads, [], rows.map((row) => h("tr", {}, row.map((each) => h("td", { class: each?.length < 40 && "short" }, cell(each)))))),
+  more > 0 && h("p", { class: "quiet below" }, `and ${count(more, "more", "more")}`)];
 
 /** The part of a znode's page that says what it is. */
 export const use = (known) =>
-  known && h("section", { class: "use" }, h("h3", {}, known.kind), h("p", {}, sign(known.level), " ", shown(known.says)), table(known));
+  known && h("section", { class: "use" }, h("h3", {}, known.kind), h("p", {}, sign(known.level), " ", shown(known.says)), details(known));

@@ -9,6 +9,7 @@ https.py        the same connections over TLS
 backups.py      sends backups
 backup_rights.py  whether a backup needs the superuser
 console.py      the web console at `/`
+console_sessions.py  ends a session of ZooKeeper for the console
 inner_requests.py  requests of the console to the ports of etcd and Consul
 member_poll.py  asks the other members how they are, for the console
 step_runner.py  work for administrators in small steps

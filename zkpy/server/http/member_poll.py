@@ -11,12 +11,12 @@ from typing import Final
 import attrs
 
 from zkpy.admin.fourletter import NOT_SERVING
-from zkpy.admin.view import ServerView
+from zkpy.admin.view import ServerView, read_version
 from zkpy.console.members import Answer, find_places
 
 TIMEOUT_S: Final = 1.5
 ANSWER_BYTES_MAX: Final = 4096
-_FIELD: Final = re.compile(r"^(Mode|Zxid|Connections): (\S+)$", re.MULTILINE)
+_FIELD: Final = re.compile(r"^(Mode|Zxid|Connections|Zookeeper version): (.+)$", re.MULTILINE)
 
 
 class MemberPoll:
@@ -76,7 +76,9 @@ def read_answer(text: str) -> Answer | None:
     found = dict(_FIELD.findall(text))
     if "Mode" in found:
         zxid, connections = found.get("Zxid", "0"), found.get("Connections", "1")
-        return Answer(found["Mode"], int(zxid, 0), int(connections) - 1)  # without this question's
+        clients = int(connections) - 1  # without the connection of this question
+        version = read_version(found.get("Zookeeper version", ""))
+        return Answer(found["Mode"], int(zxid, 0), clients, version=version)
     if text.startswith(NOT_SERVING):
         return Answer(why=text.removeprefix(NOT_SERVING).strip())
     return None

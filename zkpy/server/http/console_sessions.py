@@ -1,0 +1,62 @@
+"""Ends a session of ZooKeeper for the console.
+
+In ZooKeeper's protocol, only a client with the password of a session can close it.  Apart from the
+session's own client, only a backup has that password.  So the console ends a session for a user who
+would get a backup (`backup_rights`): it resumes the session, and closes it.
+"""
+
+import re
+from typing import Final
+
+from zkpy.base.errors import ZkError
+from zkpy.config import Config
+from zkpy.console.tree import Reader, Refused
+from zkpy.server.consul.short_connections import Login, send_requests
+from zkpy.server.driver import Driver
+from zkpy.server.http.backup_rights import find_protection
+from zkpy.server.in_process_client import SUPER
+from zkpy.wire.codes import ErrorCode, OpCode
+
+TRIES: Final = 5
+"""The session's own client loses its connection, and may resume the session before it is closed."""
+_INTERRUPTED: Final = ErrorCode.SESSION_MOVED, ErrorCode.CONNECTION_LOSS, ErrorCode.SESSION_EXPIRED
+
+
+async def end_session(driver: Driver, config: Config, reader: Reader, id: object) -> None:
+    """`id` is the session's id as the page shows it.  Raises Refused or ZkError."""
+    if not isinstance(id, str) or not re.fullmatch("0x[0-9a-f]{1,16}", id):
+        raise Refused(400, "The id of a session has the form 0x1000a2b3c0001.")
+    session = int.from_bytes(int(id, 16).to_bytes(8), signed=True)
+    await reader.catch_up()
+    if SUPER[0] not in reader.identities:
+        _check_open(config, reader)
+    held = reader.tables.state.sessions.get(session)
+    if held is None:
+        raise Refused(
+            404, "This session has ended, or is a local one that only its client can end."
+        )
+    login = Login(reader.identities, session, held.password)
+    for _ in range(TRIES):
+        try:
+            await send_requests(driver, login, [(OpCode.CLOSE_SESSION, None)])
+        except ZkError as why:
+            if why.code not in _INTERRUPTED:
+                raise
+        await reader.catch_up()
+        if session not in reader.tables.state.sessions:
+            return
+    raise Refused(409, "The client of this session has taken it back each time: try again.")
+
+
+def _check_open(config: Config, reader: Reader) -> None:
+    """Raise Refused unless every client would get a backup."""
+    why = "admin.snapshot.enabled is false"
+    if config.admin.backups:
+        why = find_protection(config, reader.tables.state, on_loopback=reader.on_loopback)
+    if why:
+        advice = "Log in as the user in" if config.access.super_digest else "Define one with"
+        raise Refused(
+            403,
+            f"Only the superuser may end a session, because {why}. {advice} "
+            "DigestAuthenticationProvider.superDigest.",
+        )
