@@ -119,7 +119,8 @@ def describe(keys, docstring):
         f"Default{f' of `{name}`' if len(keys) > 1 else ''}: `{value}`."
         for name, value in defaults.items()
     ]
-    notes += [f"Other name: `{name}`." for name in (keys[0].also, keys[0].former) if name]
+    whose = f" of `{keys[0].name}`" if len(keys) > 1 else ""
+    notes += [f"Other name{whose}: `{name}`." for name in (keys[0].also, keys[0].former) if name]
     names = [f"`{key.name}`" for key in keys]
     if len(names) > 2:
         notes.append(f"The same applies to {', '.join(names[1:-1])} and {names[-1]}.")
