@@ -20,7 +20,7 @@ COMPILED = """
     zkpy/base/compiled.py zkpy/base/crc.py zkpy/base/effects.py zkpy/base/steps.py
     zkpy/base/summary.py zkpy/base/traffic.py zkpy/base/zxid.py
     zkpy/etcd/api.py zkpy/etcd/calls.py zkpy/etcd/grpc.py zkpy/etcd/kv.py zkpy/etcd/leases.py
-    zkpy/etcd/deadlines.py zkpy/etcd/meter.py zkpy/etcd/watches.py
+    zkpy/etcd/database_file.py zkpy/etcd/deadlines.py zkpy/etcd/meter.py zkpy/etcd/watches.py
     zkpy/replica/**/*.py zkpy/state/**/*.py zkpy/zab/*.py
     zkpy/server/clock.py zkpy/server/driver.py zkpy/server/in_process_link.py zkpy/server/scale.py
     zkpy/server/disk/log_disk.py zkpy/server/disk/overlap.py zkpy/server/zookeeper/tcp.py

@@ -4,6 +4,7 @@ import hashlib
 import random
 from typing import NamedTuple
 
+from zkpy.base.steps import finish
 from zkpy.etcd.database_file import DatabaseFile
 from zkpy.state.keys.lease import Lease
 from zkpy.state.keys.row import pack
@@ -46,6 +47,7 @@ class Store:
 
     def pack(self):
         """What `etcdctl snapshot save` writes."""
-        file = DatabaseFile(self.revision, [self.rows], self.leases, self.users)
+        file = DatabaseFile()
+        finish(file.plan(self.revision, [self.rows], self.leases, self.users))
         data = b"".join(iter(file.read, b""))
         return data + hashlib.sha256(data).digest()

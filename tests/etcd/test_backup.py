@@ -2,6 +2,7 @@
 
 import dataclasses
 import hashlib
+import random
 import struct
 from itertools import pairwise
 
@@ -10,11 +11,13 @@ import pytest
 from tests.etcd import stores
 from tests.etcd.scene import Scene
 from tests.etcd.test_auth import DENIED, INVALID, anna, cheap_passwords  # noqa: F401
+from zkpy.base.steps import batched, finish
 from zkpy.etcd.backup import NO_DATA, TOO_MANY
 from zkpy.etcd.bolt_format import StoredLease
+from zkpy.etcd.database_file import DatabaseFile
 from zkpy.etcd.users import USER_EMPTY
 from zkpy.state.keys.keyspaces import ETCD_AUTH
-from zkpy.state.keys.row import key_of
+from zkpy.state.keys.row import key_of, pack
 from zkpy.wire.etcd import (
     DeleteRangeRequest,
     LeaseGrantRequest,
@@ -105,6 +108,18 @@ def test_all_keys_are_there_in_the_order_of_their_revisions(scene, count):
     scene.ask("Put", PutRequest(key=b"0", value=b"again"))
     rows = [row for _, row in save(scene)[b"key"]]
     assert sorted(rows) == sorted(scene.ask("Range", RangeRequest(key=b"\0", range_end=b"\0")).kvs)
+
+
+def test_rows_are_sorted_however_their_revisions_are_spread():
+    """Many share a revision, many lie close together, and some lie far from all others."""
+    revisions = [7] * 3000 + [*range(10_000, 20_000)] + [1 << bits for bits in range(20, 63)]
+    rows = [pack(b"%d" % n, 2, each, 1, b"", 0) for n, each in enumerate(revisions)]
+    random.Random(1).shuffle(rows)
+    file = DatabaseFile()
+    finish(file.plan(max(revisions), [*batched(rows)], {}, {}))
+    entries = File(b"".join(iter(file.read, b""))).buckets[b"key"]
+    assert [struct.unpack_from(">q", key)[0] for key, _ in entries] == revisions
+    assert sorted(row for _, row in entries) == sorted(rows)
 
 
 def test_the_revision_and_leases_are_kept(scene):

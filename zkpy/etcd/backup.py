@@ -8,12 +8,12 @@ those entries.
 """
 
 import hashlib
-from functools import partial
 from typing import Final
 
 from zkpy.base.effects import EntryKind
+from zkpy.base.steps import batched
 from zkpy.etcd.api import EtcdService
-from zkpy.etcd.calls import Call, Job, Part, Procedure, Tick
+from zkpy.etcd.calls import Call, Part, Pass, Procedure, Tick
 from zkpy.etcd.database_file import DatabaseFile
 from zkpy.etcd.users import Users, lasting_entries
 from zkpy.state.keys.keyspace import Keyspace
@@ -24,6 +24,7 @@ from zkpy.wire.etcd_admin import SnapshotRequest, SnapshotResponse
 
 AT_ONCE_MAX: Final = 2
 """The files that a process sends at a time.  Each keeps what is deleted meanwhile in memory."""
+STEPS_A_PASS: Final = 8
 TOO_MANY: Final = (
     RESOURCE_EXHAUSTED,
     f"zkpy: {AT_ONCE_MAX} snapshots are being sent already: try again later",
@@ -56,11 +57,14 @@ def save(api: EtcdService, call: Call, request: SnapshotRequest) -> Procedure:
 
 def _send(call: Call, keys: Keyspace, users: dict[bytes, bytes]) -> Part:
     """Send the file, then its SHA-256, which `etcdctl` writes behind it."""
-    make = partial(DatabaseFile, keys.revision, keys.table.copy(), keys.leases.copy(), users)
-    file: DatabaseFile = yield Job(make)
+    file = DatabaseFile()
+    steps = file.plan(keys.revision, keys.table.copy(), keys.leases.copy(), users)
+    for _ in batched(steps, STEPS_A_PASS):
+        yield Pass()
     remaining, checksum = file.size, hashlib.sha256()
     while remaining:
-        part: bytes = yield Job(file.read)
+        yield Pass()
+        part = file.read()
         checksum.update(part)
         remaining -= len(part)
         call.send(SnapshotResponse(remaining_bytes=remaining, blob=part))

@@ -16,20 +16,18 @@ It is a file of bbolt, in pages of 4 KiB.  A page with a longer entry continues 
 bbolt needs keys in the order of their bytes, and at least two children on a page that lists pages.
 It notices a page with one child only when etcd deletes from it, long after the restore.
 
-The description comes first, so all sizes are added up before the first page is made.  A thread does
-that, in calls that are short enough for the event loop not to wait.
+The description comes first, so all sizes are added up before the first page is made.  That work
+pauses after a few hundred entries (`zkpy.base.steps`).
 """
 
 import heapq
 import struct
-from array import array
-from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from itertools import accumulate, chain, count, islice, pairwise, repeat
-from operator import add, itemgetter, sub
-from typing import Final, NamedTuple
+from collections.abc import Iterator
+from typing import Final
 
-from zkpy.base.steps import batched
+from librt.strings import BytesWriter, write_i64_be, write_u32_le
+
+from zkpy.base.steps import BATCH_ITEMS, Steps, batched
 from zkpy.etcd.bolt_format import (
     BRANCH,
     BUCKET,
@@ -57,108 +55,164 @@ _VERSION: Final = 2
 _BUCKETS: Final = 3
 """The page that lists the buckets."""
 _LEASE_ID: Final = struct.Struct(">q")
-_RUN_BITS: Final = 12
-"""Rows whose revisions differ only in this number of bits are sorted together."""
+_RUNS: Final = 2048
+_SORTED_AT_ONCE: Final = 2048
+_HEAD_BYTES: Final[int] = PAGE.size
+_ENTRY_BYTES: Final[int] = ENTRY.size
+_REVISION_BYTES: Final[int] = REVISION.size
 
 
-class _Entries(NamedTuple):
-    """The content of a bucket, in order of keys.  The keys are made each time they are needed."""
+class _Entries:
+    """The content of a bucket, in order of keys."""
 
-    keys: Callable[[], Iterable[bytes]]
-    values: Sequence[bytes]
+    def __init__(self, entries: dict[bytes, bytes]) -> None:
+        self._keys = list(entries)
+        self.values = list(entries.values())
 
-    @classmethod
-    def of(cls, entries: dict[bytes, bytes]) -> "_Entries":
-        return cls(entries.keys, [*entries.values()])
+    def size_of_key(self, at: int) -> int:
+        return len(self._keys[at])
+
+    def write_key(self, out: BytesWriter, at: int) -> None:
+        out.write(self._keys[at])
+
+
+class _Rows(_Entries):
+    """The key of a row is its revision, and a number that tells those of one revision apart.  The
+    keys are not kept, because they would take half as much memory as the rows."""
+
+    def size_of_key(self, at: int) -> int:
+        return _REVISION_BYTES
+
+    def write_key(self, out: BytesWriter, at: int) -> None:
+        write_i64_be(out, number_of(self.values[at], MODIFIED))
+        out.write(b"_")
+        write_i64_be(out, at)
 
 
 class DatabaseFile:
-    """Reads the file, from its beginning on."""
+    """Take all steps of `plan`, and then read the file from its beginning on."""
 
-    def __init__(
+    def __init__(self) -> None:
+        self.size = 0
+        self._pages: Iterator[bytes] = iter([])
+
+    def plan(
         self,
         revision: int,
         blocks: list[list[bytes]],
         leases: dict[int, Lease],
         users: dict[bytes, bytes],
-    ) -> None:
+    ) -> Steps[None]:
         """`blocks` of rows and `leases` are in any order.  `users` are in order of keys."""
+        rows, terms = _Rows({}), dict[bytes, bytes]()
+        yield from _add_by_revision(rows.values, blocks)
+        yield from _add_leases(terms, leases)
         compacted = REVISION.pack(revision, b"_", 0)
         about = {b"finishedCompactRev": compacted, b"scheduledCompactRev": compacted}
-        terms = (
-            (_LEASE_ID.pack(lease), StoredLease(ID=lease, TTL=held.ttl).encode())
-            for lease, held in leases.items()
-        )
+        buckets = [rows, _Entries(terms), _Entries(about), _Entries(users)]
         trees: dict[bytes, _Tree] = {}
         end = _BUCKETS + 1
-        for name, entries in (
-            (b"key", _sort_by_revision(blocks)),
-            (b"lease", _Entries.of(dict(heapq.merge(*map(sorted, batched(terms)))))),
-            (b"meta", _Entries.of(about)),
-            (ZKPY_AUTH, _Entries.of(users)),
-        ):
-            trees[name] = _Tree(entries, end)
-            end = trees[name].end
+        for name, entries in zip([b"key", b"lease", b"meta", ZKPY_AUTH], buckets, strict=True):
+            trees[name] = tree = _Tree(entries, end)
+            yield from tree.plan()
+            end = tree.top.end
         self.size = end * PAGE_BYTES
         self._pages = _encode_all(trees, end)
 
     def read(self) -> bytes:
         """The next part; empty behind the last one."""
-        part = bytearray()
+        part, size = [], 0
         for page in self._pages:
-            part += page
-            if len(part) >= PART_BYTES:
+            part.append(page)
+            size += len(page)
+            if size >= PART_BYTES:
                 break
-        return bytes(part)
+        return b"".join(part)
 
 
-def _sort_by_revision(blocks: list[list[bytes]]) -> _Entries:
-    """The key of an entry is its revision, and a number that tells those of one revision apart."""
-    runs: defaultdict[int, list[bytes]] = defaultdict(list)
-    for row in chain.from_iterable(blocks):
-        runs[number_of(row, MODIFIED) >> _RUN_BITS].append(row)
-    revisions = array("q")
-    rows: list[bytes] = []
-    for start in sorted(runs):
-        run = runs.pop(start)
-        pairs = sorted([(number_of(row, MODIFIED), row) for row in run], key=itemgetter(0))
-        revisions.extend(map(itemgetter(0), pairs))
-        rows += map(itemgetter(1), pairs)
-    return _Entries(lambda: map(REVISION.pack, revisions, repeat(b"_"), count()), rows)
+# --- the order of entries
 
 
-class _Page(NamedTuple):
-    number: int
-    first: bytes
-    """The first key on the page."""
-    entries: int
-    size: int
+def _add_by_revision(rows: list[bytes], blocks: list[list[bytes]]) -> Steps[None]:
+    """Share the rows of the blocks out among runs of revisions, and add each run in order.  A run
+    that is too long to be sorted in one step is shared out again."""
+    least, most = 1 << 63, 0
+    for block in blocks:
+        least, most = _widen(block, least, most)
+        yield
+    width = max(most - least, 0) // _RUNS + 1
+    runs: list[list[bytes]] = [[] for _ in range(_RUNS)]
+    for block in blocks:
+        _share_out(block, runs, least, width)
+        yield
+    runs.reverse()
+    while runs:
+        run = runs.pop()
+        if width > 1 and len(run) > _SORTED_AT_ONCE:
+            yield from _add_by_revision(rows, list(batched(run)))
+        elif run:
+            rows += sorted(run, key=_revision_of) if width > 1 else run
+            yield
+
+
+def _widen(block: list[bytes], least: int, most: int) -> tuple[int, int]:
+    for row in block:
+        revision = _revision_of(row)
+        least, most = min(least, revision), max(most, revision)
+    return least, most
+
+
+def _share_out(block: list[bytes], runs: list[list[bytes]], least: int, width: int) -> None:
+    for row in block:
+        runs[(_revision_of(row) - least) // width].append(row)
+
+
+def _revision_of(row: bytes) -> int:
+    return number_of(row, MODIFIED)
+
+
+def _add_leases(terms: dict[bytes, bytes], leases: dict[int, Lease]) -> Steps[None]:
+    runs = []
+    for ids in batched(leases):
+        runs.append(sorted([(_LEASE_ID.pack(each), each) for each in ids]))
+        yield
+    for batch in batched(heapq.merge(*runs)):
+        for key, lease in batch:
+            terms[key] = StoredLease(ID=lease, TTL=leases[lease].ttl).encode()
+        yield
+
+
+# --- pages
+
+
+class _Page:
+    __slots__ = ("entries", "first", "number", "size")
+
+    def __init__(self, number: int, first: int) -> None:
+        self.number = number
+        self.first = first
+        """The place, within the bucket, of the first entry on or below this page."""
+        self.entries = 0
+        self.size = _HEAD_BYTES
 
     @property
     def end(self) -> int:
         """The number of the next page."""
-        return self.number - -self.size // PAGE_BYTES
+        return self.number + _count_pages(self.size)
 
 
-def _share_out(sizes: Iterable[tuple[bytes, int]], number: int, least: int) -> list[_Page]:
-    """Pages from this number on, for entries with these keys and sizes.  If there are several
-    pages, each has at `least` that number of entries."""
-    pages: list[_Page] = []
-    first, entries, size = b"", 0, PAGE.size
-    for key, more in sizes:
-        if size + more > PAGE_BYTES and entries >= least:
-            pages.append(_Page(number, first, entries, size))
-            number = pages[-1].end
-            entries, size = 0, PAGE.size
-        if not entries:
-            first = key
-        entries += 1
-        size += more
-    if pages and entries < least:
-        last = pages.pop()
-        number, first = last.number, last.first
-        entries, size = entries + last.entries, size + last.size - PAGE.size
-    return [*pages, _Page(number, first, entries, size)]
+def _count_pages(size: int) -> int:
+    return (size + PAGE_BYTES - 1) // PAGE_BYTES
+
+
+def _place(pages: list[_Page], first: int, size: int, least: int) -> None:
+    """Put an entry on the last page, or on a new one if that is full and has `least` entries."""
+    page = pages[-1]
+    if page.size + size > PAGE_BYTES and page.entries >= least:
+        page = _Page(page.end, first)
+        pages.append(page)
+    page.entries += 1
+    page.size += size
 
 
 class _Tree:
@@ -166,60 +220,86 @@ class _Tree:
 
     def __init__(self, entries: _Entries, start: int) -> None:
         self._entries = entries
-        pairs = zip(entries.keys(), entries.values, strict=True)
-        sizes = ((key, ENTRY.size + len(key) + len(value)) for key, value in pairs)
-        self._levels = [_share_out(sizes, start, least=1)]
-        while len(self._levels[-1]) > 1:
-            below = self._levels[-1]
-            sizes = ((page.first, CHILD.size + len(page.first)) for page in below)
-            self._levels.append(_share_out(sizes, below[-1].end, least=2))
-        (self._top,) = self._levels[-1]
-        self.end = self._top.end
+        self._levels = [[_Page(start, 0)]]
 
-    def describe(self) -> bytes:
-        return BUCKET.pack(self._top.number, 0)
+    @property
+    def top(self) -> _Page:
+        return self._levels[-1][0]
+
+    def plan(self) -> Steps[None]:
+        for start in range(0, len(self._entries.values), BATCH_ITEMS):
+            self._place_entries(start)
+            yield
+        while len(self._levels[-1]) > 1:
+            yield from self._add_level(self._levels[-1])
+
+    def _place_entries(self, start: int) -> None:
+        entries, leaves = self._entries, self._levels[0]
+        for at in range(start, min(start + BATCH_ITEMS, len(entries.values))):
+            _place(leaves, at, _ENTRY_BYTES + entries.size_of_key(at) + len(entries.values[at]), 1)
+
+    def _add_level(self, below: list[_Page]) -> Steps[None]:
+        pages = [_Page(below[-1].end, 0)]
+        for children in batched(below):
+            for child in children:
+                _place(pages, child.first, CHILD.size + self._entries.size_of_key(child.first), 2)
+            yield
+        if pages[-1].entries == 1:  # the page before takes the only child
+            last = pages.pop()
+            pages[-1].entries += 1
+            pages[-1].size += last.size - _HEAD_BYTES
+        self._levels.append(pages)
 
     def encode(self) -> Iterator[bytes]:
-        keys, values = iter(self._entries.keys()), iter(self._entries.values)
         for page in self._levels[0]:
-            yield _encode_leaf(
-                page.number, [*islice(keys, page.entries)], [*islice(values, page.entries)]
-            )
-        for below, level in pairwise(self._levels):
-            children = iter(below)
-            for page in level:
-                yield _encode_branch(page.number, list(islice(children, page.entries)))
+            yield _encode_leaf(page.number, self._entries, page.first, page.first + page.entries, 0)
+        for height in range(1, len(self._levels)):
+            at = 0
+            for page in self._levels[height]:
+                children = self._levels[height - 1][at : at + page.entries]
+                yield _encode_branch(page.number, self._entries, children)
+                at += page.entries
 
 
 def _encode_all(trees: dict[bytes, _Tree], end: int) -> Iterator[bytes]:
-    for number in (0, 1):
+    for number in range(2):
         about = DESCRIBED.pack(MAGIC, _VERSION, PAGE_BYTES, 0, _BUCKETS, 0, 2, end, number)
         yield _encode_page(number, DESCRIPTION, 0, about + struct.pack("<Q", fnv(about)))
     yield _encode_page(2, FREE, 0, b"")
-    yield _encode_leaf(_BUCKETS, [*trees], [tree.describe() for tree in trees.values()], kind=1)
+    buckets = _Entries({name: BUCKET.pack(tree.top.number, 0) for name, tree in trees.items()})
+    yield _encode_leaf(_BUCKETS, buckets, 0, len(trees), 1)
     for tree in trees.values():
         yield from tree.encode()
 
 
-def _encode_leaf(number: int, keys: list[bytes], values: list[bytes], kind: int = 0) -> bytes:
-    key_sizes, value_sizes = [*map(len, keys)], [*map(len, values)]
-    starts = accumulate(map(add, key_sizes, value_sizes), initial=ENTRY.size * len(keys))
-    ways = map(sub, starts, count(0, ENTRY.size))
-    heads = map(ENTRY.pack, repeat(kind), ways, key_sizes, value_sizes)
-    data = b"".join(chain(heads, *zip(keys, values, strict=True)))
-    return _encode_page(number, LEAF, len(keys), data)
+def _encode_leaf(number: int, entries: _Entries, start: int, stop: int, kind: int) -> bytes:
+    out, way = BytesWriter(), _ENTRY_BYTES * (stop - start)
+    for at in range(start, stop):
+        key_bytes, value_bytes = entries.size_of_key(at), len(entries.values[at])
+        write_u32_le(out, kind)  # the four numbers of an `ENTRY`
+        write_u32_le(out, way)
+        write_u32_le(out, key_bytes)
+        write_u32_le(out, value_bytes)
+        way += key_bytes + value_bytes - _ENTRY_BYTES
+    for at in range(start, stop):
+        entries.write_key(out, at)
+        out.write(entries.values[at])
+    return _encode_page(number, LEAF, stop - start, out.getvalue())
 
 
-def _encode_branch(number: int, children: list[_Page]) -> bytes:
-    heads, data = bytearray(), bytearray()
+def _encode_branch(number: int, entries: _Entries, children: list[_Page]) -> bytes:
+    out, way = BytesWriter(), CHILD.size * len(children)
     for child in children:
-        way = CHILD.size * len(children) - len(heads) + len(data)
-        heads += CHILD.pack(way, len(child.first), child.number)
-        data += child.first
-    return _encode_page(number, BRANCH, len(children), heads + data)
+        key_bytes = entries.size_of_key(child.first)
+        out.write(CHILD.pack(way, key_bytes, child.number))
+        way += key_bytes - CHILD.size
+    for child in children:
+        entries.write_key(out, child.first)
+    return _encode_page(number, BRANCH, len(children), out.getvalue())
 
 
-def _encode_page(number: int, kind: int, entries: int, data: bytes | bytearray) -> bytes:
-    pages = -(-(PAGE.size + len(data)) // PAGE_BYTES)
+def _encode_page(number: int, kind: int, entries: int, data: bytes) -> bytes:
+    size = _HEAD_BYTES + len(data)
+    pages = _count_pages(size)
     head = PAGE.pack(number, kind, entries, pages - 1)
-    return head + data.ljust(pages * PAGE_BYTES - len(head), b"\0")
+    return b"".join([head, data, bytes(pages * PAGE_BYTES - size)])

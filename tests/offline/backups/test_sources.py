@@ -9,7 +9,8 @@ import pytest
 
 from tests.offline.backups.states import NOW_MS, PASSWORD, consul, create, filled, write
 from zkpy.base.errors import StorageError
-from zkpy.etcd.backup import DatabaseFile
+from zkpy.base.steps import finish
+from zkpy.etcd.database_file import DatabaseFile
 from zkpy.offline.backups import archive
 from zkpy.offline.backups.sources import read_backup
 from zkpy.state.keys.keyspaces import ETCD, ETCD_AUTH
@@ -28,7 +29,8 @@ def for_consul(state):
 
 def for_etcd(state):
     keys = state.keys.get(ETCD)
-    file = DatabaseFile(keys.revision, keys.table.copy(), keys.leases.copy(), {})
+    file = DatabaseFile()
+    finish(file.plan(keys.revision, keys.table.copy(), keys.leases.copy(), {}))
     data = b"".join(iter(file.read, b""))
     return data + hashlib.sha256(data).digest()
 
