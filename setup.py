@@ -19,11 +19,13 @@ from setuptools.command.build_py import build_py
 COMPILED = """
     zkpy/base/compiled.py zkpy/base/crc.py zkpy/base/effects.py zkpy/base/steps.py
     zkpy/base/summary.py zkpy/base/traffic.py zkpy/base/zxid.py
+    zkpy/consul/query.py zkpy/consul/routes.py zkpy/consul/tokens.py
     zkpy/etcd/api.py zkpy/etcd/calls.py zkpy/etcd/grpc.py zkpy/etcd/kv.py zkpy/etcd/leases.py
     zkpy/etcd/database_file.py zkpy/etcd/deadlines.py zkpy/etcd/meter.py zkpy/etcd/watches.py
     zkpy/replica/**/*.py zkpy/state/**/*.py zkpy/zab/*.py
     zkpy/server/clock.py zkpy/server/driver.py zkpy/server/in_process_link.py zkpy/server/scale.py
     zkpy/server/disk/log_disk.py zkpy/server/disk/overlap.py zkpy/server/zookeeper/tcp.py
+    zkpy/server/http/connections.py zkpy/server/http/messages.py
     zkpy/storage/record.py zkpy/storage/txnlog.py zkpy/storage/uring.py
     zkpy/wire/buffers.py zkpy/wire/client.py zkpy/wire/entries.py zkpy/wire/forwarding.py
     zkpy/wire/hot_records.py zkpy/wire/hpack.py zkpy/wire/http2.py zkpy/wire/jute.py

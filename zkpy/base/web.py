@@ -20,8 +20,10 @@ UNREAD: Final = -1
 answers without it."""
 
 
-@attrs.define(frozen=True)
+@attrs.define
 class Request:
+    """It is not frozen, because a frozen class takes four times as long to make."""
+
     method: str
     target: str
     """The path and the query."""
@@ -39,8 +41,10 @@ class Request:
         return self.target.partition("?")[0]
 
 
-@attrs.define(frozen=True)
+@attrs.define
 class Response:
+    """Many requests may share one, so no code changes it.  Like `Request`, it is not frozen."""
+
     status: int
     content_type: str
     body: bytes | list[bytes] | Iterator[bytes] | AsyncIterator[bytes]

@@ -31,7 +31,7 @@ _HOST: Final = re.compile(r"(?:\[(?P<ipv6>[^\[\]]*)\]|(?P<host>[A-Za-z0-9._-]*))
 
 def is_from_browser(request: Request) -> bool:
     """Whether a browser sent this request, whose method is neither GET nor HEAD."""
-    return any(name in request.headers for name in _SENT_WITH_CHANGES)
+    return not request.headers.keys().isdisjoint(_SENT_WITH_CHANGES)
 
 
 def may_be_from_browser(request: Request) -> bool:

@@ -102,7 +102,11 @@ class Access:
             known = (path.removeprefix(f"{RULES}/") for path in self.tree.walk(RULES))
             prefix = re.sub("/+", "/", key).lstrip("/")  # `permits` skips empty segments, too
             keys += [each for each in known if each.startswith(prefix)]
-        if not all(self.permits(each, perm) for each in keys):
+        for each in keys:
+            self.require(each, perm)
+
+    def require(self, key: str, perm: Perm = Perm.READ) -> None:
+        if not self.permits(key, perm):
             raise Refusal(403, f"Permission denied: the ACL of {RULES}, or below it, refuses it")
 
 
@@ -118,18 +122,16 @@ def clean_key(keys: Keyspace, query: Query, key: str) -> str:
     if "//" not in f"/{key}" and "/." not in f"/{key}":
         return key
     stored = consul_rules.stored_key(key.encode())
-    is_tree = "recurse" in query.parameters or "keys" in query.parameters
-    if keys.read(stored, consul_rules.after_prefix(stored) if is_tree else stored + b"\0", 1):
+    end = consul_rules.after_prefix(stored) if reads_tree(query) else stored + b"\0"
+    if keys.read(stored, end, 1):
         return key
     clean = posixpath.normpath("/" + key.lstrip("/"))[1:]
     return f"{clean}/" if clean and key.endswith("/") else clean
 
 
-def parse_read(query: Query, key: str) -> Operation:
-    is_tree = "recurse" in query.parameters or "keys" in query.parameters
-    if not key and not is_tree:
-        raise bad_request("Missing key name")
-    return Operation(verb=Verb.GET_TREE if is_tree else Verb.GET, key=key.encode())
+def reads_tree(query: Query) -> bool:
+    """Whether a read is of all keys with a prefix."""
+    return "recurse" in query.parameters or "keys" in query.parameters
 
 
 def parse_write(query: Query, key: str, body: bytes) -> Operation:
@@ -181,7 +183,7 @@ def show_row(query: Query, row: bytes | None, index: int, *, has_leader: bool) -
 
 def show_rows(
     query: Query,
-    operation: Operation,
+    prefix: str,
     rows: Iterable[bytes | None],
     index: int,
     *,
@@ -189,7 +191,7 @@ def show_rows(
 ) -> Steps[Answer]:
     """The answer to a read of a prefix.  `rows` has None for each row that is hidden."""
     if "keys" in query.parameters:
-        pieces = yield from answers.join(_encode_keys(rows, query, operation.key.decode()))
+        pieces = yield from answers.join(_encode_keys(rows, query, prefix))
     else:
         pieces = yield from answers.join(map(encode_row, rows))
     if pieces == [b"[]"]:

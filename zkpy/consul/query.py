@@ -1,10 +1,8 @@
 """The parameters of a request, and those among them that all routes share."""
 
-from collections.abc import Mapping
+from functools import lru_cache
 from typing import Final
 from urllib.parse import unquote_plus
-
-import attrs
 
 from zkpy.consul.durations import parse_ms
 from zkpy.consul.errors import bad_request
@@ -24,17 +22,20 @@ _ENTERPRISE: Final = {
 }
 
 
-@attrs.define
 class Query:
-    parameters: Mapping[str, tuple[str, ...]]
-    index: int = 0
-    """The index of the last answer that the client has seen; 0 if it does not want to wait."""
-    wait_ms: int = WAIT_MS
-    is_stale: bool = False
-    is_consistent: bool = False
+    __slots__ = ("index", "is_consistent", "is_stale", "parameters", "wait_ms")
+
+    def __init__(self, parameters: dict[str, tuple[str, ...]]) -> None:
+        self.parameters = parameters
+        self.index = 0
+        """The index of the last answer that the client has seen; 0 if it does not want to wait."""
+        self.wait_ms = WAIT_MS
+        self.is_stale = "stale" in parameters
+        self.is_consistent = "consistent" in parameters
 
     def first(self, name: str) -> str:
-        return self.parameters.get(name, ("",))[0]
+        values = self.parameters.get(name)
+        return "" if values is None else values[0]
 
     def flag(self, name: str) -> bool:
         """A parameter without a value is on.  Raises Refusal."""
@@ -69,14 +70,14 @@ def parse_query(text: str) -> Query:
         if "%" in pair or "+" in pair:
             name, value = unquote_plus(name), unquote_plus(value)
         found[name] = (*found.get(name, ()), value)
-    query = Query(found, is_stale="stale" in found, is_consistent="consistent" in found)
+    query = Query(found)
     if "index" in found:
         query.index = parse_whole(query.first("index"), "Invalid index")
     if "wait" in found:
         query.wait_ms = _parse_wait(query.first("wait"))
     if query.is_stale and query.is_consistent:
         raise bad_request("Cannot specify ?stale with ?consistent, conflicting semantics.")
-    for name in sorted(_ENTERPRISE.keys() & found.keys()):
+    for name in _ENTERPRISE:
         if query.first(name) not in ("", "default", "_all"):
             raise bad_request(
                 f'Invalid query parameter: "{name}": there is one {_ENTERPRISE[name]} here'
@@ -101,6 +102,7 @@ def parse_whole(text: str, refusal: str) -> int:
     return int(text or 0)
 
 
+@lru_cache(maxsize=16)
 def _parse_wait(text: str) -> int:
     try:
         return min(parse_ms(text), WAIT_MAX_MS) or WAIT_MS

@@ -4,12 +4,9 @@ The name of a route is that of its handler: `keys.read` is `Keys.read`.  `zkpy.s
 says which object stands behind the first word.  Metrics use the same names.
 """
 
-import re
 from enum import Enum
 from typing import Final
 from urllib.parse import unquote
-
-import attrs
 
 from zkpy.consul.errors import Refusal, bad_request
 
@@ -27,25 +24,19 @@ class Rule(Enum):
     EVERYTHING = "to be the superuser, if any data of any protocol is protected"
 
 
-@attrs.frozen(cache_hash=True)
 class Route:
-    method: str
-    """HEAD is taken for GET, and POST for PUT."""
-    path: str
-    """It ends with a slash if a name follows."""
-    name: str
-    rule: Rule
-    needs: str = ""
-    """What the name behind the path is, if it must not be empty."""
-
-    @property
-    def is_read(self) -> bool:
-        return self.method == "GET"
-
-    @property
-    def is_local(self) -> bool:
+    def __init__(self, method: str, path: str, name: str, rule: Rule, needs: str = "") -> None:
+        self.method: Final = method
+        """HEAD is taken for GET, and POST for PUT."""
+        self.path: Final = path
+        """It ends with a slash if a name follows."""
+        self.name: Final = name
+        self.rule: Final = rule
+        self.needs: Final = needs
+        """What the name behind the path is, if it must not be empty."""
+        self.is_read: Final = method == "GET"
+        self.is_local: Final = path.startswith("/v1/agent/")
         """Whether an agent of Consul's answers by itself, for its own data centre."""
-        return self.path.startswith("/v1/agent/")
 
 
 def _sees(path: str, name: str, needs: str = "") -> Route:
@@ -56,7 +47,7 @@ def _changes(path: str, name: str, needs: str = "") -> Route:
     return Route("PUT", path, f"registrations.{name}", Rule.WRITE_SERVICES, needs)
 
 
-ROUTES: Final = (
+ROUTES: Final = [
     Route("GET", "/v1/kv/", "keys.read", Rule.READ_KEYS),
     Route("PUT", "/v1/kv/", "keys.write", Rule.WRITE_KEYS),
     Route("DELETE", "/v1/kv/", "keys.delete", Rule.WRITE_KEYS),
@@ -107,7 +98,7 @@ ROUTES: Final = (
     Route("GET", "/v1/status/peers", "ensemble.peers", Rule.NONE),
     Route("PUT", "/dns-query", "port.resolve", Rule.READ_SERVICES),
     Route("GET", "/", "port.greet", Rule.NONE),
-)
+]
 
 _ABSENT: Final = {
     "agent": "there are no agents to administrate",
@@ -124,29 +115,39 @@ _BY_PATH: Final = {
     path: {each.method: each for each in ROUTES if each.path.rstrip("/") == path}
     for path in {route.path.rstrip("/") for route in ROUTES}
 }
-_PATH: Final = re.compile(
-    "({})(?:/|$)".format(
-        "|".join(
-            re.escape(path).replace("/", "/+") for path in sorted(_BY_PATH, key=len, reverse=True)
-        )
-    )
+_BEGINNINGS: Final = frozenset(
+    [path.rsplit("/", cut)[0] for path in _BY_PATH for cut in range(path.count("/"))]
 )
-"""Finds the longest path of a route.  An address that ends with a slash doubles the first one."""
+"""The paths of all routes, and their first segments."""
+
+
+def _split(path: str) -> tuple[str, str]:
+    """The longest path of a route that begins this path, and what follows its slash.  Slashes may
+    be doubled, as they are behind an address that ends with one."""
+    segments = path.split("/")
+    found, behind, start = "", 1, ""
+    for number in range(1, len(segments)):
+        if segments[number]:
+            start = f"{start}/{segments[number]}"
+            if start not in _BEGINNINGS:
+                break
+            if start in _BY_PATH:
+                found, behind = start, number + 1
+    return found, "/".join(segments[behind:])
 
 
 def find_route(method: str, path: str) -> tuple[Route, str]:
     """The route of a request, and the decoded name behind the route's path.  Raises Refusal."""
     try:
-        path = unquote(path, errors="strict")
+        path = unquote(path, errors="strict") if "%" in path else path
     except UnicodeDecodeError:
         raise bad_request("the path is not UTF-8: encode keys and names in UTF-8") from None
-    found = _PATH.match(path)
-    if found is None:
+    if path and not path.startswith("/"):
         raise _missing(path)
-    start, rest = found[1], path[found.end() :]
-    methods = _BY_PATH.get(start) or _BY_PATH[re.sub("/+", "/", start)]
+    start, rest = _split(path)
+    methods = _BY_PATH[start]
     route = methods.get(_ALSO.get(method, method))
-    if rest.strip("/") and not _takes_name(next(iter(methods.values()))):
+    if not _takes_name(route or next(iter(methods.values()))) and rest.strip("/"):
         raise _missing(path)
     if route is None:
         raise Refusal(405, f"method {method} not allowed", allow=",".join(methods))

@@ -6,6 +6,8 @@ import time
 import urllib.error
 import urllib.request
 
+import pytest
+
 from tests.server.processes import Members
 from tests.waiting import LIMIT_S, until
 from zkpy.testing.realserver import free_ports
@@ -92,6 +94,11 @@ def test_a_lock_outlives_the_leader_and_the_member_of_its_client(tmp_path):
             each.until_serving()
         assert ask(one, f"session/destroy/{session}") is True
         assert ask(two, f"kv/leader?acquire={rival}", 4) is True
+        mine.end()
+        leader.end()
+        assert ports[other].get("kv/leader?stale&raw")
+        with pytest.raises(urllib.error.HTTPError, match="500"):  # the others may have gone on
+            ports[other].get("kv/leader")
     finally:
         members.end()
 

@@ -267,6 +267,14 @@ async def test_a_long_key_costs_memory_in_line_with_its_length(tmp_path):
             tracemalloc.stop()
 
 
+async def test_a_standalone_server_reads_a_key_without_its_core(tmp_path):
+    async with serving(tmp_path) as port:
+        await put(port, "a", 1)
+        asked = port.replica.keys.last_number
+        assert (await port.get("kv/a?raw&consistent"))[2] == "1"
+        assert port.replica.keys.last_number == asked
+
+
 async def test_queries_that_wait_together_share_one_answer(tmp_path, monkeypatch):
     def show_row(*arguments, original=kv.show_row, **more):
         looks.append(True)

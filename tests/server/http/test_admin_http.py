@@ -336,6 +336,7 @@ async def test_a_connection_that_cannot_be_served_is_closed(monkeypatch, caplog)
     assert "ModuleNotFoundError" in caplog.text
 
 
+@pytest.mark.patches
 async def test_an_exception_in_the_protocol_factory_closes_the_connection(monkeypatch):
     def fail(room, connection):
         raise RuntimeError("a bug of the acceptor")

@@ -164,6 +164,7 @@ async def test_unusual_requests_keep_their_body(sent):
             assert await read_answer(reader) == (200, "PUT /a hello\n")
 
 
+@pytest.mark.patches
 async def test_all_bodies_together_are_bounded(monkeypatch):
     monkeypatch.setattr(http, "BODIES_BYTES_MAX", 100_000)
     async with serving(Site(repeat)) as port:
@@ -179,6 +180,7 @@ async def test_all_bodies_together_are_bounded(monkeypatch):
         assert port.hub.bodies_bytes == 0
 
 
+@pytest.mark.patches
 async def test_a_slow_body_does_not_extend_its_deadline(monkeypatch):
     now_ms = 0
     monkeypatch.setattr(http, "monotonic_ms", lambda: now_ms)
@@ -231,6 +233,7 @@ async def test_an_answer_may_come_later():
 
 @pytest.fixture
 def impatient(monkeypatch):
+    """The compiled server keeps its constant, so the tests take longer there."""
     monkeypatch.setattr(http, "HALF_CLOSED_S", 0.01)
 
 

@@ -7,7 +7,7 @@ itself.  All reads that arrive before the same pass of the core share that wait.
 
 import asyncio
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any, Final
 
@@ -51,7 +51,10 @@ Judge = Callable[[Access], None]
 
 
 class KeyStore:
-    def __init__(self, driver: Driver, replica: Replica, step_runner: StepRunner) -> None:
+    def __init__(
+        self, driver: Driver, replica: Replica, step_runner: StepRunner, *, is_standalone: bool
+    ) -> None:
+        self._is_standalone = is_standalone
         self._driver = driver
         self._replica = replica
         self._core = replica.keys
@@ -87,26 +90,34 @@ class KeyStore:
 
     # --- requests; all raise Refusal
 
+    def is_current(self, query: Query) -> bool:
+        """Whether the keyspace may be read at once.  A standalone server has applied each write
+        that it has acknowledged.  Until a member has had a leader, its state may lack the ACLs."""
+        return (self._is_standalone or query.is_stale) and self._core.has_joined
+
     async def catch_up(self, query: Query) -> None:
-        """Wait until the keyspace has every acknowledged write.  A stale read waits only until the
-        member has had a leader: before that, its state may lack the ACLs."""
-        if query.is_stale and self._core.has_joined:
+        """Wait until the keyspace has every acknowledged write, unless the read may be stale."""
+        if self.is_current(query):
             return
         if not self._catching_up:
             self._catching_up = self._core.read(_NOTHING, monotonic_ms(), CONSUL)
         _unless_refused(await self._expect(self._catching_up))
 
-    async def block(self, call: Call, key: bytes, is_prefix: bool, look: Look) -> Response:
-        """Answer a read, which may wait for a change of a key or of all keys with a prefix."""
-        if not (is_prefix and call.query.is_blocking):
-            return await self._queries.answer(call, (key, is_prefix), look)
-        self._prefix_lengths[len(key)] += 1
+    def block_on_key(self, call: Call, key: bytes, look: Look) -> Awaitable[Response]:
+        """Answer a read, which may wait for a change of the key."""
+        return self._queries.answer(call, (key, False), look)
+
+    async def block_on_prefix(self, call: Call, prefix: bytes, look: Look) -> Response:
+        """Answer a read, which may wait for a change of any key with the prefix."""
+        if not call.query.is_blocking:
+            return (await look()).response
+        self._prefix_lengths[len(prefix)] += 1
         try:
-            return await self._queries.answer(call, (key, is_prefix), look)
+            return await self._queries.answer(call, (prefix, True), look)
         finally:
-            self._prefix_lengths[len(key)] -= 1
-            if not self._prefix_lengths[len(key)]:
-                del self._prefix_lengths[len(key)]
+            self._prefix_lengths[len(prefix)] -= 1
+            if not self._prefix_lengths[len(prefix)]:
+                del self._prefix_lengths[len(prefix)]
 
     async def transact(
         self, call: Call, operations: list[Operation], *, is_read: bool = False

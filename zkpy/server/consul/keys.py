@@ -12,7 +12,7 @@ from zkpy.base.web import Response
 from zkpy.consul import answers, kv
 from zkpy.consul.answers import Answer
 from zkpy.consul.catalog.definitions import read_json
-from zkpy.consul.errors import Refusal
+from zkpy.consul.errors import Refusal, bad_request
 from zkpy.server.consul.callers import Call
 from zkpy.server.consul.key_store import KeyStore
 from zkpy.server.consul.long_answers import LongAnswers
@@ -27,27 +27,40 @@ class Keys:
     _listing: asyncio.Lock = attrs.field(factory=asyncio.Lock, init=False)
     """Transactions that list keys take turns, because each holds a copy of them until it ends."""
 
-    def read(self, call: Call) -> Awaitable[Response]:
-        operation = kv.parse_read(call.query, self._key_of(call))
-        key, is_prefix = consul_rules.stored_key(operation.key), operation.verb == Verb.GET_TREE
-        return self._store.block(call, key, is_prefix, partial(self._look, call, operation, key))
+    def read(self, call: Call) -> Response | Awaitable[Response]:
+        query, name, store = call.query, self._key_of(call), self._store
+        key = consul_rules.stored_key(name.encode())
+        if kv.reads_tree(query):
+            return store.block_on_prefix(call, key, partial(self._list, call, name, key))
+        if not name:
+            raise bad_request("Missing key name")
+        if store.is_current(query) and not query.is_blocking:
+            return self._show_key(call, name, key).response
+        return store.block_on_key(call, key, partial(self._look, call, name, key))
 
-    async def _look(self, call: Call, operation: Operation, key: bytes) -> Answer:
-        store, query = self._store, call.query
-        await store.catch_up(query)
-        if operation.verb == Verb.GET_TREE:
-            return await self._long_answers.make(partial(self._begin_list, call, operation, key))
-        store.access(call.identities).check(operation)
+    async def _look(self, call: Call, name: str, key: bytes) -> Answer:
+        await self._store.catch_up(call.query)
+        return self._show_key(call, name, key)
+
+    def _show_key(self, call: Call, name: str, key: bytes) -> Answer:
+        store = self._store
+        store.access(call.identities).require(name)
         index, rows = consul_rules.look_up(store.keyspace, key, False)
-        return kv.show_row(query, rows[0] if rows else None, index, has_leader=store.has_leader)
+        return kv.show_row(
+            call.query, rows[0] if rows else None, index, has_leader=store.has_leader
+        )
 
-    def _begin_list(self, call: Call, operation: Operation, prefix: bytes) -> Steps[Answer]:
+    async def _list(self, call: Call, name: str, prefix: bytes) -> Answer:
+        await self._store.catch_up(call.query)
+        return await self._long_answers.make(partial(self._begin_list, call, name, prefix))
+
+    def _begin_list(self, call: Call, name: str, prefix: bytes) -> Steps[Answer]:
         store = self._store
         access = store.access(call.identities)
-        access.check(operation)
+        access.require(name)
         index, rows = consul_rules.look_up(store.keyspace, prefix, True)
         readable = access.readable(rows)
-        return kv.show_rows(call.query, operation, readable, index, has_leader=store.has_leader)
+        return kv.show_rows(call.query, name, readable, index, has_leader=store.has_leader)
 
     def write(self, call: Call) -> Awaitable[Response]:
         return self._change(call, kv.parse_write(call.query, self._key_of(call), call.request.body))

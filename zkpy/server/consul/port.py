@@ -104,7 +104,7 @@ class CatalogSite:
         self._reads = CatalogReads(
             replica, watch, step_runner, long_answers, self._describe, kept_bytes
         )
-        self._store = KeyStore(driver, replica, step_runner)
+        self._store = KeyStore(driver, replica, step_runner, is_standalone=not config.is_ensemble)
         sessions = Sessions(self._store, watch, step_runner, long_answers, self._describe)
         key = SigningKey(watch, is_secret=not config.access.skip_acl)
         watch.before_loaded.append(key.make)

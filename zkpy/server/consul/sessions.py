@@ -119,14 +119,14 @@ class Sessions:
 
     def info(self, call: Call) -> Awaitable[Response]:
         key = consul_rules.session_key(call.rest)
-        return self._store.block(call, key, False, partial(self._look, call.query, call.rest, ""))
+        return self._store.block_on_key(call, key, partial(self._look, call.query, call.rest, ""))
 
     def list_all(self, call: Call) -> Awaitable[Response]:
         return self.list_of_node(attrs.evolve(call, rest=""))
 
     def list_of_node(self, call: Call) -> Awaitable[Response]:
         look = partial(self._look, call.query, "", call.rest)
-        return self._store.block(call, consul_rules.SESSIONS, True, look)
+        return self._store.block_on_prefix(call, consul_rules.SESSIONS, look)
 
     async def _look(self, query: Query, id: str, node: str) -> Answer:
         await self._store.catch_up(query)

@@ -5,10 +5,10 @@ connection that waits needs no parser.
 """
 
 import re
-from functools import lru_cache
+from functools import lru_cache, partial
 from http import HTTPStatus
 from types import SimpleNamespace
-from typing import Final, NamedTuple
+from typing import ClassVar, Final
 
 import httptools
 
@@ -21,29 +21,45 @@ _ABSOLUTE: Final = re.compile(r"https?://([^/?@]+)((?:[/?].*)?)", re.IGNORECASE)
 """The target of a client that is set up for a proxy.  Its host replaces the header `Host`."""
 _BEFORE_CHUNKS: Final = b"PUT / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n"
 _DIGITS_MAX: Final = 20
-_BODILESS: Final = (HTTPStatus.SWITCHING_PROTOCOLS, HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED)
+_BODILESS: Final = frozenset(
+    [HTTPStatus.SWITCHING_PROTOCOLS, HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED]
+)
 
 
-class Head(NamedTuple):
-    method: str
-    target: str
-    headers: dict[str, str]
-    """The names are in lower case."""
-    takes_chunks: bool
-    """Whether the client can read an answer in chunks, which HTTP/1.0 does not have."""
-    closes: bool
-    """Whether the connection ends with the answer."""
+class Head:
+    """The first line and the headers of a request.  The parser fills it in by the callbacks."""
+
+    __slots__ = ("closes", "headers", "method", "takes_chunks", "target")
+    # A callback that is missing, and not None, would cost the parser an exception.
+    on_message_begin: ClassVar[None] = None
+    on_headers_complete: ClassVar[None] = None
+    on_body: ClassVar[None] = None
+    on_chunk_header: ClassVar[None] = None
+    on_chunk_complete: ClassVar[None] = None
+    on_message_complete: ClassVar[None] = None
+
+    def __init__(self) -> None:
+        self.method = self.target = ""
+        self.headers: dict[str, str] = {}
+        """The names are in lower case."""
+        self.takes_chunks = False
+        """Whether the client can read an answer in chunks, which HTTP/1.0 does not have."""
+        self.closes = True
+        """Whether the connection ends with the answer."""
+
+    def on_url(self, part: bytes) -> None:
+        self.target += part.decode("latin-1")
+
+    def on_header(self, name: bytes, text: bytes) -> None:
+        self.headers[name.decode().lower()] = text.rstrip().decode("latin-1")
 
 
 def parse_head(data: bytes) -> Head | None:
     """Parse the first line and the headers of a request.  Returns None if they are malformed."""
     if not data.endswith(b"\r\n\r\n"):  # people who type a request end their lines with LF
         data = data.replace(b"\r\n", b"\n").replace(b"\n", b"\r\n")
-    target = bytearray()
-    fields: dict[bytes, bytes] = {}
-    parser = httptools.HttpRequestParser(
-        SimpleNamespace(on_url=target.extend, on_header=fields.__setitem__)
-    )
+    head = Head()
+    parser = httptools.HttpRequestParser(head)
     is_upgrade = False
     try:
         parser.feed_data(data)
@@ -51,12 +67,11 @@ def parse_head(data: bytes) -> Head | None:
         is_upgrade = True  # an ordinary answer declines the offer of another protocol
     except httptools.HttpParserError:
         return None
-    headers = {
-        name.lower().decode(): text.rstrip().decode("latin-1") for name, text in fields.items()
-    }
-    version, method = parser.get_http_version(), parser.get_method().decode()
+    target, headers = head.target, head.headers
+    version: str = parser.get_http_version()
+    head.method = parser.get_method().decode()
     is_current = version == "1.1"
-    if not target.isascii() or (is_upgrade and method == "CONNECT"):
+    if not target.isascii() or (is_upgrade and head.method == "CONNECT"):
         return None
     if not ("host" in headers if is_current else version == "1.0"):
         return None
@@ -64,11 +79,11 @@ def parse_head(data: bytes) -> Head | None:
         return None
     if len(headers.get("content-length", "")) > _DIGITS_MAX:  # the parser takes any leading zeros
         return None
-    closes = not is_current or "close" in headers.get("connection", "").lower()
-    path = target.decode()
-    if absolute := _ABSOLUTE.fullmatch(path):
-        headers["host"], path = absolute[1], "/" + absolute[2].removeprefix("/")
-    return Head(method, path, headers, is_current, closes)
+    head.takes_chunks = is_current
+    head.closes = not is_current or "close" in headers.get("connection", "").lower()
+    if not target.startswith("/") and (absolute := _ABSOLUTE.fullmatch(target)):
+        headers["host"], head.target = absolute[1], "/" + absolute[2].removeprefix("/")
+    return head
 
 
 def _repeats_a_single_header(data: bytes) -> bool:
@@ -82,10 +97,10 @@ class ChunkedBody:
 
     def __init__(self, body: bytearray) -> None:
         """The content of the chunks is added to `body`."""
-        ends: list[None] = []
-        self._ends = ends
+        self._ends: list[None] = []
+        note_end = partial(self._ends.append, None)
         self._parser = httptools.HttpRequestParser(
-            SimpleNamespace(on_body=body.extend, on_message_complete=lambda: ends.append(None))
+            SimpleNamespace(on_body=body.extend, on_message_complete=note_end)
         )
         self._parser.feed_data(_BEFORE_CHUNKS)
 
