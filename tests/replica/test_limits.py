@@ -1,5 +1,6 @@
 """Bounds on clients: handshakes in time and in number, identities, a disk without room."""
 
+import tracemalloc
 from types import SimpleNamespace
 
 import pytest
@@ -446,6 +447,49 @@ def test_t_size_1_at_below_and_above_the_limit(name):
     error, logged = logged_under(size - 1, *SIZED[name])
     assert error == ErrorCode.BAD_ARGUMENTS
     assert logged < 100, "the refusal is an entry, and a small one"
+
+
+def create_for_auth(path, entries):
+    acl = [records.ACL(perms, "auth", "") for perms in range(entries)]
+    return OpCode.CREATE, records.CreateRequest(path, b"", acl, 0)
+
+
+def multi_for_auth(count):
+    creates = [create_for_auth(f"/{number}", 1) for number in range(count)]
+    return OpCode.MULTI, operations.MultiRequest(creates)
+
+
+@pytest.mark.parametrize(
+    "request_",
+    [
+        create_for_auth("/a", 1000),
+        (OpCode.SET_ACL, records.SetACLRequest("/", create_for_auth("", 1000)[1].acl, -1)),
+        multi_for_auth(1000),
+    ],
+    ids=["create", "setACL", "multi"],
+)
+def test_acls_that_expand_beyond_the_limit_are_refused_before_they_are_encoded(request_):
+    client = Solo().connect()
+    authenticate(client, "n" * 16_000)
+    tracemalloc.start()
+    try:
+        assert client.ask(*request_).error == ErrorCode.BAD_ARGUMENTS
+        assert tracemalloc.get_traced_memory()[1] < 4_000_000  # they would take 16 MB
+    finally:
+        tracemalloc.stop()
+    assert client.ask(*multi_for_auth(100)).error == OK
+
+
+@pytest.mark.parametrize("request_", [create_for_auth("/a", 50), multi_for_auth(50)])
+def test_a_write_in_progress_counts_with_its_expanded_acls(request_):
+    world = Solo(outstanding_bytes_max=500_000)
+    client = world.connect()
+    authenticate(client, "n" * 16_000)
+    world.disk_works, before = False, len(world.log)
+    for _ in range(5):
+        client.send(*request_)
+    world.run()
+    assert world.replica.zab.member.window.last == world.log[before - 1].zxid + 1
 
 
 def test_t_size_1_the_end_of_a_session_does_not_grow_with_it():

@@ -176,6 +176,7 @@ class LeaderBackend(Backend):
             ensemble,
             quota_refusals=counts.quota_refusals,
             tell=notices.append,
+            entry_bytes_max=limits.entry_bytes_max,
         )
         self._reconfigs: list[tuple[TxnHeader, object, Identities]] = []
         """Reconfigs that wait for the one before them, or for members to connect."""

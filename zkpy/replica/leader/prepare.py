@@ -18,6 +18,7 @@ from typing import Any, Final, NoReturn, Protocol
 
 from zkpy.base import membership
 from zkpy.base.errors import ZkError
+from zkpy.base.limits import ENTRY_BYTES_CEILING
 from zkpy.base.membership import Configuration
 from zkpy.replica.leader import consul_znodes
 from zkpy.replica.leader.expiry import SessionExpiry
@@ -54,6 +55,8 @@ PASSWORDS: Final = 64
 STEP_BYTES: Final = 1 << 18
 """About how long the paths may be that `remove_ephemerals` deletes at once."""
 ANY_VERSION: Final = -1
+_ACL_ENTRY_BYTES: Final = 12
+"""An encoded entry of an ACL, without its scheme and id."""
 # Plain numbers for the hot path: reading an enum's member takes as long as a whole check.
 _CREATE_SESSION: Final = int(OpCode.CREATE_SESSION)
 _DELETE_CONTAINER: Final = int(OpCode.DELETE_CONTAINER)
@@ -133,6 +136,7 @@ class Preparer:
         *,
         quota_refusals: dict[str, int] | None = None,
         tell: Callable[[str], None] = lambda notice: None,
+        entry_bytes_max: int = ENTRY_BYTES_CEILING,
     ) -> None:
         """`expiry` knows the server that each session's client is connected to.  Without an
         `ensemble` there is no reconfig.  `quota_refusals` and `tell`: see `QuotaGuard`."""
@@ -150,6 +154,7 @@ class Preparer:
             else None
         )
         self._rules = rules
+        self._entry_bytes_max = entry_bytes_max
         self._valid_ids = valid_ids(rules.schemes_off)
         self._rng = rng
         self._passwords: list[bytes] = []
@@ -335,6 +340,7 @@ class Preparer:
         data = body.data
         if self._quotas is not None:
             self._quotas.check(path, 1, len(data or b""))
+        _take_room(self._entry_bytes_max, acl)
         parent.created = min(parent.created + 1, COUNTER_MAX)
         parent.children += 1
         self._pending.put(parent_path, parent)
@@ -412,6 +418,7 @@ class Preparer:
         node = self._draft(path)
         self._check(node.acl, Perm.ADMIN, identities)
         node.aversion = _next(node.aversion, body.version)
+        _take_room(self._entry_bytes_max, acl)
         node.acl = acl
         self._pending.put(path, node)
         return SetACLTxn(path, acl, node.aversion)
@@ -432,12 +439,16 @@ class Preparer:
         if any(opcode not in _PREPARE_IN_MULTI for opcode, _ in body.ops):
             raise ZkError(ErrorCode.MARSHALLING_ERROR)  # a read among the writes
         txns: list[Txn] = []
+        room = self._entry_bytes_max
         for opcode, operation in body.ops:
             try:
-                txns.append(_PREPARE_IN_MULTI[opcode](self, header, operation, identities))
+                txn = _PREPARE_IN_MULTI[opcode](self, header, operation, identities)
             except ZkError as refusal:
                 self.refuse(refusal.code)  # this undoes the earlier operations
                 return _failed_multi(len(txns), refusal.code, len(body.ops))
+            if type(txn) is CreateTxn:
+                room = _take_room(room, txn.acl)
+            txns.append(txn)
         return MultiTxn(tuple(txns))
 
     # --- membership ---
@@ -518,6 +529,18 @@ def makes_ephemeral(opcode: int, body: object) -> bool:
     assert isinstance(body, records.CreateRequest)
     mode = _MODES.get(body.flags)
     return mode is not None and mode.ephemeral
+
+
+def _take_room(room: int, acl: tuple[ACL, ...]) -> int:
+    """The bytes of an entry that are left beside this ACL, or BAD_ARGUMENTS.  With the scheme
+    `auth`, one request could expand to a gigabyte before its entry is encoded and measured."""
+    if acl is OPEN_ACL:
+        return room
+    for entry in acl:
+        room -= _ACL_ENTRY_BYTES + len(entry.scheme) + len(entry.id)
+    if room < 0:
+        raise ZkError(ErrorCode.BAD_ARGUMENTS)
+    return room
 
 
 def _next(current: int, expected: int) -> int:

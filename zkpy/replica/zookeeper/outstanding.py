@@ -11,6 +11,7 @@ and xid, because clients restart their xids on every connection.
 from dataclasses import dataclass
 from typing import Final
 
+from zkpy.wire import operations, records
 from zkpy.wire.client import Request
 from zkpy.wire.codes import OpCode
 from zkpy.wire.txn import NO_NUMBER, TxnHeader
@@ -93,7 +94,9 @@ class Outstanding:
         """Queue a write; returns its forward number."""
         self.last_number += 1
         number = self.last_number
-        size = request.size + link.identity_bytes
+        size = request.size
+        if link.identity_bytes:
+            size += link.identity_bytes * max(1, _count_auth(request.body))
         waiting = Waiting(link, request, number, size)
         if self._slots[number & _SLOT] is None:
             self._slots[number & _SLOT] = waiting
@@ -164,3 +167,12 @@ class Outstanding:
             if self._remove(waiting.number) is not None:
                 self._orphans[waiting.number] = waiting.size
         link.queue.clear()
+
+
+def _count_auth(body: object) -> int:
+    """How many entries of a write's ACLs the leader replaces by the connection's identities."""
+    if isinstance(body, operations.MultiRequest):
+        return sum([_count_auth(operation) for _, operation in body.ops])
+    if isinstance(body, (records.CreateRequest, records.CreateTTLRequest, records.SetACLRequest)):
+        return len([entry for entry in body.acl if entry.scheme == "auth"])
+    return 0
