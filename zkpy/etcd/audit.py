@@ -48,8 +48,8 @@ CHANGES: Final[dict[str, tuple[str, ...]]] = {
 _LABELS: Final = {"ID": "lease", "TTL": "ttl", "user": "name", "memberID": "member"}
 """Field -> its name in the line, where `user` is the caller."""
 _CHOICES: Final[dict[str, type[IntEnum]]] = {"action": AlarmAction, "alarm": AlarmType}
-_UNDECIDED: Final = (1, 4, 14)
-"""Canceled, DeadlineExceeded and Unavailable: a write may be carried out all the same."""
+_UNDECIDED: Final = (1, 4, 13, 14)
+"""Canceled, DeadlineExceeded, Internal and Unavailable: a write may be carried out all the same."""
 
 
 def describe_call(call: Call) -> list[str]:

@@ -7,8 +7,8 @@ from tests.replica.keys.test_work_limit import txn
 from tests.simulator.single_server import Solo
 from zkpy.base.data_limits import DataLimits
 from zkpy.replica.keys.answer_room import AT_ONCE, PARTS
-from zkpy.state.keys.keyspaces import CONSUL
-from zkpy.state.keys.refusals import TOO_MANY_REQUESTS, Refusal
+from zkpy.state.keys.keyspaces import CONSUL, ETCD
+from zkpy.state.keys.refusals import RESOURCE_EXHAUSTED, TOO_MANY_REQUESTS, Refusal
 from zkpy.wire import etcd as pb
 from zkpy.wire.consul import ConsulRequest, Operation, Verb
 
@@ -90,3 +90,28 @@ def test_open_requests_share_the_room_until_they_are_answered_or_forgotten(keys)
         *first, refused, last = map(keys.wait, numbers)
         assert refused.args == TOO_MANY_REQUESTS
         assert all(each.header for each in [*first, last])
+
+
+def test_only_the_keys_within_the_limit_of_a_sorted_range_count(keys):
+    """etcd's lock asks twice for the oldest of all waiters."""
+    oldest = pb.RangeRequest(
+        **EVERY, limit=1, sort_target=pb.SortTarget.CREATE, sort_order=pb.SortOrder.ASCEND
+    )
+    assert keys.write(txn(TURN, oldest, oldest)).header
+    assert has_no_room(keys.write(txn(TURN, *[oldest] * 4)))
+
+
+@pytest.mark.parametrize("space", [ETCD, CONSUL])
+def test_a_value_that_was_still_on_its_way_does_not_lengthen_an_answer(keys, space):
+    put = pb.PutRequest(key=b"new", value=VALUE)
+    reads = pb.TxnRequest(success=[pb.RequestOp(request_range=pb.RangeRequest(key=b"new"))] * 4)
+    if space == CONSUL:
+        put = ConsulRequest(operations=[Operation(verb=Verb.SET, key=b"new", value=VALUE)])
+        reads = ConsulRequest(operations=[Operation(verb=Verb.GET, key=b"new")] * 4)
+    keys.keys.write(put, keys.world.now, space)
+    number = keys.keys.write(reads, keys.world.now, space)
+    keys.keys.coming = keys.world.replica.zxid + 1  # as in a reader process, the read waits for it
+    read = keys.wait(keys.keys.read(reads, keys.world.now, space, is_stale=True))
+    assert has_no_room(read) and read.code == RESOURCE_EXHAUSTED
+    written = keys.wait(number)
+    assert has_no_room(written) and "was carried out" in written.message

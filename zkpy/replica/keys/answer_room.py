@@ -2,13 +2,18 @@
 
 A transaction can ask for all data a hundred times over.  One that also writes is applied by every
 member, and again at each start, so it has to be refused before it is in the log.
+
+The estimate cannot know the writes that are still on their way.  So the answer is measured again
+while it only refers to the rows, before a port copies them.
 """
 
 from typing import Final
 
 from zkpy.base.limits import Limits
-from zkpy.state.keys.refusals import RESOURCE_EXHAUSTED, TOO_MANY_REQUESTS, Refusal
+from zkpy.state.keys.refusals import INTERNAL, RESOURCE_EXHAUSTED, TOO_MANY_REQUESTS, Refusal
 from zkpy.state.size import show_bytes
+from zkpy.wire.consul import ConsulResponse
+from zkpy.wire.etcd import RangeResponse, TxnResponse
 
 PARTS: Final = 8
 """One answer may take the clients' memory divided by this.  It is copied several times."""
@@ -29,11 +34,7 @@ class AnswerRoom:
         if not self._bytes_max:
             return
         if size > self._bytes_max:
-            raise Refusal(
-                RESOURCE_EXHAUSTED,
-                f"zkpy: the answer would take {show_bytes(size)}, and the server has memory for "
-                f"{show_bytes(self._bytes_max)}: ask for less at once",
-            )
+            raise self._refusal(size, False)
         if self._bytes + size > AT_ONCE * self._bytes_max:
             raise Refusal(*TOO_MANY_REQUESTS)
         self._reserved[number] = size
@@ -42,3 +43,31 @@ class AnswerRoom:
     def release(self, number: int) -> None:
         if self._bytes:
             self._bytes -= self._reserved.pop(number, 0)
+
+    def find_refusal(self, answer: object, is_write: bool) -> Refusal | None:
+        """What the client gets instead of a transaction's answer that has become too long."""
+        if not self._bytes_max or not isinstance(answer, (TxnResponse, ConsulResponse)):
+            return None
+        size = size_of_rows(answer)
+        return self._refusal(size, is_write) if size > self._bytes_max else None
+
+    def _refusal(self, size: int, is_done: bool) -> Refusal:
+        why = (
+            f"the answer would take {show_bytes(size)}, and the server has memory for "
+            f"{show_bytes(self._bytes_max)}: ask for less at once"
+        )
+        if is_done:  # RESOURCE_EXHAUSTED would tell clients and the audit log that it had no effect
+            return Refusal(INTERNAL, f"zkpy: the transaction was carried out, but {why}")
+        return Refusal(RESOURCE_EXHAUSTED, f"zkpy: {why}")
+
+
+def size_of_rows(answer: object) -> int:
+    """The bytes that the reads of a request have found."""
+    if isinstance(answer, RangeResponse):
+        return sum(map(len, answer.kvs))
+    if isinstance(answer, TxnResponse):
+        inner = [each.response_range or each.response_txn for each in answer.responses]
+        return sum(map(size_of_rows, inner))
+    if isinstance(answer, ConsulResponse):
+        return sum([len(each.row) + len(each.value) for each in answer.entries])
+    return 0

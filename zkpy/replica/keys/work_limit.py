@@ -134,11 +134,18 @@ class _Estimate:
             size = sum(map(len, table.between(start, end, most))) + sum(new)
             self._add(copies * size // BYTES_A_UNIT)
 
-    def _add_answer(self, start: bytes, end: bytes | None, most: int, keys_only: bool) -> None:
-        """Call it after `_add_rows`, which refuses a range that would take too long here."""
-        rows, new = self._keys.table.between(start, end, most), self._sizes_put(start, end)
-        size = sum(map(len, map(key_of, rows) if keys_only else rows))
-        self.answer_bytes += size + sum(new) + ROW_BYTES * (len(rows) + len(new))
+    def _add_answer(
+        self, start: bytes, end: bytes | None, most: int, keys_only: bool, limit: int = 0
+    ) -> None:
+        """Call it after `_add_rows`, which refuses a range that would take too long here.  A sorted
+        range reads `most` rows, and returns any `limit` of them."""
+        rows = self._keys.table.between(start, end, most)
+        sizes = list(map(len, map(key_of, rows) if keys_only else rows))
+        sizes += self._sizes_put(start, end)
+        size = sum(sizes) + ROW_BYTES * len(sizes)
+        if 0 < limit < len(sizes):
+            size = min(size, limit * (max(sizes) + ROW_BYTES))
+        self.answer_bytes += size
 
     def _add_old_answer(self, request: RangeRequest, first: int) -> None:
         """The rows of a range that the changes from the `first` one on have replaced."""
@@ -191,7 +198,7 @@ class _Estimate:
         else:
             self._add_rows(start, end, weight, ENCODED, most)
         if not is_alone:
-            self._add_answer(start, end, most, request.keys_only)
+            self._add_answer(start, end, most, request.keys_only, request.limit)
 
     def add_delete(self, request: DeleteRangeRequest) -> None:
         end = end_of(request.key, request.range_end)
