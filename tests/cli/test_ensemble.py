@@ -59,6 +59,23 @@ def test_options_reach_each_server_with_ports_of_its_own(tmp_path):
 
 
 @pytest.mark.parametrize(
+    ("options", "said"),
+    [
+        ("admin.serverAddress=::1", "process 7  http://[::1]:9000/\n"),
+        ("admin.serverAddress=0.0.0.0", "process 7  http://127.0.0.1:9000/\n"),
+        ("admin.enableServer=false", "process 7\n"),
+        ("admin.enableConsole=false", "process 7\n"),
+        ("catalogPort=8500 catalogAddress=127.0.0.2", " 127.0.0.2:8500\n"),
+    ],
+)
+def test_it_prints_the_addresses_that_the_options_leave_open(tmp_path, options, said):
+    settings = [*map(configs.option_setting, ["admin.serverPort=9000", *options.split()])]
+    servers = plan_servers(tmp_path, 1, 0, 2181, settings)
+    write_files(servers[0], servers)
+    assert said in describe(servers, [7])
+
+
+@pytest.mark.parametrize(
     ("option", "said"),
     [
         ("etcdPort=2183", "need the ports 2183 to 2185, and --port needs 2183 too"),

@@ -483,6 +483,11 @@ def test_parsed_acl_is_shown_as_it_was_written(text):
     assert show_acl(parse_acl(text)) == text
 
 
+def test_the_subject_in_an_acl_may_have_commas():
+    acl = parse_acl(r"x509:CN=ann,O=Example\, Inc:cdrwa,digest:u:a=:r,x509:CN=bob, OU=a:w")
+    assert [each.id.id for each in acl] == [r"CN=ann,O=Example\, Inc", "u:a=", "CN=bob, OU=a"]
+
+
 @pytest.mark.parametrize("text", ["world", "world:anyone", "world:anyone:", "world:anyone:x", ""])
 def test_a_malformed_acl_is_refused(text):
     with pytest.raises(click.UsageError):

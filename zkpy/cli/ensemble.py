@@ -34,15 +34,17 @@ from zkpy import config as configs
 from zkpy.base import config_values
 from zkpy.base.config_keys import KEYS, present_name
 from zkpy.base.errors import ConfigError
+from zkpy.base.hosts import join_address
 from zkpy.base.words import counted
 from zkpy.cli.formatting import append_to_files
 from zkpy.cli.numbers import Whole
 from zkpy.cli.security import PLAIN
 from zkpy.cli.serve import EXIT_NOT_YET, EXIT_REFUSED
 from zkpy.cli.status import ask_all
-from zkpy.config import Setting
+from zkpy.config import Config, Setting
 from zkpy.config.given import Given, is_member
 from zkpy.config.http import PROMETHEUS
+from zkpy.config.member_lines import is_wildcard
 from zkpy.config.properties import write_property
 from zkpy.embedded.process import STOP_S, reap, spawn
 from zkpy.server.sockets import bind_one, place
@@ -294,14 +296,17 @@ def write_files(server: Server, servers: list[Server]) -> None:
 
 def describe(servers: list[Server], processes: list[int]) -> str:
     """Tell what runs, and what to try."""
-    lines = [
-        f"  server {server.number}  {LOOPBACK}:{server.client_port}  process {process}  "
-        f"http://{LOOPBACK}:{server.admin_port}/{'  (observer)' * server.observer}"
-        for server, process in zip(servers, processes, strict=True)
-    ]
     last = servers[-1]
-    for key in (each for each in last.ports if each != ADMIN):
-        addresses = ",".join(f"{LOOPBACK}:{server.ports[key]}" for server in servers)
+    config = configs.load(str(last.config))
+    admin, hosts, lines = config.admin, find_hosts(config), []
+    for server, process in zip(servers, processes, strict=True):
+        line = f"  server {server.number}  {LOOPBACK}:{server.client_port}  process {process}"
+        if ADMIN in hosts and admin.enabled and admin.console:
+            scheme = "https" if admin.only_https else "http"
+            line += f"  {scheme}://{join_address(hosts[ADMIN], server.admin_port)}/"
+        lines.append(line + "  (observer)" * server.observer)
+    for key in (each for each in last.ports if each != ADMIN and each in hosts):
+        addresses = ",".join(join_address(hosts[key], server.ports[key]) for server in servers)
         lines.append(f"{f'{key}:':19} {addresses}")
     return "\n".join(
         [
@@ -314,6 +319,24 @@ def describe(servers: list[Server], processes: list[int]) -> str:
             "Ctrl-C stops all.",
         ]
     )
+
+
+def find_hosts(config: Config) -> dict[str, str]:
+    """The key of each open port -> the host at which this machine reaches it."""
+    addresses = {
+        ADMIN: config.admin.address,
+        "secureClientPort": config.secure,
+        "etcdPort": config.etcd.address,
+        "consulPort": config.catalog.address,
+        "consulDnsPort": config.catalog.dns,
+        "metricsProvider.httpPort": config.admin.metrics,
+        "metricsProvider.httpsPort": config.admin.secure_metrics,
+    }
+    return {
+        key: LOOPBACK if is_wildcard(address.host) else address.host
+        for key, address in addresses.items()
+        if address is not None
+    }
 
 
 def hosts_of(servers: list[Server]) -> str:

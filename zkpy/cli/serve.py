@@ -85,8 +85,8 @@ def serve(
 ) -> None:
     """Run a server until SIGTERM or Ctrl-C.
 
-    Without ZOO.CFG, a single server listens on 127.0.0.1. The variables of ZooKeeper's container
-    images, such as ZOO_MY_ID and ZOO_SERVERS, can then configure it.
+    Without ZOO.CFG, a single server has its --port on 127.0.0.1. The variables of ZooKeeper's
+    container images, such as ZOO_MY_ID and ZOO_SERVERS, can then configure it.
 
     \b
     The web console is at http://127.0.0.1:8080/; admin.serverPort moves it.

@@ -1,5 +1,6 @@
 """ACLs and identities in `zkpy shell`."""
 
+import re
 from collections.abc import Iterable
 from typing import Final
 
@@ -16,8 +17,9 @@ SUBTREE: Final = flag("-R", "subtree", "Set it in the whole subtree.")
 
 
 def parse_acl(text: str) -> list[ACL]:
-    """`scheme:id:perms`, comma-separated; the id may hold colons."""
-    return [_parse_entry(entry) for entry in text.split(",")]
+    """`scheme:id:perms`, comma-separated; the id may hold colons.  A comma that is escaped, or
+    is followed by `NAME=`, belongs to the subject of a certificate: `x509:CN=ann,O=Example:r`."""
+    return [_parse_entry(entry) for entry in re.split(r"(?<!\\),(?! *[\w.]+=)", text)]
 
 
 def _parse_entry(entry: str) -> ACL:
