@@ -115,3 +115,12 @@ def test_a_value_that_was_still_on_its_way_does_not_lengthen_an_answer(keys, spa
     assert has_no_room(read) and read.code == RESOURCE_EXHAUSTED
     written = keys.wait(number)
     assert has_no_room(written) and "was carried out" in written.message
+
+
+def test_the_lists_of_a_transaction_share_what_they_copy(keys):
+    """They copy while the entry is applied, when it is too late for a refusal."""
+    listing = pb.RangeRequest(**EVERY, keys_only=True, limit=1)
+    _, one, other = keys.write(pb.TxnRequest(success=txn(TURN, listing, listing).failure)).responses
+    assert one.response_range.kvs[0] is other.response_range.kvs[0]
+    one, other = consul(keys, *[Operation(verb=Verb.GET_TREE, key=b"a")] * 2).entries
+    assert one is other

@@ -69,5 +69,5 @@ def size_of_rows(answer: object) -> int:
         inner = [each.response_range or each.response_txn for each in answer.responses]
         return sum(map(size_of_rows, inner))
     if isinstance(answer, ConsulResponse):
-        return sum([len(each.row) + len(each.value) for each in answer.entries])
+        return sum([len(each.row) + len(each.key) + len(each.value) for each in answer.entries])
     return 0

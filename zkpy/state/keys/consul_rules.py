@@ -168,6 +168,7 @@ class _Work:
         self.time_ms = time_ms
         self.entries: list[Entry] = []
         self.errors: list[ConsulError] = []
+        self._copies: dict[bytes, Entry] = {}
 
     def response(self, index: int) -> ConsulResponse:
         entries = [] if self.errors else self.entries
@@ -265,8 +266,15 @@ class _Work:
 
     def _list(self, start: bytes) -> str:
         rows = self.keys.read(start, after_prefix(start), ALL)
-        self.entries += [entry_of(r) if len(r) < COPIED_MAX else Entry(row=r) for r in rows]
+        self.entries += [self._copy(r) if len(r) < COPIED_MAX else Entry(row=r) for r in rows]
         return ""
+
+    def _copy(self, row: bytes) -> Entry:
+        """The lists of a transaction share their entries, so that it copies no row twice."""
+        entry = self._copies.get(row)
+        if entry is None:
+            self._copies[row] = entry = entry_of(row)
+        return entry
 
     def check_index(self, op: Operation, found: Entry | None) -> str:
         if found is None:

@@ -116,7 +116,10 @@ def _header(keys: Keyspace) -> ResponseHeader:
 # --- range
 
 
-def _range(keys: Keyspace, request: RangeRequest) -> RangeResponse:
+def _range(
+    keys: Keyspace, request: RangeRequest, copies: dict[bytes, bytes] | None = None
+) -> RangeResponse:
+    """The ranges of a transaction share `copies`, so that its answer holds each key only once."""
     _check_revision(keys, request)
     key, revision = request.key, request.revision
     end = end_of(key, request.range_end)
@@ -142,6 +145,8 @@ def _range(keys: Keyspace, request: RangeRequest) -> RangeResponse:
         rows = rows[:limit]
     if request.keys_only:
         rows = [without_value(row) for row in rows]
+        if copies is not None:
+            rows = [copies.setdefault(row, row) for row in rows]
     return RangeResponse(header=_header(keys), kvs=rows, more=more, count=count)
 
 
@@ -286,8 +291,9 @@ def _txn(keys: Keyspace, request: TxnRequest) -> TxnResponse:
     change, so a refused transaction has changed nothing."""
     operations: list[tuple[RequestOp, ResponseOp]] = []
     response = _choose(keys, request, operations)
+    copies: dict[bytes, bytes] = {}
     for operation, answer in operations:
-        _carry_out(keys, operation, answer)
+        _carry_out(keys, operation, answer, copies)
     response.header = _header(keys)
     return response
 
@@ -320,9 +326,11 @@ def _check(keys: Keyspace, operation: RequestOp) -> None:
         _check_lease(keys, operation.request_put)
 
 
-def _carry_out(keys: Keyspace, operation: RequestOp, answer: ResponseOp) -> None:
+def _carry_out(
+    keys: Keyspace, operation: RequestOp, answer: ResponseOp, copies: dict[bytes, bytes]
+) -> None:
     if operation.request_range is not None:
-        answer.response_range = _range(keys, operation.request_range)
+        answer.response_range = _range(keys, operation.request_range, copies)
     elif operation.request_put is not None:
         answer.response_put = _put_unchecked(keys, operation.request_put)
     elif operation.request_delete_range is not None:
