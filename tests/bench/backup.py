@@ -18,7 +18,9 @@ from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[2]))  # behind the installed zkpy
 
-from tests.bench.etcd import start_etcd
+from tests.bench.etcd import Server, start_etcd, start_zkpy
+from tests.bench.figures import in_turn, with_range
+from tests.bench.peers import builds
 from tests.json_clients import Etcd
 from tests.offline.backups import states
 from tests.waiting import until
@@ -31,6 +33,7 @@ from zkpy.state.keys.row import pack
 from zkpy.testing.realserver import HOST, RealServer, free_ports
 
 ZKPY = (sys.executable, "-P", "-m", "zkpy")
+KINDS = ("znodes", "keys")
 VALUE = bytes(100)
 
 
@@ -76,18 +79,34 @@ def save(pid, file, *command):
     )
 
 
-def measure(kind, count, home, programs):
+def compare_saves(servers, pairs, file, saving):
+    """Print how long `etcdctl snapshot save` takes with each of the running servers."""
+
+    def save_once(server):
+        began = time.monotonic()
+        run(*saving, f"--endpoints={server.endpoints}")
+        seconds = time.monotonic() - began
+        file.unlink()
+        return seconds
+
+    found = [in_turn(number, servers, save_once) for number in range(pairs)]
+    for name in (server.name for server in servers):
+        ratios = with_range([pair[name] / pair["etcd"] for pair in found])
+        print(f"{name}: {with_range([pair[name] for pair in found])} s; by etcd's: {ratios}")
+
+
+def measure(kind, count, home, options):
     def tell(what, result):
         print(f"{count:>9,} {kind:6} {what:32} {result}", flush=True)
 
-    file = home / "backup"
+    file, programs = home / "backup", options.etcd
     with ProcessPoolExecutor(1) as pool:  # a child's peak would include the memory of this process
         pool.submit(write_backup, kind, count, file).result()
     tell("zkpy restore", run(*ZKPY, "restore", "--data-dir", home / "data-0", file))
     admin, etcd = free_ports(2)
     more = f"admin.enableServer=true\nadmin.serverPort={admin}\netcdPort={etcd}\n"
-    with RealServer(home, more=more) as server:
-        pid = server.process.pid
+    with ExitStack() as stack:
+        pid = stack.enter_context(RealServer(home, more=more)).process.pid
         tell("start", "{:.1f} s, {} MiB, at the peak {} MiB".format(*look_at(pid)))
         tell("zkpy backup", save(pid, file, *ZKPY, "backup", file, "-s", f"{HOST}:{admin}"))
         if kind != "keys" or programs is None:
@@ -95,11 +114,16 @@ def measure(kind, count, home, programs):
         saving = programs / "etcdctl", "snapshot", "save", file
         tell("etcdctl snapshot save, zkpy", save(pid, file, *saving, f"--endpoints={HOST}:{etcd}"))
 
-    restoring = programs / "etcdutl", "snapshot", "restore", file, "--data-dir"
-    run(*restoring, home / "m0")
-    with ExitStack() as stack:
+        restoring = programs / "etcdutl", "snapshot", "restore", file, "--data-dir"
+        run(*restoring, home / "m0")
         theirs = start_etcd(stack, home, 1, programs / "etcd")
         until(Etcd(int(theirs.endpoints.rpartition(":")[2])).serves)
+        servers = [Server("zkpy", [etcd], [pid]), theirs]
+        for build in builds(options.before)[1:]:
+            data = home / build.name / "data-0"
+            run(options.before, *ZKPY[1:], "restore", "--data-dir", data, file)
+            servers.append(start_zkpy(stack, data.parent, 1, build))
+        compare_saves(servers, options.pairs, file, saving)
         endpoints = f"--endpoints={theirs.endpoints}"
         tell("etcdctl snapshot save, etcd", save(theirs.processes[0], file, *saving, endpoints))
     tell("etcdutl snapshot restore", run(*restoring, home / "again"))
@@ -109,13 +133,18 @@ def measure(kind, count, home, programs):
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--counts", type=int, nargs="+", default=[100_000, 1_000_000])
+    parser.add_argument("--kinds", nargs="+", choices=KINDS, default=KINDS)
     parser.add_argument("--etcd", type=Path, metavar="DIR")
+    parser.add_argument("--pairs", type=int, default=5, help="snapshots of each server, in turn")
+    parser.add_argument("--before", metavar="PYTHON", help="also snapshots of this Python's zkpy")
     options = parser.parse_args()
+    if options.before and not options.etcd:
+        parser.error("--before needs --etcd")
     print(f"zkpy: {BUILD}")
     for count in options.counts:
-        for kind in ("znodes", "keys"):
+        for kind in options.kinds:
             with tempfile.TemporaryDirectory() as home:
-                measure(kind, count, Path(home), options.etcd)
+                measure(kind, count, Path(home), options)
 
 
 if __name__ == "__main__":

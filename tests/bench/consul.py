@@ -33,8 +33,19 @@ NODES: Final = 100
 _LENGTH: Final = re.compile(rb"content-length: (\d+)", re.IGNORECASE)
 _INDEX: Final = re.compile(rb"x-consul-index: (\d+)", re.IGNORECASE)
 
-Load = Callable[[Running, float], int]
-"""Sends requests for some seconds, and returns their number."""
+Load = Callable[[Running, float], float]
+"""Sends requests for some seconds, and returns the server's processor time for one, in µs."""
+
+
+def metered(send: Callable[[Running, float], int]) -> Load:
+    """`send` returns the number of its requests."""
+
+    def load(server: Running, seconds: float) -> float:
+        before = cpu_seconds([server.pid])
+        answered = send(server, seconds)
+        return (cpu_seconds([server.pid]) - before) / answered * 1e6
+
+    return load
 
 
 def request(method: str, path: str, body: bytes = b"") -> bytes:
@@ -64,6 +75,7 @@ def connect(stack: ExitStack, server: Running, number: int) -> list[socket.socke
 def one_by_one(requests: Iterator[bytes], connections: int = CONNECTIONS) -> Load:
     """Each connection sends the next request when it has its answer."""
 
+    @metered
     def load(server: Running, seconds: float) -> int:
         with ExitStack() as stack:
             selector = stack.enter_context(selectors.DefaultSelector())
@@ -91,9 +103,10 @@ def after_a_write(path: str) -> Load:
         for n in count()
     )
     load = one_by_one((each for pair in pairs for each in pair), 1)
-    return lambda server, seconds: load(server, seconds) // 2
+    return lambda server, seconds: load(server, seconds) * 2
 
 
+@metered
 def ask_dns(server: Running, seconds: float) -> int:
     import dns.message  # the other benchmarks run without it
 
@@ -115,20 +128,26 @@ def ask_dns(server: Running, seconds: float) -> int:
         return answered
 
 
-def wake_queries(server: Running, seconds: float) -> int:
-    """Each query is woken by a write, and asks again."""
+def wake_queries(server: Running, seconds: float) -> float:
+    """The opening of the connections is not counted: one round comes before the measurement."""
     with ExitStack() as stack:
-        links = connect(stack, server, WAITING)
-        index = server.ask("GET", "/v1/kv/settings/0")[1]["X-Consul-Index"].encode()
-        answered, until = 0, time.monotonic() + seconds
-        while time.monotonic() < until:
-            for link in links:
-                link.sendall(request("GET", f"kv/settings/0?index={index.decode()}&wait=60s"))
-            time.sleep(0.3)  # nothing tells when a query has begun to wait
-            server.ask("PUT", "/v1/kv/settings/0", b"%f" % time.monotonic())
-            (index,) = {_INDEX.findall(read_answer(link))[0] for link in links}
-            answered += len(links)
-        return answered
+        wake = partial(wake_all, connect(stack, server, WAITING))
+        wake(server, 0)
+        return metered(wake)(server, seconds)
+
+
+def wake_all(links: list[socket.socket], server: Running, seconds: float) -> int:
+    """Each query is woken by a write, and asks again."""
+    index = server.ask("GET", "/v1/kv/settings/0")[1]["X-Consul-Index"].encode()
+    answered, until = 0, time.monotonic() + seconds
+    while not answered or time.monotonic() < until:
+        for link in links:
+            link.sendall(request("GET", f"kv/settings/0?index={index.decode()}&wait=60s"))
+        time.sleep(0.3)  # nothing tells when a query has begun to wait
+        server.ask("PUT", "/v1/kv/settings/0", b"%f" % time.monotonic())
+        (index,) = {_INDEX.findall(read_answer(link))[0] for link in links}
+        answered += len(links)
+    return answered
 
 
 def paths(method: str, pattern: str, number: int) -> Load:
@@ -198,9 +217,7 @@ def enlarge(server: Running) -> None:
 
 
 def measure(load: Load, seconds: float, server: Running) -> Report:
-    before = cpu_seconds([server.pid])
-    answered = load(server, seconds)
-    return {CPU: (cpu_seconds([server.pid]) - before) / answered * 1e6}
+    return {CPU: load(server, seconds)}
 
 
 def main(directory: Path, options: argparse.Namespace) -> None:
