@@ -2,7 +2,7 @@
 
     .venv/bin/python scripts/screenshots.py
 
-The script starts an ensemble, fills it, and writes docs/images/console-*.png.  It takes about two
+The script starts an ensemble, fills it, and writes docs/images/console-*.png.  It takes about three
 minutes, and needs Chromium (on Debian: apt-get install chromium).
 """
 
@@ -22,16 +22,16 @@ from tests.console.scene import busy, shop  # noqa: E402
 
 IMAGES: Final = ROOT / "docs" / "images"
 PICTURES: Final = {
-    "console-overview": ("#/", "Requests per second", 800, False),
-    "console-services": ("#/services/", "connection refused", 560, False),
-    "console-keys": ("#/etcd//config/checkout/production", "Revision", 760, True),
+    "console-overview": ("#/", "Requests per second", 862, False),
+    "console-services": ("#/services/", "connection refused", 510, False),
+    "console-keys": ("#/etcd//config/checkout/production", "Revision", 736, True),
 }
 """Name -> the address, a text that the page must show, the height, and whether it is dark."""
 WIDTH: Final = 1280
 BYTES_MAX: Final = 150_000
 MEMORY: Final = "/dev/shm"
 """Syncs are as quick there as on a server's own disk."""
-CHARTED_S: Final = 100
+CHARTED_S: Final = 120
 """How long the charts are in the picture."""
 SERVICES: Final = (
     "billing catalog checkout delivery identity inventory mail payments search".split()
@@ -95,7 +95,7 @@ def take_all(browser: Browser, url: str) -> None:
     for name, (address, text, height, is_dark) in PICTURES.items():
         page = browser.open(url + address, WIDTH, height, is_dark)
         page.see("live", text)
-        time.sleep(1)  # for what comes in by itself
+        time.sleep(3)  # the second overview tells how far each member is behind
         file = IMAGES / f"{name}.png"
         page.shoot(file)
         page.close()

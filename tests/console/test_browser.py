@@ -23,6 +23,7 @@ pytestmark = [
 SUPERUSER = make_digest_acl_credential("super", "pw")
 ROW = "[role=treeitem]"
 FOCUS_ON = "document.activeElement.innerText === '%s'"
+HAS_ROW = "!!document.querySelector('[data-path=\"%s\"]')"
 NO_DIALOG = "!document.querySelector('dialog')"
 HOSTILE = "<img src=x onerror=document.title='caught'>"
 TURNED = "invoice\u202efdp.exe"
@@ -73,7 +74,7 @@ def test_the_tree_is_browsed_by_keyboard_and_mouse(page):
     page.click("config", ROW)
     page.see("/config")
     page.press("ArrowRight")
-    page.see("shop")
+    page.wait(HAS_ROW % "/config/shop")
     visited = page.run("history.length")
     page.press("ArrowDown")
     page.wait("/^. .config.[a-z]+ · Keys · server [1-3]$/.test(document.title)")
@@ -89,6 +90,13 @@ def test_the_tree_is_browsed_by_keyboard_and_mouse(page):
     page.see('"owner": "shop"')
 
 
+def test_both_sides_say_that_they_wait_for_the_server(page):
+    page.run("fetch = () => new Promise(() => {})")
+    page.go("#/tree/app")
+    for side in ("[role=tree]", "article"):
+        assert "Looking" in page.run(f"document.querySelector('{side}').textContent")
+
+
 def test_what_znodes_are_used_for_is_shown(page):
     page.click("In use")
     page.see("held by worker-7", "2 of 3 in service", "revision 2 is in force", "2 brokers")
@@ -102,7 +110,7 @@ def test_changes_appear_as_they_happen(browser, ensemble, client):
     page.see("second", "changed 1 time")
     client.create("/live/below", b"")
     page.see("1 child")
-    page.wait("!!document.querySelector('[data-path=\"/live/below\"]')")
+    page.wait(HAS_ROW % "/live/below")
     page.wait("document.querySelector('article .names')?.innerText === 'below'")
     client.delete("/live", recursive=True)
     page.see("There is no such znode")
@@ -161,7 +169,7 @@ def test_a_user_sees_and_edits_what_the_acl_allows(page, ensemble, client):
     page.see("User ann may do everything")
     client.delete("/private/below")
     page.run("location.hash = '#/tree/private'")
-    page.see("one\nthree")
+    page.see("one\nthree", "all deleted")
 
     page.click("Delete")
     page.see("This cannot be undone")

@@ -6,7 +6,7 @@ import pytest
 
 from tests.console.browser import Browser
 from tests.console.ensemble import ConsoleServer
-from tests.console.test_browser import FOCUS_ON, HOSTILE, ROW, log_in, pytestmark
+from tests.console.test_browser import FOCUS_ON, HAS_ROW, HOSTILE, ROW, log_in, pytestmark
 from zkpy.testing.realserver import free_ports, opens_session
 
 __all__ = ["pytestmark"]
@@ -63,7 +63,7 @@ def test_consuls_keys_are_browsed_by_keyboard_and_change_live(browser, server):
     consul("kv/shop/colour", b"red")
     page = browser.open(f"{url}#/consul/")
     page.click("shop/", ROW)
-    page.see("colour")
+    page.wait(HAS_ROW % "shop/colour")
     page.press("ArrowDown")
     page.see("red")
     consul("kv/shop/colour", b"green")

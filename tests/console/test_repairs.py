@@ -18,6 +18,7 @@ from zkpy.replica.zookeeper.identities import digest_id
 from zkpy.server.http import console_sessions
 from zkpy.server.http.admin_ports import ADMIN
 from zkpy.server.http.console import CHANGES
+from zkpy.state.listing import WIDE
 from zkpy.wire.codes import CreateMode, ErrorCode, OpCode, Perm
 from zkpy.wire.records import (
     ACL,
@@ -96,6 +97,15 @@ async def test_long_paths_are_deleted_in_requests_that_the_server_takes(tmp_path
         for number in range(9):
             await create(client, f"/t/{'ü' * 500}{number}")
         assert await ask(clients, "delete-all", **await counted(clients, "/t")) == {"deleted": 15}
+
+
+async def test_a_parent_of_very_many_children_is_deleted(tmp_path):
+    """The tree keeps a long list of names in another form, which shrinks during the walk."""
+    async with serving(tmp_path) as clients:
+        client = await plant(clients)
+        await asyncio.gather(*(create(client, f"/t/a/{number}") for number in range(2 * WIDE)))
+        found = await ask(clients, "delete-all", **await counted(clients, "/t"))
+        assert found["deleted"] == 2 * WIDE + len(TREE) and "t" not in await names(clients, "/")
 
 
 WRITES = [
