@@ -48,9 +48,9 @@ def test_a_brief_session_takes_no_entry_and_owns_no_ephemeral(local_sessions):
 
     before = world.replica.zxid
     assert ask(ConnectRequest(0, 0, 0, 0, bytes(16), False)).timeout_ms > 0
-    lasting = ask(Request(1, OpCode.CREATE, CreateRequest("/a", b"", OPEN_ACL, 0)))
+    lasting = ask(Request(1, OpCode.CREATE, CreateRequest("/a", b"", [*OPEN_ACL], 0)))
     assert (lasting.error, lasting.zxid) == (0, before + 1)
-    mortal = ask(Request(2, OpCode.CREATE, CreateRequest("/b", b"", OPEN_ACL, 1)))
+    mortal = ask(Request(2, OpCode.CREATE, CreateRequest("/b", b"", [*OPEN_ACL], 1)))
     assert mortal.error == ErrorCode.EPHEMERAL_ON_LOCAL_SESSION
     assert not world.replica.state.sessions
 
