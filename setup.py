@@ -17,6 +17,7 @@ from setuptools.command.build_ext import build_ext
 from setuptools.command.build_py import build_py
 
 COMPILED = """
+    zkpy/admin/metrics.py
     zkpy/base/compiled.py zkpy/base/crc.py zkpy/base/effects.py zkpy/base/steps.py
     zkpy/base/summary.py zkpy/base/traffic.py zkpy/base/zxid.py
     zkpy/consul/query.py zkpy/consul/routes.py zkpy/consul/tokens.py
@@ -27,10 +28,10 @@ COMPILED = """
     zkpy/server/disk/log_disk.py zkpy/server/disk/overlap.py zkpy/server/zookeeper/tcp.py
     zkpy/server/http/connections.py zkpy/server/http/messages.py
     zkpy/storage/record.py zkpy/storage/txnlog.py zkpy/storage/uring.py
-    zkpy/wire/buffers.py zkpy/wire/client.py zkpy/wire/entries.py zkpy/wire/forwarding.py
+    zkpy/wire/broadcast.py zkpy/wire/buffers.py zkpy/wire/client.py zkpy/wire/forwarding.py
     zkpy/wire/hot_records.py zkpy/wire/hpack.py zkpy/wire/http2.py zkpy/wire/jute.py
     zkpy/wire/link.py zkpy/wire/operations.py zkpy/wire/protobuf.py zkpy/wire/reader.py
-    zkpy/wire/txn.py
+    zkpy/wire/roles.py zkpy/wire/txn.py
 """
 NOT_COMPILED = """
     zkpy/**/__init__.py zkpy/replica/status.py zkpy/replica/elapsed.py

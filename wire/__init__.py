@@ -8,9 +8,10 @@ jute.py              the types of their fields, and their codec
 client.py            a client's connection
 txn.py               transactions, as the log holds them
 peer.py              messages between members about elections and the log
+broadcast.py         the messages among them that each batch of writes needs
+roles.py             the role and the standing of a member
 votes.py             the bytes of a vote
 version_3.py         the forms of the release before
-entries.py           the log's entries in these messages
 forwarding.py        messages between members about their clients
 link.py              a connection between members
 reader.py            messages between a server and its reader processes

@@ -43,10 +43,12 @@ from librt.strings import (
     write_i64_be,
     write_u64_be,
 )
+from mypy_extensions import i64
 
 from zkpy.wire.codes import OpCode
 from zkpy.wire.errors import RemoteProtocolError
-from zkpy.wire.jute import read_ustring, refuse_end, write_ustring
+from zkpy.wire.hot_records import SetDataRequest
+from zkpy.wire.jute import Record, read_ustring, refuse_end, write_ustring
 from zkpy.wire.operations import REQUESTS
 from zkpy.wire.records import OpenSession
 
@@ -55,6 +57,7 @@ _BODIES: Final = {
     for opcode, shape in (*REQUESTS.items(), (OpCode.CREATE_SESSION, OpenSession))
     if shape is not None
 }
+_SET_DATA: Final = int(OpCode.SET_DATA)
 _FORWARD: Final = b"\0"
 _LISTS_AT: Final = 13
 _HEAD_BYTES: Final = 32
@@ -71,7 +74,7 @@ class ForwardedWrite:
     opcode: int
     session: int
     cxid: int
-    body: Any
+    body: Record | None
     identities: Identities
 
     # A generated __init__ would stay interpreted: see setup.py.
@@ -81,7 +84,7 @@ class ForwardedWrite:
         opcode: int,
         session: int,
         cxid: int,
-        body: Any,
+        body: Record | None,
         identities: Identities,
     ) -> None:
         self.number = number
@@ -241,7 +244,7 @@ def _pack_forward(message: Forward) -> bytes:
     places: dict[Identities, int] = {}
     parts = [b""]  # joined in the end, so that a long body is copied once
     for each in message.writes:
-        body: bytes = b"" if each.body is None else each.body.encode()
+        body = b"" if each.body is None else each.body.encode()
         head = BytesWriter()
         write_i64_be(head, each.number)
         write_i32_be(head, each.opcode)
@@ -278,12 +281,14 @@ def _unpack_forward(data: bytes) -> Forward:
         stop = body + size
         if not body <= stop <= end or place < 0:
             raise ValueError("a forwarded write with a wrong length")
-        decode_body = _BODIES.get(opcode)
-        request: object = None
-        if decode_body is not None:
+        request: Record | None = None
+        behind: i64 = stop
+        if opcode == _SET_DATA:  # a call by the table goes through Python
+            request, behind = SetDataRequest.decode(data, body, stop)
+        elif (decode_body := _BODIES.get(opcode)) is not None:
             request, behind = decode_body(data, body, stop)
-            if behind != stop:
-                raise refuse_end(behind, stop)
+        if behind != stop:
+            raise refuse_end(behind, stop)
         writes.append(
             ForwardedWrite(
                 read_i64_be(data, pos),

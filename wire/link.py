@@ -5,15 +5,17 @@ returns the Hello alone, so that the caller can refuse the member before it read
 `send(message)` returns a frame. Messages and frames are those of `wire.peer`.
 """
 
+from collections.abc import Mapping, Sequence
 from enum import Enum
-from typing import Final
+from typing import Final, Protocol
 
-from zkpy.wire import version_3
+from librt.strings import read_u32_be
+
+from zkpy.wire import broadcast, version_3
 from zkpy.wire.buffers import FrameBuffer
 from zkpy.wire.errors import LocalProtocolError, RemoteProtocolError
 from zkpy.wire.peer import (
     DECODERS,
-    FRAME,
     LEADER_SAYS,
     LEARNER_SAYS,
     NO_CLUSTER,
@@ -21,11 +23,9 @@ from zkpy.wire.peer import (
     TYPES,
     Hello,
     Login,
-    Propose,
     Vote,
     VotesHello,
     check_version,
-    decode_propose,
     encode_pieces,
 )
 
@@ -57,6 +57,8 @@ LEGAL: Final[dict[tuple[Side, Phase], frozenset[type]]] = {
 _HELLO_FIRST: Final[frozenset[type]] = frozenset({Hello, VotesHello})
 _VOTES: Final[frozenset[type]] = frozenset({Vote})
 FRAME_BYTES_MAX: Final = 64 * 1024 * 1024
+_HEAD_BYTES: Final = 5
+"""The length and the type of a frame."""
 
 
 class PeerConnection:
@@ -84,7 +86,9 @@ class PeerConnection:
             raise LocalProtocolError(f"the {self.side.value} may not send {type(message).__name__}")
         if self._says is _HELLO_FIRST:
             self._says = _VOTES if isinstance(message, VotesHello) else _SAYS[self.side]
-        return encode_pieces(message) if self._old is None else self._old.encode(message)
+        if self._old is not None:
+            return self._old.encode(message)
+        return broadcast.encode(message) or encode_pieces(message)  # only the first is compiled
 
     def receive_data(self, data: bytes) -> list[object]:
         """All messages that these bytes complete, the other side's Hello first."""
@@ -114,13 +118,13 @@ class PeerConnection:
     def _take_messages(self, data: bytes, one: bool) -> list[object]:
         messages: list[object] = []
         pos, size, limit = 0, len(data), self._buffer.frame_bytes_max
-        while size - pos >= FRAME.size:
-            length, number = FRAME.unpack_from(data, pos)
+        while size - pos >= _HEAD_BYTES:
+            length: int = read_u32_be(data, pos)
             end = pos + 4 + length
             if end > size or not 0 < length <= limit:
                 self._buffer.check(length)
                 break
-            message = self._decode(number, data, pos + FRAME.size, end)
+            message = self._decode(data[pos + 4], data, pos + _HEAD_BYTES, end)
             if message is not None:
                 messages.append(message)
             pos = end
@@ -137,8 +141,9 @@ class PeerConnection:
             name = cls.__name__ if cls else f"message {number}"
             wanted = ", expected Hello" if self.phase is Phase.HELLO else ""
             raise RemoteProtocolError(f"the {self.side.value} received {name}{wanted}")
-        if cls is Propose:
-            return decode_propose(data, pos, end)
+        message = broadcast.decode(number, data, pos, end)
+        if message is not None:
+            return message
         if self._old is not None:
             return self._old.decode(cls, data[pos:end])
         message = DECODERS[cls](data[pos:end])
@@ -160,3 +165,50 @@ class PeerConnection:
     def _enter(self, phase: Phase) -> None:
         self.phase = phase
         self._hears = LEGAL[self.side, phase]
+
+
+class Link(Protocol):
+    """A connection to another member, with its socket."""
+
+    @property
+    def wire(self) -> PeerConnection: ...
+
+
+_Encoded = tuple[object, int, list[bytes]]
+"""A message, a version, and its frame in that version."""
+
+
+def _encode_once(message: object, wire: PeerConnection, proposals: list[_Encoded]) -> list[bytes]:
+    """Learners share the frames of `proposals`.  A pass has only a few."""
+    if type(message) is not broadcast.Propose:
+        return wire.send_pieces(message)
+    for known, version, pieces in proposals:
+        if known is message and version == wire.version:
+            return pieces
+    pieces = wire.send_pieces(message)
+    proposals.append((message, wire.version, pieces))
+    return pieces
+
+
+def encode_writes(
+    messages: Sequence[tuple[int, object]], links: Mapping[int, Link]
+) -> list[tuple[int, bytes]]:
+    """(server id, bytes) for the messages of one pass: one write for each link, and one for each
+    long piece."""
+    writes: list[tuple[int, bytes]] = []
+    short: dict[int, list[bytes]] = {}
+    proposals: list[_Encoded] = []
+    for sid, message in messages:
+        link = links.get(sid)
+        if link is None:
+            continue
+        for piece in _encode_once(message, link.wire, proposals):
+            if len(piece) < broadcast.LONG_BYTES:
+                short.setdefault(sid, []).append(piece)
+                continue
+            if sid in short:
+                writes.append((sid, b"".join(short.pop(sid))))
+            writes.append((sid, piece))
+    for sid, parts in short.items():
+        writes.append((sid, parts[0] if len(parts) == 1 else b"".join(parts)))
+    return writes

@@ -1,6 +1,6 @@
 """Messages between members: those of links, their frames, and votes.
 
-A learner opens a link to its leader.
+A learner opens a link to its leader.  `wire.broadcast` has the messages for each batch of writes.
 
     frame      >IB length of what follows the length, type; body
     body       a CBOR array of the message's fields in order, except:
@@ -50,8 +50,14 @@ from typing import Any, Final, get_type_hints
 import attrs
 import cbor2
 
-from zkpy.wire.entries import decode_entries, encode_entries
+from zkpy.wire import broadcast
+from zkpy.wire.broadcast import Ack as Ack
+from zkpy.wire.broadcast import Commit as Commit
+from zkpy.wire.broadcast import Propose as Propose
+from zkpy.wire.broadcast import ReplicaMessage as ReplicaMessage
 from zkpy.wire.errors import RemoteProtocolError
+from zkpy.wire.roles import Role as Role
+from zkpy.wire.roles import Standing as Standing
 
 PROTOCOL_VERSION: Final = 4
 OLDEST_VERSION: Final = 3
@@ -59,31 +65,8 @@ VOTES_VERSION: Final = 4
 """The first version that has links for votes."""
 NO_CLUSTER: Final = bytes(16)
 NO_VOTE: Final = -1
-LONG_BYTES: Final = 256 * 1024
-"""Data of this size are sent without a copy, which takes 1 to 3 ms a megabyte of new memory."""
 Mark = tuple[int, int]
 """zxid and chain value there."""
-
-
-class Role(IntEnum):
-    """The role of a member."""
-
-    LOOKING = 0
-    FOLLOWING = 1
-    LEADING = 2
-    OBSERVING = 3
-
-
-class Standing(IntEnum):
-    """Whether the votes, promises and ACKs of a member may count."""
-
-    MEMBER = 0
-    FOUNDING = 1
-    """It has promised to found an ensemble, and has not seen the founding complete."""
-    BLANK = 2
-    """It belongs to no ensemble: a new member, or one that lost its directory."""
-    SUSPECT = 3
-    """Its log is damaged in the middle (rule D5)."""
 
 
 @attrs.define
@@ -223,37 +206,6 @@ class Joined:
     """The sender counts from here on: the record that makes it a full member is durable."""
 
 
-# --- broadcast
-
-
-@attrs.define
-class Propose:
-    committed: int
-    digest_zxid: int
-    """0: no digest in this frame."""
-    digest: int
-    chain: int
-    """Chain value behind the last entry."""
-    entries: Sequence[tuple[int, int, bytes]]
-    """(zxid, kind, data), contiguous."""
-
-
-@attrs.define
-class Commit:
-    """Goes to followers and observers, which both have the entries already."""
-
-    committed: int
-    digest_zxid: int
-    digest: int
-
-
-@attrs.define
-class Ack:
-    """Everything up to `zxid` is durable at the sender."""
-
-    zxid: int
-
-
 # --- at any time
 
 
@@ -288,13 +240,6 @@ class Successor:
     """The leader is about to give up in favour of this voter, which has its whole log."""
 
     sid: int
-
-
-@attrs.define
-class ReplicaMessage:
-    """A message between replicas (`wire.forwarding`), opaque here."""
-
-    data: bytes
 
 
 Message = (
@@ -334,11 +279,11 @@ TYPES: Final[dict[int, type]] = {
     10: SnapAck,
     11: UpToDate,
     12: Joined,
-    13: Propose,
-    14: Commit,
-    15: Ack,
+    broadcast.PROPOSE: Propose,
+    broadcast.COMMIT: Commit,
+    broadcast.ACK: Ack,
     16: Ping,
-    17: ReplicaMessage,
+    broadcast.REPLICA_MESSAGE: ReplicaMessage,
     18: Login,
     19: Terms,
     20: Successor,
@@ -355,9 +300,6 @@ LEADER_SAYS: Final = frozenset(
 
 FRAME: Final = struct.Struct(">IB")
 """Length of what follows the length, and type."""
-_PROPOSE: Final = struct.Struct(">qqQI")
-_COMMIT: Final = struct.Struct(">qqQ")
-_ZXID: Final = struct.Struct(">q")
 
 
 # --- bodies
@@ -383,10 +325,11 @@ CHECKS: Final[dict[object, Callable[[object], bool]]] = {
 """Annotation of a field -> check of a decoded value."""
 
 
-def _encode_fields(message: Any) -> list[bytes]:
+def _encode_body(message: Any) -> bytes:
+    if isinstance(message, Vote | SnapChunk):
+        return message.data
     # attrs.astuple would copy nested values.
-    values = [getattr(message, field.name) for field in attrs.fields(type(message))]
-    return [cbor2.dumps(values)]
+    return cbor2.dumps([getattr(message, field.name) for field in attrs.fields(type(message))])
 
 
 def decode_fields(name: str, kinds: Sequence[object], body: bytes) -> list[Any]:
@@ -415,52 +358,14 @@ def _decode_ack_epoch(body: bytes) -> object:
     return message
 
 
-def _encode_propose(message: Propose) -> list[bytes]:
-    head = _PROPOSE.pack(message.committed, message.digest_zxid, message.digest, message.chain)
-    return encode_entries(head, message.entries)
-
-
-def decode_propose(data: bytes, pos: int, end: int) -> Propose:
-    """The body between `pos` and `end`.  It is not cut out first, since it may be long."""
-    if end - pos < _PROPOSE.size:
-        raise RemoteProtocolError("Propose is too short")
-    committed, digest_zxid, digest, chain = _PROPOSE.unpack_from(data, pos)
-    entries = decode_entries(data, pos + _PROPOSE.size, end)
-    return Propose(committed, digest_zxid, digest, chain, entries)
-
-
-def _fixed_decoder(cls: type, layout: struct.Struct) -> Callable[[bytes], object]:
-    def decode(body: bytes) -> object:
-        if len(body) != layout.size:
-            raise RemoteProtocolError(f"{cls.__name__} has the wrong length")
-        return cls(*layout.unpack(body))
-
-    return decode
-
-
-ENCODERS: Final[dict[type, Callable[[Any], list[bytes]]]] = {
-    **dict.fromkeys(TYPES.values(), _encode_fields),
-    Propose: _encode_propose,
-    Commit: lambda m: [_COMMIT.pack(m.committed, m.digest_zxid, m.digest)],
-    Ack: lambda m: [_ZXID.pack(m.zxid)],
-    Vote: lambda m: [m.data],
-    SnapChunk: lambda m: [m.data],
-    ReplicaMessage: lambda m: [m.data],
-}
 _DECODE_ACK_EPOCH: Final = _fields_decoder(AckEpoch)
-_BY_HAND: Final[dict[type, Callable[[bytes], object]]] = {
+DECODERS: Final[dict[type, Callable[[bytes], object]]] = {
+    **{cls: _fields_decoder(cls) for cls in TYPES.values() if attrs.has(cls)},
     AckEpoch: _decode_ack_epoch,
-    Commit: _fixed_decoder(Commit, _COMMIT),
-    Ack: _fixed_decoder(Ack, _ZXID),
     Vote: Vote,
     SnapChunk: SnapChunk,
-    ReplicaMessage: ReplicaMessage,
 }
-_BY_FIELDS: Final = [cls for cls in TYPES.values() if cls not in (*_BY_HAND, Propose)]
-DECODERS: Final[dict[type, Callable[[bytes], object]]] = _BY_HAND | {
-    cls: _fields_decoder(cls) for cls in _BY_FIELDS
-}
-"""For all but Propose."""
+"""For all but the messages of `wire.broadcast`."""
 NUMBERS: Final = {cls: number for number, cls in TYPES.items()}
 
 
@@ -480,12 +385,8 @@ def encode_message(message: object) -> bytes:
 
 def encode_pieces(message: object) -> list[bytes]:
     """One frame, which can be sent on several links.  Long data at its end are a second piece."""
-    cls = type(message)
-    parts = ENCODERS[cls](message)
-    long = parts.pop() if len(parts[-1]) >= LONG_BYTES else b""
-    body = b"".join(parts)
-    first = FRAME.pack(len(body) + len(long) + 1, NUMBERS[cls]) + body
-    return [first, long] if long else [first]
+    pieces = broadcast.encode(message)
+    return pieces or broadcast.frame_of(NUMBERS[type(message)], [_encode_body(message)])
 
 
 # --- elections

@@ -5,7 +5,7 @@
 All these processes are forked from one, so there are no versions.  The main process sends
 these kinds; those marked * go to every reader, in the same order:
 
-    ENTRIES *  >Q digest of the tree after them; applied entries as in Propose (`wire.entries`)
+    ENTRIES *  >Q digest of the tree after them; applied entries as in Propose (`wire.peer`)
     ROLE *     >?? all clients are served; only those that accept a read-only server
                >qqQ for those of etcd: leader or -1, epoch, id of the ensemble
                >B what becomes of the connections (`replica.zookeeper.keeping.Passage`)
@@ -47,8 +47,8 @@ from collections.abc import Sequence
 from enum import IntEnum
 from typing import Final
 
+from zkpy.wire.broadcast import decode_entries, encode_entries
 from zkpy.wire.buffers import FrameBuffer
-from zkpy.wire.entries import decode_entries, encode_entries
 
 FRAME_BYTES_MAX: Final = 1 << 30
 """No limit in practice: each frame was in memory before."""

@@ -415,6 +415,8 @@ _Decoder: TypeAlias = Callable[[bytes, int, int], "Txn"]
 
 
 def _decode_body(data: bytes, pos: int, end: int, decoders: dict[int, _Decoder]) -> Txn:
+    if data[pos] == _SET_DATA:  # a call by the table goes through Python
+        return _decode_set_data(data, pos + 1, end)
     return decoders[data[pos]](data, pos + 1, end)
 
 
@@ -542,11 +544,11 @@ def _decode_acl(data: bytes, pos: int, entries: int, end: int) -> tuple[ACL, ...
 _PART_DECODERS: Final[dict[int, _Decoder]] = {
     _CREATE: _decode_create,
     _DELETE: _decode_delete,
-    _SET_DATA: _decode_set_data,
     _CHECK: _decode_check,
     _ERROR: _decode_error,
 }
-"""Operations that a multi may hold. There is no multi in a multi, so no depth to limit."""
+"""Operations that a multi may hold, beside setData.  No multi is in a multi, so depth needs no
+limit."""
 
 _DECODERS: Final[dict[int, _Decoder]] = {
     **_PART_DECODERS,

@@ -1,19 +1,20 @@
 """Messages between members: encoding, the handshake, and hostile bytes."""
 
 import hmac
+from types import SimpleNamespace
 
 import attrs
 import cbor2
 import pytest
 
+from zkpy.wire.broadcast import LONG_BYTES
 from zkpy.wire.errors import LocalProtocolError, RemoteProtocolError
-from zkpy.wire.link import PeerConnection, Side
+from zkpy.wire.link import PeerConnection, Side, encode_writes
 from zkpy.wire.peer import (
     DECODERS,
     FRAME,
     LEADER_SAYS,
     LEARNER_SAYS,
-    LONG_BYTES,
     NO_CLUSTER,
     OLDEST_VERSION,
     PROTOCOL_VERSION,
@@ -161,6 +162,28 @@ def test_long_data_at_the_end_of_a_frame_are_not_copied():
         first, second = encode_pieces(message)
         assert second is long
         assert opened(Side.LEARNER).receive_data(2 * (first + second)) == [message, message]
+
+
+def leaders_links(*sids):
+    links = {sid: SimpleNamespace(wire=opened(Side.LEADER)) for sid in sids}
+    for link in links.values():
+        link.wire.send(HELLO)
+    return links
+
+
+def test_a_proposal_for_several_links_is_encoded_once():
+    propose = Propose(1, 0, 0, 9, [(2, 0, b"value")])
+    writes = encode_writes([(2, propose), (4, propose), (3, propose)], leaders_links(2, 3))
+    assert writes == [(2, encode_message(propose)), (3, encode_message(propose))]
+    assert writes[0][1] is writes[1][1]
+
+
+def test_short_frames_share_a_write_and_long_data_go_in_their_turn_without_a_copy():
+    long = bytes(LONG_BYTES)
+    messages = [ReplicaMessage(data) for data in (b"a", long, b"c", b"d")]
+    writes = [data for _, data in encode_writes([(2, m) for m in messages], leaders_links(2))]
+    assert b"".join(writes) == b"".join(map(encode_message, messages))
+    assert len(writes) == 3 and writes[1] is long
 
 
 @pytest.mark.parametrize("kept", [10, 30, 44])

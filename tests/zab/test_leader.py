@@ -3,7 +3,6 @@ ends."""
 
 from dataclasses import replace
 
-import attrs
 import pytest
 
 from tests.zab.scripted import CLUSTER, OPTIONS, VOTERS, Driver, log_to, member, vote_from
@@ -906,7 +905,7 @@ def test_a_leader_that_is_voted_out_leaves():
         for sid in (2, 3, 4):
             told += driver.tell(sid, Ack(zxid))
     assert Commit(joint + 1, 0, 0) in [
-        attrs.evolve(m, digest_zxid=0, digest=0) for m in told if isinstance(m, Commit)
+        Commit(m.committed, 0, 0) for m in told if isinstance(m, Commit)
     ]
     assert driver.applied[-1] == joint + 1, "the change is answered before this server leaves"
     driver.pass_time(0)

@@ -4,7 +4,6 @@ import asyncio
 import logging
 import socket
 from contextlib import asynccontextmanager
-from unittest.mock import Mock
 
 import attrs
 import pytest
@@ -337,31 +336,13 @@ async def test_a_slow_large_read_is_the_last_one_of_its_loop_turn(monkeypatch, h
         assert link._transport.is_reading() is not held
 
 
-async def test_frame_for_several_links_is_encoded_once(monkeypatch):
-    encoded = []
-    plain = PeerConnection.send_pieces
-
-    def send(self, message):
-        encoded.append(message)
-        return plain(self, message)
-
+async def test_a_message_for_several_links_reaches_each():
     async with scene() as it:
         links = [await it.knock(Hello(PROTOCOL_VERSION, NO_CLUSTER, sid, 7)) for sid in (2, 3)]
         one = it.members[1]
         await one.inputs.until(("up", 2), ("up", 3))
         info = LeaderInfo(4, bytes(16), True)
-        monkeypatch.setattr(PeerConnection, "send_pieces", send)
         one.peers.send([(2, info), (3, info)])
         want = encode_message(one.hello) + encode_message(info)
         for reader, _ in links:
             assert await reader.readexactly(len(want)) == want
-        assert encoded == [info]
-
-
-def test_a_long_frame_is_sent_in_its_turn_without_a_copy():
-    peers, link = Member(1, {1: 2888}, Limits()).peers, Mock()
-    link.wire.send_pieces = lambda frame: frame
-    peers.up[2], long = link, bytes(peers_module.LONG_BYTES)
-    peers.send([(2, frame) for frame in ([b"a"], [b"b", long], [long], [b"c"], [b"d"])])
-    written = [call.args[0] for call in link.write.call_args_list]
-    assert written == [b"ab", long, long, b"cd"] and written[1] is long

@@ -37,9 +37,9 @@ from zkpy.server.log_limits import Complaints
 from zkpy.server.members.addresses import Directory
 from zkpy.server.sockets import Place, keep_alive, plain_host
 from zkpy.wire.errors import RemoteProtocolError
-from zkpy.wire.link import PeerConnection, Phase, Side
+from zkpy.wire.link import PeerConnection, Phase, Side, encode_writes
 from zkpy.wire.other_protocols import recognize
-from zkpy.wire.peer import FRAME, LONG_BYTES, VOTES_VERSION, Hello, VotesHello
+from zkpy.wire.peer import FRAME, VOTES_VERSION, Hello, VotesHello
 
 log = logging.getLogger("zkpy.server")
 
@@ -147,27 +147,8 @@ class Peers:
     # --- from the driver --------------------------------------------------------
 
     def send(self, messages: Sequence[tuple[int, object]]) -> None:
-        """Send messages with one write per link, and one for each long piece.  A message for
-        several links is encoded once for each version."""
-        frames: dict[int, list[bytes]] = {}
-        made: dict[tuple[int, int], list[bytes]] = {}
-        for sid, message in messages:
-            link = self.up.get(sid)
-            if link is None:
-                continue
-            key = id(message), link.wire.version
-            pieces = made.get(key)
-            if pieces is None:
-                pieces = made[key] = link.wire.send_pieces(message)
-            for piece in pieces:
-                if len(piece) < LONG_BYTES:
-                    frames.setdefault(sid, []).append(piece)
-                    continue
-                if sid in frames:
-                    link.write(b"".join(frames.pop(sid)))
-                link.write(piece)
-        for sid, parts in frames.items():
-            self.up[sid].write(parts[0] if len(parts) == 1 else b"".join(parts))
+        for sid, data in encode_writes(messages, self.up):
+            self.up[sid].write(data)
 
     def close(self, sid: int) -> None:
         """Close a link for the core, which is told of its end by `link_down`."""
@@ -182,7 +163,7 @@ class Peers:
             link.hold(held)
 
     def keep(self) -> None:
-        """Called after each pass: the member to connect to may have changed."""
+        """The member to connect to may have changed."""
         target = self._dial()
         if target != self._target:
             self._aim(target)
@@ -330,6 +311,7 @@ class PeerLink(asyncio.Protocol):
         "_peers",
         "_rest",
         "_settled",
+        "_traffic",
         "_transport",
         "_waited",
         "carries_votes",
@@ -350,6 +332,7 @@ class PeerLink(asyncio.Protocol):
         self, peers: Peers, side: Side, sid: int | None = None, *, carries_votes: bool = False
     ) -> None:
         self._peers = peers
+        self._traffic = peers.driver.metrics.members
         self._transport: asyncio.Transport | None = None
         self._deadline: asyncio.TimerHandle | None = None
         self._settled = asyncio.Event()
@@ -432,13 +415,13 @@ class PeerLink(asyncio.Protocol):
             transport.write(self.wire.send(hello))
 
     def data_received(self, data: bytes) -> None:
-        self._peers.driver.metrics.members.bytes_received += len(data)
+        self._traffic.bytes_received += len(data)
         if self.sid is None and data == QUESTION and self._peers.list_members is not None:
             self._answer(self._peers.list_members())
             return
-        begun_ns = monotonic_ns()
+        begun_ns = monotonic_ns() if len(data) >= LARGE_READ_BYTES else None
         try:
-            messages = self._receive(data)
+            messages = self.wire.receive_data(data) if self.is_up else self._receive_first(data)
         except RemoteProtocolError as why:
             kind = "" if self.is_up else recognize(data)
             what = "" if self.is_up else "not the greeting of a zkpy server: "
@@ -450,16 +433,19 @@ class PeerLink(asyncio.Protocol):
         elif messages and self.is_up:
             assert self.sid is not None
             self._peers.driver.receive_peer(self.sid, messages)
-            if len(data) >= LARGE_READ_BYTES and monotonic_ns() - begun_ns >= SLOW_READ_NS:
-                self._set_reading(False)
-                asyncio.get_running_loop().call_soon(lambda: self._set_reading(not self._held))
+            if begun_ns is not None and monotonic_ns() - begun_ns >= SLOW_READ_NS:
+                self._let_others_run()
+
+    def _let_others_run(self) -> None:
+        self._set_reading(False)
+        asyncio.get_running_loop().call_soon(lambda: self._set_reading(not self._held))
 
     def _answer(self, members: str) -> None:
         assert self._transport is not None
         self._transport.write(f"{members}\n".encode())
         self._transport.close()
 
-    def _receive(self, data: bytes) -> list[object]:
+    def _receive_first(self, data: bytes) -> list[object]:
         """Read nothing behind the Hello before its sender is admitted.
 
         Raises RemoteProtocolError."""
@@ -507,7 +493,7 @@ class PeerLink(asyncio.Protocol):
             return
         before = transport.get_write_buffer_size()
         transport.write(data)
-        self._peers.driver.metrics.members.bytes_sent += len(data)
+        self._traffic.bytes_sent += len(data)
         waiting = transport.get_write_buffer_size()
         if waiting:
             self._check_output(before, waiting)
