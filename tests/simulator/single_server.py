@@ -12,9 +12,10 @@ from zkpy.base.effects import Append, DiskBatch, Entry, Recovered, WriteIdentity
 from zkpy.base.limits import Limits
 from zkpy.base.membership import Configuration
 from zkpy.base.steps import standing_clock
-from zkpy.replica.core import Replica, ReplicaOptions
+from zkpy.replica.core import Replica
 from zkpy.replica.leader.prepare import Rules
 from zkpy.replica.membership import MembershipRules, founding_set
+from zkpy.replica.options import ReplicaOptions
 from zkpy.replica.zookeeper.identities import Authenticator, digest_id
 from zkpy.replica.zookeeper.local import LocalSessionRules
 from zkpy.wire.client import ClientConnection, Event, Reply, Request, Role, WatchEvent

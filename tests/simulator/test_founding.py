@@ -3,6 +3,8 @@
 The traces testdata/founding_*.txt show the usual cases, one by one.
 """
 
+from itertools import pairwise
+
 import attrs
 import pytest
 
@@ -11,6 +13,7 @@ from tests.simulator.stages import begin, leader_of, play, run, settle
 from zkpy.base.effects import EntryKind
 from zkpy.replica.status import WAITS_FOR_DATA, status_of
 from zkpy.simulator.cluster import Watcher
+from zkpy.simulator.invariants import Invariants
 from zkpy.simulator.world import MS, SECOND
 from zkpy.wire.peer import NO_CLUSTER, Role
 
@@ -39,6 +42,24 @@ def test_three_blank_members_serve_at_once():
     play(stage, "until equal")
     kinds = [entry.kind for entry in zab_of(stage, 1).member.window.entries]
     assert kinds == [EntryKind.EPOCH, EntryKind.CONFIG]
+
+
+def test_the_shell_is_told_of_new_voters_and_of_a_new_leader_and_of_nothing_else(monkeypatch):
+    told, honest = {1: [], 2: [], 3: []}, Invariants.asked
+
+    def asked(self, member, ready):
+        honest(self, member, ready)
+        if ready.regroups:
+            told[member.sid].append((member.replica.dial, *member.replica.voter_sets))
+
+    monkeypatch.setattr(Invariants, "asked", asked)
+    stage = blank(1, 2, 3)
+    play(stage, "until serving", "until equal")
+    for sid, groups in told.items():
+        replica = stage.ensemble.members[sid].replica
+        assert groups[-1] == (replica.dial, *replica.voter_sets) and groups[-1][1].version
+        assert all(before != after for before, after in pairwise(groups))
+        assert replica.dial is None or (replica.dial, *groups[0][1:]) in groups
 
 
 @pytest.mark.parametrize("delay_ms", [0, 1, 20, 90])

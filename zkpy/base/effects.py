@@ -245,6 +245,8 @@ class Ready:
     """An error for the operator; the server goes on."""
     failures: Sequence[str]
     """Errors of clients.  Clients can cause any number, so the log limits them."""
+    regroups: bool
+    """The voters, or the leader to connect to, are not those of the last pass."""
 
     # Written out because each pass makes one: see setup.py.
     def __init__(
@@ -260,6 +262,7 @@ class Ready:
         halt: str | None = None,
         alarm: str | None = None,
         failures: Sequence[str] = (),
+        regroups: bool = False,
     ) -> None:
         self.disk = disk
         self.peers = peers
@@ -272,6 +275,7 @@ class Ready:
         self.halt = halt
         self.alarm = alarm
         self.failures = failures
+        self.regroups = regroups
 
 
 CHAIN_START: Final = 0

@@ -41,6 +41,13 @@ def batched(items: Iterable[_T], size: int = BATCH_ITEMS) -> Iterator[list[_T]]:
         yield batch
 
 
+def earlier(one: int | None, other: int | None) -> int | None:
+    """The earlier of two deadlines, where None stands for no deadline."""
+    if one is None or other is None:
+        return other if one is None else one
+    return one if one <= other else other
+
+
 def standing_clock() -> int:
     """A clock for tests, with which a time slice never ends."""
     return 0

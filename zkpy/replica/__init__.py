@@ -1,6 +1,7 @@
 """One member of the ensemble, without IO: state, zab, clients and the work of each role, composed.
 
 core.py              Replica: inputs with `now`, outputs as data
+options.py           its settings
 applying.py          the one loop that applies committed entries
 client_server.py     what Replica and the Reader of a reader process do alike for their clients
 backend.py           the interface of the part that depends on the role

@@ -57,6 +57,10 @@ class ClientServer(ABC):
         found = self.clients.links.by_id.get(link)
         return 0 if found is None else found.weigh() + self.clients.watches.weigh(link)
 
+    def take_notices(self) -> list[tuple[bool, str]]:
+        """(whether it is a warning, line) for the operator's log since the last call."""
+        return self.clients.take_notices()
+
     def take_audit(self, ending: bool = False) -> list[str]:
         """Lines of the audit log since the last call; none unless `audited` is set.
 

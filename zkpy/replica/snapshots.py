@@ -143,6 +143,8 @@ class SentSnapshots:
         self._writers[sid] = SnapshotWriter(state)
 
     def advance(self) -> None:
+        if not self._writers:
+            return
         for sid, writer in list(self._writers.items()):
             room = self._zab.active.snapshot_room(sid)
             if room is None:

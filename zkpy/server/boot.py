@@ -27,9 +27,10 @@ from zkpy.config.tls import Tls
 from zkpy.offline.data import find_server_id, fit_volume, propose_voters
 from zkpy.offline.memory_limit import find_memory, fit_memory, warn_of_bound
 from zkpy.offline.start_plan import Plan
-from zkpy.replica.core import Replica, ReplicaOptions
+from zkpy.replica.core import Replica
 from zkpy.replica.leader.prepare import Rules
 from zkpy.replica.membership import VOTERS_MIN_STANDALONE, MembershipRules
+from zkpy.replica.options import ReplicaOptions
 from zkpy.replica.zookeeper.digest_md5 import SaslExchange, SaslUsers, secret_of
 from zkpy.replica.zookeeper.identities import Authenticator
 from zkpy.replica.zookeeper.local import LocalSessionRules

@@ -20,9 +20,10 @@ import attrs
 
 from zkpy.base.effects import DiskBatch, DiskStep, Ready, Recovered, SnapshotStep
 from zkpy.base.errors import CorruptionError, StorageError
-from zkpy.replica.core import Replica, ReplicaOptions
+from zkpy.replica.core import Replica
 from zkpy.replica.leader.prepare import Rules
 from zkpy.replica.membership import MembershipRules
+from zkpy.replica.options import ReplicaOptions
 from zkpy.replica.zookeeper.identities import Authenticator, digest_id
 from zkpy.replica.zookeeper.local import LocalSessionRules
 from zkpy.simulator.memfs import MemFileSystem, PowerCut

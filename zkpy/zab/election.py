@@ -94,7 +94,6 @@ class Election:
     def __init__(self, member: Member) -> None:
         self.member = member
         self.round = 0
-        self.out: list[tuple[int, Notification]] = []
         self.looking = False
         self.vote = NOBODY
         self.doubts = Doubts()
@@ -110,12 +109,8 @@ class Election:
         self._last_look = -1
         self.why_stuck: str | None = None
         """Why this search cannot succeed (see `stuck_election`)."""
-        self.alarm: str | None = None
-        """The text of `why_stuck` while it has to be reported; see `take_alarm`."""
         self._strangers: dict[int, bytes] = {}
         """Server -> cluster id of another ensemble that was reported to the operator."""
-        self._news: list[str] = []
-        """Reports about them for `take_alarm`."""
         self._words: dict[int, tuple[Word, int]] = {}
         """Voter -> its last word about itself since this search began, and when it came."""
         self._said = ""
@@ -157,7 +152,7 @@ class Election:
     def settle(self, role: Role, leader: int, epoch: int) -> None:
         """A leader, or its epoch, is known: only answer from here on."""
         self.looking = False
-        self.why_stuck = self.alarm = None
+        self.why_stuck = None
         self._role, self._epoch = role, epoch
         self.vote = self._vote_for(leader)
 
@@ -360,7 +355,7 @@ class Election:
         """Report it once: it sends again and again, and may share its number with one of ours."""
         if self._strangers.get(n.sid) != n.cluster_id:
             self._strangers[n.sid] = n.cluster_id
-            self._news.append(
+            self.member.alarms.append(
                 f"{self._describe_stranger(n.sid, n.cluster_id)}, so the two cannot work together. "
                 "Check that dataDir is right on both. If one of them has no data to keep, start it "
                 "with an empty directory, and it joins the other"
@@ -391,14 +386,6 @@ class Election:
             if self._is_stranger(word)
         ]
         return "; ".join(texts) or None
-
-    def take_alarm(self) -> str | None:
-        """Reports for the operator, each once."""
-        alarms, self._news = self._news, []
-        if self.alarm:
-            alarms.append(self.alarm)
-            self.alarm = None
-        return "; ".join(alarms) or None
 
     # --- time
 
@@ -446,7 +433,8 @@ class Election:
             me = Word(member.standing, member.cluster_id, True)
             self.why_stuck = why_stuck(member.voters, {**self._heard, member.me: me})
         if self.why_stuck and (self.why_stuck != self._said or now >= self._say_again_at):
-            self.alarm = self._said = self.why_stuck
+            member.alarms.append(self.why_stuck)
+            self._said = self.why_stuck
             self._say_again_at = now + REMIND_MS
 
     # --- decisions
@@ -513,7 +501,7 @@ class Election:
         """
         if self._has_begun and now >= self._ask_at:
             self._ask_at = now + self.member.options.resend_cap_ms
-            self.out += [(sid, self._notification(0)) for sid in self.member.others]
+            self.member.votes += [(sid, self._notification(0)) for sid in self.member.others]
 
     def find_rival(self, now: int) -> str | None:
         """Why a seed that leads has to stop: there is another ensemble of the same servers."""
@@ -597,10 +585,10 @@ class Election:
     def _send(self, sids: Iterable[int]) -> None:
         for sid in sids:
             peer = self._peers.get(sid)
-            self.out.append((sid, self._notification(peer.incarnation if peer else 0)))
+            self.member.votes.append((sid, self._notification(peer.incarnation if peer else 0)))
 
     def _answer(self, n: Notification) -> None:
-        self.out.append((n.sid, self._notification(n.incarnation)))
+        self.member.votes.append((n.sid, self._notification(n.incarnation)))
 
     def _notification(self, echo: int) -> Notification:
         member = self.member

@@ -241,7 +241,7 @@ class Leading(ActiveRole):
         if self._hand_over is not None:
             due = min(due, self._hand_over.until)
         if self._silence is not None:
-            due = min(due, self._pulse_at, self._silence.deadline)
+            due = min(due, min(self._pulse_at, self._silence.deadline))  # fast only for two
         return due
 
     def _phase_deadline(self) -> int:
@@ -328,9 +328,6 @@ class Leading(ActiveRole):
             self.founding and self.phase is not Phase.BROADCAST and progress.standing in FOUNDERS
         )
         progress.counts = known or founder
-
-    def counted(self) -> list[tuple[int, Progress]]:
-        return [(sid, progress) for sid, progress in self.progress.items() if progress.counts]
 
     # --- discovery
 
@@ -451,11 +448,10 @@ class Leading(ActiveRole):
         if not self.progress or not self.epoch or not self.member.is_recorded:
             return
         founding = self.founding and self.phase is not Phase.BROADCAST
-        info = LeaderInfo(self.epoch, self.cluster_id, founding)
         for sid, progress in self.progress.items():
             if progress.stage is Stage.CALLED:
                 progress.enter(Stage.OFFERED)
-                self.member.send(sid, info)
+                self.member.send(sid, LeaderInfo(self.epoch, self.cluster_id, founding))
 
     def on_ack_epoch(self, sid: int, ack: AckEpoch, now: int) -> None:
         """LeaderProcessACKEPOCH."""
@@ -588,7 +584,7 @@ class Leading(ActiveRole):
         unless an entry of this epoch stands behind it.
         """
         member, window = self.member, self.window
-        acks = {sid: progress.acked for sid, progress in self.counted()}
+        acks = {sid: each.acked for sid, each in self.progress.items() if each.counts}
         acks[member.me] = window.saved
         agreed = member.voters.agreed(acks)
         if agreed > window.committed and agreed >= zxids.first_of(self.epoch):
@@ -624,8 +620,9 @@ class Leading(ActiveRole):
 
     def maybe_tell(self, sid: int, progress: Progress) -> None:
         """UPTODATE, with the leader's commit level (not the learner's)."""
-        founding = self.member.standing is Standing.FOUNDING
-        if self.phase is not Phase.BROADCAST or founding or progress.up_to_date:
+        if progress.up_to_date or self.phase is not Phase.BROADCAST:
+            return
+        if self.member.standing is Standing.FOUNDING:
             return
         has_all = progress.stage is Stage.STREAMING and progress.acked >= progress.target
         if has_all and self._is_proven(sid, progress):
@@ -759,7 +756,7 @@ class Leading(ActiveRole):
             return
         self._maybe_resign(now)
         silent = now - self.member.options.sync_ms
-        linked = [sid for sid, _ in self.counted()]
+        linked = [sid for sid, each in self.progress.items() if each.counts]
         for sid, progress in list(self.progress.items()):
             if progress.heard < silent:
                 self.drop(sid)
@@ -836,7 +833,7 @@ class Leading(ActiveRole):
 
     def heard_by_quorum(self, now: int) -> int:
         """When a quorum, this member included, was last heard from."""
-        heard = {sid: progress.heard for sid, progress in self.counted()}
+        heard = {sid: each.heard for sid, each in self.progress.items() if each.counts}
         return self.member.voters.agreed(heard | {self.member.me: now})
 
     def stood_still(self, now: int) -> None:
@@ -871,7 +868,7 @@ class Leading(ActiveRole):
 
     def _confirm(self) -> None:
         """Find the last round that a quorum answered: it had promised no later epoch before."""
-        answers = {sid: progress.answered for sid, progress in self.counted()}
+        answers = {sid: each.answered for sid, each in self.progress.items() if each.counts}
         self.confirmed = self.member.voters.agreed(answers | {self.member.me: self.round})
         if self.paused and self.confirmed >= self._resumed_round:
             self.paused = False

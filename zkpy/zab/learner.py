@@ -16,7 +16,7 @@ order ends the link, and the member looks for a leader again; there is no half-w
 """
 
 from collections.abc import Callable
-from enum import Enum
+from enum import StrEnum
 from typing import Any, Final
 
 from zkpy.base import zxid as zxids
@@ -58,7 +58,9 @@ MARKS_MAX: Final = 64
 """The learner reports this many epochs of its log; a log that differs earlier needs a SNAP."""
 
 
-class Phase(Enum):
+class Phase(StrEnum):
+    """It is a key for each message, and `Enum` hashes slowly."""
+
     LINKING = "linking"
     GREETING = "greeting"
     PROMISING = "promising"

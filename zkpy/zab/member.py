@@ -260,6 +260,9 @@ class Member:
         self.out: list[tuple[int, object]] = []
         self.out_replica_messages: list[tuple[int, object]] = []
         """Sent behind all other messages of a pass, so that no answer overtakes its commit."""
+        self.votes: list[tuple[int, object]] = []
+        self.alarms: list[str] = []
+        """The election's reports for the operator."""
         self.closes: list[int] = []
         self.replica_messages: list[tuple[int, bytes]] = []
         self.pings: list[tuple[int, Ping]] = []

@@ -60,9 +60,11 @@ def _agreed_in(weights: dict[int, int], values: dict[int, int]) -> int:
     agreed = 0
     for candidate in weights:
         value, balance = values.get(candidate, 0), 0
+        if value <= agreed:
+            continue
         for sid, weight in weights.items():
             balance += weight if values.get(sid, 0) >= value else -weight
-        if balance > 0 and value > agreed:
+        if balance > 0:
             agreed = value
     return agreed
 

@@ -8,7 +8,7 @@ Synchronisation and broadcast are the same stream, so no proposal can fall into 
 
 from collections import deque
 from dataclasses import dataclass, field
-from enum import Enum
+from enum import StrEnum
 from typing import Final
 
 from zkpy.wire.peer import Commit, Mark, Propose, Terms
@@ -25,8 +25,8 @@ BYTES_PER_PASS: Final = 768 * 1024
 small entries, or one with a value of a megabyte.  Its ACK causes the next pass."""
 
 
-class Stage(Enum):
-    """How far one learner has come."""
+class Stage(StrEnum):
+    """How far one learner has come.  It is a key for each message, and `Enum` hashes slowly."""
 
     CALLED = "called"
     """FOLLOWERINFO is here; the epoch is not yet chosen, or not yet durable."""

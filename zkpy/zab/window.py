@@ -165,16 +165,13 @@ class Window:
         """Number of held entries up to `zxid`."""
         if zxid >= self.last:
             return len(self.entries)
+        if self._firsts and zxid >= self._firsts[-1]:  # in the newest epoch
+            return max(0, len(self.entries) - (self.last - zxid))
         run = bisect_right(self._firsts, zxid) - 1
         if run < 0:
             return 0
-        start = self._starts[run] - self._dropped
-        return max(0, min(start + zxid - self._firsts[run] + 1, self._end_of_run(run)))
-
-    def _end_of_run(self, run: int) -> int:
-        if run + 1 < len(self._starts):
-            return self._starts[run + 1] - self._dropped
-        return len(self.entries)
+        behind = min(self._starts[run] + zxid - self._firsts[run] + 1, self._starts[run + 1])
+        return max(0, behind - self._dropped)
 
     def chain_at(self, zxid: int) -> int | None:
         """Chain value of an entry held, or of `base`; None for any other zxid."""

@@ -118,6 +118,8 @@ class Zab:
         """Until when clients may wait after the loss of a leader; None while this member serves,
         and if it was the leader itself."""
         self.election = Election(self.member)
+        self._doubts = self.election.doubts
+        """Each input reads it, and the election is not compiled."""
         self.active: ActiveRole = Looking(self.member, self.election, {})
         self._counts = Counts()
         """Counts of earlier roles."""
@@ -380,7 +382,7 @@ class Zab:
         """After any input: carry out its consequences, and update the public attributes."""
         self.stirred = True
         active = self.active
-        if active.doubts or self.election.doubts.is_own:
+        if active.doubts or self._doubts.is_own:
             self._weigh_doubts(now)
         if active.is_over:
             if active.failed is not None:
@@ -389,7 +391,7 @@ class Zab:
                 self.lost = Lost(self.leader, now, self.why_looking)
                 self.keep_until = active.keep_until
             self._look(now)
-        leader = self.election.decide(now)
+        leader = self.election.decide(now) if self.role is Role.LOOKING else None
         if leader is not None:
             self.decide(leader, now)
             return
@@ -405,7 +407,7 @@ class Zab:
     def _weigh_doubts(self, now: int) -> None:
         """Leave a silent leader if a quorum does."""
         active = self.active
-        if not self.election.doubts.is_own:
+        if not self._doubts.is_own:
             self._counts.doubts += 1
         if self.election.doubt(active.doubts, active.failover_ms, now):
             active.fail("a majority has not heard the leader within failoverTimeout")
@@ -428,8 +430,9 @@ class Zab:
         """Take the next committed entries, in order, each once: apply them all.  Fewer than `count`
         means that no more are ready."""
         member = self.member
-        adopted = [event for event in member.snaps if isinstance(event, SnapAdopted)]
-        assert not adopted, "take_snap comes first: these entries are for the new state"
+        assert not (member.snaps and any(type(each) is SnapAdopted for each in member.snaps)), (
+            "take_snap comes first: these entries are for the new state"
+        )
         member.history.forget(member.window.applied)  # what is taken now may still be returned
         return member.window.take_committed(count)
 
@@ -483,12 +486,12 @@ class Zab:
         snapshots = self.active.flush(digest_zxid, digest)
         if member.digests:
             member.digests = {z: d for z, d in member.digests.items() if z > digest_zxid}
-        votes: list[tuple[int, object]] = [*self.election.out]
-        self.election.out.clear()
+        votes, member.votes = member.votes, []
         peers = member.out + member.out_replica_messages
         member.out, member.out_replica_messages = [], []
         closes, member.closes = member.closes, []
         disk = member.take_batch(digest_zxid, digest)
-        alarm = self.election.take_alarm()
+        alarm = "; ".join(member.alarms) if member.alarms else None
+        member.alarms.clear()
         self.stirred = False
         return ZabReady(disk, peers, votes, closes, snapshots, member.halt, alarm)

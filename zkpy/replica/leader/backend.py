@@ -12,8 +12,8 @@ from itertools import islice
 from typing import Any, Final, cast
 
 from zkpy.base.effects import Entry, EntryKind
-from zkpy.base.limits import Limits
 from zkpy.base.membership import Configuration, parse_configuration
+from zkpy.base.steps import earlier
 from zkpy.replica.backend import SESSION, Backend
 from zkpy.replica.elapsed import ElapsedTime
 from zkpy.replica.keys.compaction import Compaction
@@ -25,7 +25,7 @@ from zkpy.replica.leader.expiry import SessionExpiry
 from zkpy.replica.leader.moves import Moves
 from zkpy.replica.leader.own_changes import OwnChanges
 from zkpy.replica.leader.pending import Pending
-from zkpy.replica.leader.prepare import Preparer, Rules
+from zkpy.replica.leader.prepare import Preparer
 from zkpy.replica.leader.session_ends import LongEnds
 from zkpy.replica.members_in_files import MembersInFiles
 from zkpy.replica.membership import (
@@ -35,9 +35,9 @@ from zkpy.replica.membership import (
     note_of,
     version_of,
 )
-from zkpy.replica.zookeeper.counts import ServingCounts
+from zkpy.replica.options import ReplicaOptions
+from zkpy.replica.zookeeper.connections import Clients
 from zkpy.replica.zookeeper.links import ClientLink
-from zkpy.replica.zookeeper.requests import Requests
 from zkpy.state import znode as zn
 from zkpy.state.apply import ReplicatedState
 from zkpy.state.digest import Change
@@ -124,32 +124,23 @@ class LeaderBackend(Backend):
 
     def __init__(
         self,
-        server_id: int,
+        options: ReplicaOptions,
         state: ReplicatedState,
         zab: Zab,
-        requests: Requests,
+        clients: Clients,
         *,
-        limits: Limits,
-        rules: Rules,
-        membership: MembershipRules,
         rng: random.Random,
         wall_clock: Callable[[], int],
         elapsed: ElapsedTime,
-        heard_ms: Callable[[int], int],
-        claimed: Callable[[int, int, int], None],
-        notices: list[str],
-        tell: Callable[[bool, str], None],
-        counts: ServingCounts,
         now: int,
     ) -> None:
-        """`heard_ms(session)`: when its connection to this server last sent something, or 0.
-
-        `claimed(link, session, timeout)` answers a claim of this server's that had to wait."""
         super().__init__(now)
-        self._server_id = server_id
+        limits, membership, notices = options.limits, options.membership, clients.notices
+        self._server_id = server_id = options.server_id
         self._state = state
         self._zab = zab
-        self._requests = requests
+        self._requests = clients.requests
+        self._handshakes = clients.handshakes
         self._limits = limits
         self._entry_bytes_max = limits.entry_bytes_max
         self._wall_clock = wall_clock
@@ -157,24 +148,23 @@ class LeaderBackend(Backend):
         self._wall_at = -1
         """The `now` at which `_wall_ms` was read."""
         self._elapsed = elapsed
-        self._heard_ms = heard_ms
+        self._heard_ms = clients.links.heard_ms
         self._notices = notices
-        self._counts = counts
+        self._counts = clients.counts
         self.since = now
         self._expiry = SessionExpiry(limits.tick_ms)
         self._pending = Pending(state.tree)
         self._ends = LongEnds(state, self._pending.closing, limits.ephemerals_at_once)
-        self._claimed = claimed
         self._moves = Moves()
         ensemble = Membership(zab, membership, notices) if membership.enabled else None
         self._preparer = Preparer(
             state,
             self._pending,
-            rules,
+            options.rules,
             rng,
             self._expiry,
             ensemble,
-            quota_refusals=counts.quota_refusals,
+            quota_refusals=clients.counts.quota_refusals,
             tell=notices.append,
             entry_bytes_max=limits.entry_bytes_max,
         )
@@ -196,9 +186,9 @@ class LeaderBackend(Backend):
         self._without_room: dict[int, None] = {}
         """Learners whose disks are nearly full."""
         self._last_size = self._least_size = self._greatest_size = -1
-        self._bound = DataBound(state, server_id, limits.data.bytes_max, tell)
+        self._bound = DataBound(state, server_id, limits.data.bytes_max, clients.tell)
         self._bound.measure(now)
-        compaction = Compaction(state.keys, limits.data, tell, now)
+        compaction = Compaction(state.keys, limits.data, clients.tell, now)
         self._leader_keys = LeaderKeys(
             state, self._submit_keys, self._header_of, self._read_now, compaction
         )
@@ -429,7 +419,7 @@ class LeaderBackend(Backend):
 
     def _answer_claim(self, server: int, link: int, session: int, timeout_ms: int) -> None:
         if server == self._server_id:
-            self._claimed(link, session, timeout_ms)
+            self._handshakes.claimed(link, session, timeout_ms)
         else:
             self._zab.send(server, forwarding.encode(forwarding.Claimed(link, session, timeout_ms)))
 
@@ -616,13 +606,10 @@ class LeaderBackend(Backend):
         self._leader_keys.paused(pause_ms)
 
     def deadline(self) -> int | None:
-        earliest = self._scan_at
+        due = earlier(self._expiry.deadline(), self._leader_keys.deadline())
         if self._reconfigs and self._is_new:
-            earliest = min(earliest, self.since + CONNECTING_MS)
-        for due in (self._expiry.deadline(), self._leader_keys.deadline()):
-            if due is not None and due < earliest:
-                earliest = due
-        return earliest
+            due = earlier(due, self.since + CONNECTING_MS)
+        return earlier(due, self._scan_at)
 
     def _on_listed(self, sid: int, message: forwarding.Listed) -> None:
         if self._plan is not None and self._zab.serving:

@@ -44,7 +44,9 @@ REGISTRATION_BYTES: Final = 2000
 """About what the catalog frees with a registration.  It outweighs the note of the departure."""
 REPORT_MS: Final = 10_000
 """The least time between two lines in the log, unless the state of affairs gets worse."""
-ROOM, NEAR, FULL = 0, 1, 2
+ROOM: Final = 0
+NEAR: Final = 1
+FULL: Final = 2
 
 
 class DataBound:

@@ -15,7 +15,7 @@ import random
 from typing import Final
 
 from zkpy.base.limits import Limits
-from zkpy.base.steps import TimeSlice
+from zkpy.base.steps import TimeSlice, earlier
 from zkpy.replica.backend import Backend, ReaderProcesses, Upstream
 from zkpy.replica.leader.moves import MOVE
 from zkpy.replica.zookeeper.audit import Audit
@@ -67,6 +67,9 @@ class Clients:
         self.audit = audit
         """None without an audit log."""
         self.notices: list[str] = []
+        """Lines for the operator's log."""
+        self._warnings: dict[str, None] = {}
+        """The notices that are warnings."""
         self.links = links = LinkTable(limits.frame_bytes_max, self._forget)
         self.contact = links.contact = contact
         self.failures, self.counts = links.failures, links.counts
@@ -295,16 +298,14 @@ class Clients:
             return 0
         handshakes = self.handshakes
         due = handshakes.deadline() if handshakes.silent else None
-        if self.links.blocked and (due is None or self._tidy_at < due):
-            due = self._tidy_at
-        if self.keeping.withholds and (due is None or self.keeping.sweep_at < due):
-            due = self.keeping.sweep_at
-        if self._refusals and (due is None or self._refusals[0][0] < due):
-            due = self._refusals[0][0]
+        if self.links.blocked:
+            due = earlier(due, self._tidy_at)
+        if self.keeping.withholds:
+            due = earlier(due, self.keeping.sweep_at)
+        if self._refusals:
+            due = earlier(due, self._refusals[0][0])
         if self.local is not None:
-            expiry = self.local.deadline()
-            if due is None or (expiry is not None and expiry < due):
-                due = expiry
+            due = earlier(due, self.local.deadline())
         return due
 
     def handle_timer(self, now: int) -> None:
@@ -381,6 +382,19 @@ class Clients:
         """How many there are; 0 while no client is served, though clients may resume them later."""
         served = self.handshakes.serving or self.handshakes.read_only
         return len(self.local) if self.local is not None and served else 0
+
+    def tell(self, is_warning: bool, line: str) -> None:
+        """Add a line for the operator's log."""
+        self.notices.append(line)
+        if is_warning:
+            self._warnings[line] = None
+
+    def take_notices(self) -> list[tuple[bool, str]]:
+        taken = [(notice in self._warnings, notice) for notice in self.notices]
+        if taken:
+            self.notices.clear()
+            self._warnings.clear()
+        return taken
 
     def take_failures(self) -> list[str]:
         """The errors of clients since the last call."""

@@ -136,6 +136,7 @@ class OtherMembers:
         )
         await self._listen(self._peers, self._votes, self._ports)
         driver.ensemble = self
+        self._peers.keep()  # a vote may have named the leader already
         if not self._ports.quorum:
             self._opening = asyncio.create_task(self._wait_for_ports())
 
@@ -278,16 +279,18 @@ class OtherMembers:
     def carry_out(self, ready: Ready) -> None:
         """Send the messages of one pass, then connect to the leader that the core names."""
         assert self._peers is not None and self._votes is not None
-        self.membership.follow(*self._facts.voter_sets)
+        if ready.regroups:
+            self.membership.follow(*self._facts.voter_sets)
         if ready.peers:
             self._peers.send(ready.peers)
         for sid in ready.peer_closes:
             self._peers.close(sid)
-        # A server that does not listen yet must not be elected.
-        for sid, notification in ready.votes if self._ports.quorum else ():
-            assert isinstance(notification, Notification)
-            self._votes.send(sid, notification)
-        self._peers.keep()
+        if ready.votes and self._ports.quorum:  # a server that does not listen must not be elected
+            for sid, notification in ready.votes:
+                assert isinstance(notification, Notification)
+                self._votes.send(sid, notification)
+        if ready.regroups:
+            self._peers.keep()
 
     def hold_leader(self, held: bool) -> None:
         """Read nothing from the leader for now, or go on."""

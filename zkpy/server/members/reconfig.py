@@ -50,8 +50,8 @@ class MembershipWatch:
         self._writer.shutdown(wait=False)
 
     def follow(self, applied: VoterSet, newest: VoterSet) -> None:
-        """Called after each pass with the set in force and the newest one in the log.  They stay
-        the same objects until they change."""
+        """Take the set in force and the newest one in the log.  They stay the same objects until
+        they change."""
         followed = self._followed
         if followed is not None and followed[0] is applied and followed[1] is newest:
             return
