@@ -10,10 +10,11 @@ from unittest.mock import Mock
 import attrs
 import pytest
 
-from zkpy.config import parse_server
+from zkpy.config import parse, parse_server, read_properties
 from zkpy.server import sockets
 from zkpy.server.members import addresses
 from zkpy.server.members.addresses import JOINERS_MAX, Directory, places_of
+from zkpy.server.members.connections import OtherMembers
 from zkpy.server.members.ports import Ports, warn_of_loopback
 from zkpy.server.members.vote_links import VoteLinks
 from zkpy.server.members.votes import SILENCE_MS, WAITING_MAX, Votes
@@ -95,6 +96,23 @@ async def test_votes_go_both_ways(booth):
     await booth.until(1)
     votes.stop()
     assert booth.heard == [(2, vote(2))]
+
+
+async def test_a_vote_that_waits_at_the_start_can_be_answered(booth):
+    """With several addresses, the first socket is read while the others are still being opened.
+    A driver stops the server if its pass has votes to send, and no members to send them to."""
+    text = "dataDir=/data\nclientPort=2181\nserver.1=127.0.0.1:1:2\nserver.2=127.0.0.1:3:4\n"
+    config = parse(read_properties(text, "zoo.cfg"), "zoo.cfg", 1)
+    quorum = [bind_everywhere("127.0.0.1", 0, socket.SOCK_STREAM)[0] for _ in range(4)]
+    more = [bind_everywhere("127.0.0.1", 0, socket.SOCK_DGRAM)[0] for _ in range(3)]
+    facts = Mock(dial=None, voter_sets=(Mock(version=0),) * 2)
+    members = OtherMembers(config, Ports(tuple(quorum), (booth.own, *more)), facts)
+    driver = Mock(ensemble=None, receive_vote=lambda sid, _: booth.hear(sid, driver.ensemble))
+    booth.tell(encode_notification(vote(2)))
+    await members.start(driver)
+    await booth.until(1)
+    members.stop()
+    assert booth.heard == [(2, members)]
 
 
 async def test_a_flood_of_datagrams_is_read_over_several_turns(booth):

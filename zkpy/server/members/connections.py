@@ -134,9 +134,8 @@ class OtherMembers:
             keyring=self._keyring,
             trusts_datagrams=self._config.trusts_datagrams,
         )
+        driver.ensemble = self  # a vote may cause a pass before the last socket listens
         await self._listen(self._peers, self._votes, self._ports)
-        driver.ensemble = self
-        self._peers.keep()  # a vote may have named the leader already
         if not self._ports.quorum:
             self._opening = asyncio.create_task(self._wait_for_ports())
 
