@@ -112,6 +112,26 @@ async def test_a_removed_node_ends_its_sessions_and_no_others(tmp_path):
         assert await port.ids() == []
 
 
+@pytest.mark.parametrize("what", [{"ServiceID": "a"}, {"CheckID": "service:a"}])
+async def test_deregistering_spares_another_nodes_service_with_this_address(tmp_path, what):
+    async with serving(tmp_path) as port:
+
+        async def find_checked():
+            checks = (await port.get("health/checks/web"))[2]
+            return [each["Node"] for each in checks]
+
+        await port.put(REGISTER, {**BEATING, "Address": "db1"}, **FAR)
+        service = {"Service": "web", "ID": "a"}
+        check = {"CheckID": "service:a", "Name": "ping", "ServiceID": "a"}
+        entity = {"Node": "db1", "Address": "10.0.0.1", "Service": service, "Check": check}
+        await port.put("catalog/register", entity)
+        assert await find_checked() == [FAR["host"], "db1"]
+        await port.put("catalog/deregister", {"Node": "db1", **what})
+        assert await find_checked() == [FAR["host"]]
+        await port.put("catalog/deregister", {"Node": "db1", **what})
+        assert await find_checked() == [], "earlier releases named a node after the address"
+
+
 async def test_a_check_may_be_added_to_a_service_without_touching_its_node(tmp_path):
     async with serving(tmp_path) as port:
         node = {"Node": "n", "Address": "10.0.0.1", "NodeMeta": {"rack": "1"}}

@@ -350,9 +350,9 @@ class Registrations:
         there = self._catalog.find_at(self._tree, node)
         edit: edits.Edit
         if id:
-            there, edit = [each for each in there if each.id == id], remove
+            there, edit = _prefer_node(node, [each for each in there if each.id == id]), remove
         elif check:
-            there = [each for each in there if each.check(check) is not None]
+            there = _prefer_node(node, [each for each in there if each.check(check) is not None])
             edit = partial(edits.without_check, id=check)
         else:
             there, edit = [each for each in there if each.node_name == node], remove
@@ -362,6 +362,12 @@ class Registrations:
         for each in sorted(there, key=lambda each: not each.name):  # the machine goes last
             await self._records.change(who, each, edit)
         return TRUE
+
+
+def _prefer_node(node: str, found: list[Service]) -> list[Service]:
+    """The services on the node.  If it has none, its name may be the address of a service, after
+    which earlier releases have named the node."""
+    return [each for each in found if each.node_name == node] or found
 
 
 def _reason_in(query: Query) -> str | None:
