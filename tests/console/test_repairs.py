@@ -361,6 +361,19 @@ async def test_a_session_is_ended_by_a_user_who_would_get_its_password(tmp_path,
         assert (await clients.console("end", **asked))[0] == 404
 
 
+async def test_ending_a_session_deletes_no_ephemeral_against_an_acl(tmp_path):
+    """An ACL that forbids only changes does not keep a stranger from a backup."""
+    async with serving(tmp_path, SUPERUSER) as clients:
+        client = clients.zookeeper()
+        await create(client, "/brokers", [ACL(int(Perm.READ | Perm.CREATE), "world", "anyone")])
+        await create(client, "/brokers/1", mode=CreateMode.EPHEMERAL)
+        status, answer = await clients.console("end", id=show(client.session))
+        assert status == 403 and "delete /brokers/1" in answer["error"]
+        assert await names(clients, "/brokers") == ["1"]
+        await ask(clients, "end", id=show(client.session), login=["s", "s"])
+        assert await names(clients, "/brokers") == []
+
+
 @pytest.mark.parametrize(("losses", "status"), [(1, 200), (console_sessions.TRIES, 409)])
 async def test_a_client_may_take_its_session_back(tmp_path, monkeypatch, losses, status):
     close, turns = console_sessions.send_requests, count()

@@ -2,7 +2,8 @@
 
 In ZooKeeper's protocol, only a client with the password of a session can close it.  Apart from the
 session's own client, only a backup has that password.  So the console ends a session for a user who
-would get a backup (`backup_rights`): it resumes the session, and closes it.
+would get a backup (`backup_rights`) and may delete the session's ephemerals: it resumes the
+session, and closes it.
 """
 
 import re
@@ -15,7 +16,8 @@ from zkpy.server.consul.short_connections import Login, send_requests
 from zkpy.server.driver import Driver
 from zkpy.server.http.backup_rights import find_protection
 from zkpy.server.in_process_client import SUPER
-from zkpy.wire.codes import ErrorCode, OpCode
+from zkpy.state.paths import parent
+from zkpy.wire.codes import ErrorCode, OpCode, Perm
 
 TRIES: Final = 5
 """The session's own client loses its connection, and may resume the session before it is closed."""
@@ -30,6 +32,7 @@ async def end_session(driver: Driver, config: Config, reader: Reader, id: object
     await reader.catch_up()
     if SUPER[0] not in reader.identities:
         _check_open(config, reader)
+        await _check_ephemerals(reader, session)
     held = reader.tables.state.sessions.get(session)
     if held is None:
         raise Refused(
@@ -60,3 +63,10 @@ def _check_open(config: Config, reader: Reader) -> None:
             f"Only the superuser may end a session, because {why}. {advice} "
             "DigestAuthenticationProvider.superDigest.",
         )
+
+
+async def _check_ephemerals(reader: Reader, session: int) -> None:
+    for path in reader.tables.owned_by(session):
+        if not reader.may(Perm.DELETE, parent(path)):
+            raise Refused(403, f"The ACLs do not let you delete {path}, which this session holds.")
+        await reader.rest()
