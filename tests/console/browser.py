@@ -65,10 +65,20 @@ FIND = """
   if (!found) return null;
   found.scrollIntoView({ block: "center" });
   if (focuses) found.focus();
+  else window.aim = found;
   const box = found.getBoundingClientRect();
   return [box.x + Math.min(box.width / 2, 60), box.y + box.height / 2];
 })
 """
+GUARD = """
+for (const type of ["mousedown", "click"]) addEventListener(type, event => {
+  if (!window.aim) return;
+  if (!aim.contains(event.target)) event.preventDefault(), event.stopImmediatePropagation();
+  else if (type === "click") aim = null;
+}, true);
+"""
+"""An element may move or be drawn again before the mouse gets there.  Such a click has no effect,
+and leaves `aim` set."""
 
 
 def find_browser():
@@ -136,6 +146,8 @@ class Browser:
         page = Page(self, session, target)
         page.call("Runtime.enable")
         page.call("Log.enable")
+        page.call("Page.enable")
+        page.call("Page.addScriptToEvaluateOnNewDocument", source=GUARD)
         page.resize(width, height)
         scheme = {"name": "prefers-color-scheme", "value": "dark" if dark else "light"}
         page.call("Emulation.setEmulatedMedia", features=[scheme])
@@ -207,13 +219,19 @@ class Page:
 
     def click(self, text, kind="a, button, summary, input, textarea"):
         """Click the element with this text or label; `kind` is a selector."""
-        x, y = self.wait(f"({FIND})({json.dumps(text)}, {json.dumps(kind)})")
-        for kind in ("mousePressed", "mouseReleased"):
-            self.call("Input.dispatchMouseEvent", type=kind, x=x, y=y, button="left", clickCount=1)
+        deadline = time.monotonic() + LIMIT_S
+        while time.monotonic() < deadline:
+            x, y = self.wait(f"({FIND})({json.dumps(text)}, {json.dumps(kind)})")
+            for step in ("mousePressed", "mouseReleased"):
+                self.call(
+                    "Input.dispatchMouseEvent", type=step, x=x, y=y, button="left", clickCount=1
+                )
+            if self.run("!window.aim"):
+                return
+        raise AssertionError(f"no click has reached {text!r}\n\n{self.text}")
 
     def enter(self, text):
-        """Press Enter on the button with this text or label.  A click would miss a button that
-        moves while the parts of the page arrive."""
+        """Press Enter on the button with this text or label."""
         self.wait(f"({FIND})({json.dumps(text)}, 'button', true)")
         self.press("Enter")
 

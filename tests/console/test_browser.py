@@ -160,6 +160,7 @@ def test_a_user_sees_and_edits_what_the_acl_allows(page, ensemble, client):
     page.click("Compare")
     page.click("Save")
     page.see("version 2")
+    client.sync("/private")
     assert client.get("/private")[0] == b"one\nthree\n"
 
     page.click("Add child")
@@ -179,9 +180,11 @@ def test_a_user_sees_and_edits_what_the_acl_allows(page, ensemble, client):
     page.click("Delete")
     page.click("Delete it")
     page.see("There is no such znode")
+    client.sync("/")
     assert not client.exists("/private")
-    log = ensemble.follower.log.read_text()
-    assert "console: delete '/private' by 'ann'" in log and "secret" not in log
+    log = ensemble.follower.log
+    until(lambda: "console: delete '/private' by 'ann'" in log.read_text())
+    assert "secret" not in log.read_text()
 
 
 @pytest.mark.parametrize("blank", ["", " "])

@@ -236,7 +236,7 @@ class Intruder:
             question = {
                 "path": path
                 + {"create": "/new", "delete": "" if store else "/child"}.get(verb, ""),
-                "user": self.login or None,
+                "login": [self.name, "pw"] if self.name else None,
                 "token": self.token,
                 "below": "" if store else "/",
                 "data": b64(b"planted"),
