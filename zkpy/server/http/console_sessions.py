@@ -1,9 +1,9 @@
 """Ends a session of ZooKeeper for the console.
 
-In ZooKeeper's protocol, only a client with the password of a session can close it.  Apart from the
-session's own client, only a backup has that password.  So the console ends a session for a user who
-would get a backup (`backup_rights`) and may delete the session's ephemerals: it resumes the
-session, and closes it.
+In ZooKeeper's protocol, only a client with the password of a session can close it, so the protocol
+has no right that the console could check.  The console ends a session for a user who has access to
+all data, as for a backup (`backup_rights`), and may delete the session's ephemerals.  It resumes
+the session, and closes it.
 """
 
 import re
