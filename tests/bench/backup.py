@@ -121,7 +121,7 @@ def measure(kind, count, home, options):
         servers = [Server("zkpy", [etcd], [pid]), theirs]
         for build in builds(options.before)[1:]:
             data = home / build.name / "data-0"
-            run(options.before, *ZKPY[1:], "restore", "--data-dir", data, file)
+            run(*build.command[:-1], "restore", "--data-dir", data, file)
             servers.append(start_zkpy(stack, data.parent, 1, build))
         compare_saves(servers, options.pairs, file, saving)
         endpoints = f"--endpoints={theirs.endpoints}"

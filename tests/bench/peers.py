@@ -45,14 +45,14 @@ class Kind:
     command: tuple[str, ...]
 
 
-def zkpy(name: str = ZKPY, python: str = sys.executable) -> Kind:
-    """-P keeps Python from importing the checkout that it is started in."""
-    return Kind(name, (python, "-P", "-m", "zkpy", "serve"))
+def zkpy() -> Kind:
+    return Kind(ZKPY, (sys.executable, "-P", "-m", "zkpy", "serve"))
 
 
 def builds(before: str | None) -> list[Kind]:
-    """This build of zkpy, and the one that the Python `before` has installed."""
-    return [zkpy(), *([zkpy(BEFORE, before)] if before else [])]
+    """This build of zkpy, and the one that the Python `before` has installed.  Without -I, that
+    Python would run this build too, because `RealServer` puts it into PYTHONPATH."""
+    return [zkpy(), *([Kind(BEFORE, (before, "-I", "-m", "zkpy", "serve"))] if before else [])]
 
 
 def zookeeper(classes: str, heap: str) -> Kind:

@@ -199,6 +199,14 @@ def test_order_of_servers_changes_from_pair_to_pair(tmp_path: Path) -> None:
     assert [second[ZKPY]["at"], second[ZOOKEEPER]["at"]] == [3, 2]
 
 
+def test_earlier_build_is_not_replaced_by_the_one_in_pythonpath(tmp_path: Path) -> None:
+    (tmp_path / "zkpy.py").write_text("print('the wrong build')")
+    _, before = peers.builds(sys.executable)
+    command = [*before.command[:-1], "--version"]
+    said = subprocess.check_output(command, env={"PYTHONPATH": str(tmp_path)}, text=True)
+    assert said.startswith("zkpy ")
+
+
 def test_members_get_the_same_configuration(tmp_path: Path) -> None:
     peer = peers.Peer(peers.zkpy(), tmp_path / "x", voters=3, observers=1)
     configs = [peer._config(number, {"snapCount": "500"}).splitlines() for number in range(4)]
