@@ -9,7 +9,7 @@ import types
 from tests.recipes.beliefs.believer import EXPECTED, LEASES, LOOK_S
 from zkpy.recipes.election import Election
 from zkpy.recipes.locks import HoldState, Lock, Semaphore
-from zkpy.recipes.queue import Queue
+from zkpy.recipes.queue import Queue, UnknownOutcomeError
 
 DIRECTORIES = (
     "/lock",
@@ -74,9 +74,10 @@ class Tasks:
                 del self._terms[name]
 
     async def _pass_item(self, queue):
-        if not await queue.size_async():
-            await queue.put_async(b"item")
-        with contextlib.suppress(TimeoutError):
+        """The faults end sessions, also between a write and its reply."""
+        with contextlib.suppress(TimeoutError, UnknownOutcomeError):
+            if not await queue.size_async():
+                await queue.put_async(b"item")
             async with asyncio.timeout(1), await queue.take_async():
                 await asyncio.sleep(0)
 
