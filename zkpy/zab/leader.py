@@ -329,6 +329,9 @@ class Leading(ActiveRole):
         )
         progress.counts = known or founder
 
+    def counted(self) -> list[tuple[int, Progress]]:
+        return [(sid, progress) for sid, progress in self.progress.items() if progress.counts]
+
     # --- discovery
 
     def on_follower_info(self, sid: int, info: FollowerInfo, now: int) -> None:
@@ -584,7 +587,7 @@ class Leading(ActiveRole):
         unless an entry of this epoch stands behind it.
         """
         member, window = self.member, self.window
-        acks = {sid: each.acked for sid, each in self.progress.items() if each.counts}
+        acks = {sid: progress.acked for sid, progress in self.counted()}
         acks[member.me] = window.saved
         agreed = member.voters.agreed(acks)
         if agreed > window.committed and agreed >= zxids.first_of(self.epoch):
@@ -756,7 +759,7 @@ class Leading(ActiveRole):
             return
         self._maybe_resign(now)
         silent = now - self.member.options.sync_ms
-        linked = [sid for sid, each in self.progress.items() if each.counts]
+        linked = [sid for sid, _ in self.counted()]
         for sid, progress in list(self.progress.items()):
             if progress.heard < silent:
                 self.drop(sid)
@@ -833,7 +836,7 @@ class Leading(ActiveRole):
 
     def heard_by_quorum(self, now: int) -> int:
         """When a quorum, this member included, was last heard from."""
-        heard = {sid: each.heard for sid, each in self.progress.items() if each.counts}
+        heard = {sid: progress.heard for sid, progress in self.counted()}
         return self.member.voters.agreed(heard | {self.member.me: now})
 
     def stood_still(self, now: int) -> None:
@@ -868,7 +871,7 @@ class Leading(ActiveRole):
 
     def _confirm(self) -> None:
         """Find the last round that a quorum answered: it had promised no later epoch before."""
-        answers = {sid: each.answered for sid, each in self.progress.items() if each.counts}
+        answers = {sid: progress.answered for sid, progress in self.counted()}
         self.confirmed = self.member.voters.agreed(answers | {self.member.me: self.round})
         if self.paused and self.confirmed >= self._resumed_round:
             self.paused = False
