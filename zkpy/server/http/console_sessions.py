@@ -1,9 +1,9 @@
 """Ends a session of ZooKeeper for the console.
 
 In ZooKeeper's protocol, only a client with the password of a session can close it, so the protocol
-has no right that the console could check.  The console ends a session for a user who has access to
-all data, as for a backup (`backup_rights`), and may delete the session's ephemerals.  It resumes
-the session, and closes it.
+has no right that the console could check.  Instead, the user needs two rights: to take a backup
+(`backup_rights`), and to delete the session's ephemerals.  The console then resumes the session,
+and closes it.
 """
 
 import re
