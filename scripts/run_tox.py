@@ -19,7 +19,6 @@ from typing import Any
 from xml.etree import ElementTree
 
 TOX = Path(".tox")
-LANES = 4
 Results = dict[str, dict[str, Any]]
 """What tox reports about each environment."""
 
@@ -54,7 +53,7 @@ def command_of(arguments: list[str], report: Path) -> list[str]:
     if arguments[:1] == ["--all"]:
         arguments = arguments[1:]
         if (os.cpu_count() or 1) > 1:
-            how = ["run-parallel", "--parallel", str(LANES)]
+            how = ["run-parallel", "--parallel", "all"]
     return [sys.executable, "-m", "tox", *how, "--result-json", str(report), *arguments]
 
 

@@ -72,7 +72,7 @@ def test_all_environments_run_in_lanes_and_named_ones_in_turn(monkeypatch):
     monkeypatch.setattr(os, "cpu_count", lambda: 8)
     report = Path("report")
     everything = run_tox.command_of(["--all"], report)
-    assert everything[3:] == ["run-parallel", "--parallel", "4", "--result-json", "report"]
+    assert everything[3:] == ["run-parallel", "--parallel", "all", "--result-json", "report"]
     named = run_tox.command_of(["-e", "differential", "--", "--all"], report)
     assert named[3:] == ["run", "--result-json", "report", "-e", "differential", "--", "--all"]
     monkeypatch.setattr(os, "cpu_count", lambda: 1)

@@ -7,7 +7,6 @@ import subprocess
 
 import pytest
 
-from scripts import run_tox
 from tests import tiers
 from tests.markers import find_markers
 from tests.pages import ROOT
@@ -18,6 +17,7 @@ MARKERS = [(), ("slow",), ("patches",), ("served",), ("served", "ensemble"), ("s
 TOX = configparser.ConfigParser(interpolation=None)
 TOX.read(ROOT / "tox.ini")
 LANES = [line.split(", ") for line in TOX["tox"]["env_list"].strip().splitlines()]
+ENSEMBLES, COMPUTING, LATER = LANES[0], LANES[1:3], LANES[3:]
 
 
 def find_runs():
@@ -40,16 +40,23 @@ def test_each_test_runs_in_the_full_tier_unless_it_is_a_sweep():
 
 
 def test_environments_of_a_lane_wait_for_each_other():
-    pairs = [f"{later}: {first}" for lane in LANES for first, later in itertools.pairwise(lane)]
+    lanes = [ENSEMBLES, *COMPUTING, *([ENSEMBLES[-1], *lane] for lane in LATER)]
+    pairs = [f"{later}: {first}" for lane in lanes for first, later in itertools.pairwise(lane)]
     assert TOX["testenv"]["depends"].strip().splitlines() == pairs
-    assert len(LANES) == run_tox.LANES
 
 
 def test_no_two_environments_run_ensembles_at_a_time():
     runs = find_runs()
     for file in FILES:
         environment, _ = runs[tiers.part_of(file, ("served", "ensemble"))]
-        assert environment in (*LANES[0], "install")
+        assert environment in (*ENSEMBLES, "install")
+
+
+def test_environments_beside_the_ensembles_have_the_lowest_priority():
+    for environment in set(itertools.chain(*COMPUTING)) - {"lint"}:
+        commands = TOX[f"testenv:{environment}"]["commands"].replace("\\\n", "")
+        for command in commands.strip().splitlines():
+            assert command.startswith(("{[run]computing}", "nice -n 19", "python -c"))
 
 
 def test_the_quick_tier_names_only_tests_that_exist():
