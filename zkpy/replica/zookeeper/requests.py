@@ -33,7 +33,7 @@ from zkpy.state.apply import Applied, ReplicatedState
 from zkpy.wire import forwarding
 from zkpy.wire.client import Event, Request, encode_reply
 from zkpy.wire.codes import XID_PING, ErrorCode, OpCode
-from zkpy.wire.records import GetDataRequest, SetWatches, SetWatches2, SyncRequest
+from zkpy.wire.records import SetWatches, SetWatches2, SyncRequest
 from zkpy.wire.txn import NO_NUMBER, TxnHeader
 
 # Plain names for the hot path: reading an enum's member takes as long as a whole check.
@@ -360,12 +360,8 @@ class Requests:
 
     def _answer_read(self, link: ClientLink, request: Request, op: Op) -> None:
         assert op.read is not None
-        asked = request.body
         try:
-            if type(asked) is GetDataRequest:  # a call by the table goes through Python
-                body: Body = self._reads.get_data(link, asked)
-            else:
-                body = op.read(self._reads, link, asked)
+            body = op.read(self._reads, link, request.body)
         except ZkError as refusal:
             self._links.emit_error(link, request.xid, self._state.zxid, refusal.code)
             return
