@@ -247,7 +247,10 @@ def test_leaders_follow_brokers_that_die_and_return(start, scene):
     request_preferred(scene.witness.zk, [P0])
     assert scene.until_led(P0, lambda led: led.leader == 1).isr == (2, 3, 1)
     scene.until_gone(paths.PREFERRED_ELECTION)
-    scene.down(1, 2, 3)
+    # Broker 3 dies last, so that it remains in the ISR.
+    scene.down(1, 2)
+    scene.until_led(P0, lambda led: led.isr == (3,))
+    scene.down(3)
     scene.until_led(P0, lambda led: led.leader == NO_LEADER)
     scene.up(3)
     assert scene.until_led(P0, lambda led: led.leader == 3).isr == (3,)
