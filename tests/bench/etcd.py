@@ -8,7 +8,6 @@ import argparse
 import json
 import shutil
 import subprocess
-import tempfile
 import time
 from contextlib import ExitStack
 from functools import partial
@@ -19,9 +18,10 @@ from tests.bench import figures
 from tests.bench.figures import CPU, THROUGHPUT, Pair, Report, in_turn, shown, table, with_theirs
 from tests.bench.peers import Kind, builds, cpu_seconds, zkpy
 from tests.bench.readers import memory_mib
+from tests.pages import ROOT
 from zkpy.testing.realserver import HOST, RealEnsemble, RealServer, free_ports
 
-GO: Final = Path(__file__).resolve().parents[1] / "etcd/go"
+GO: Final = ROOT / "tests/etcd/go"
 LOADS: Final = {
     "range": "one of 10,000 keys of 100 bytes, 64 callers on 16 connections",
     "put": "the same, written",
@@ -48,7 +48,7 @@ def build() -> Path:
     """The folder with the programs `load` and `server`."""
     if shutil.which("go") is None:
         raise SystemExit("bench: --etcd needs Go, which builds etcd and its client")
-    cache = Path(tempfile.gettempdir()) / "zkpy-bench-etcd"
+    cache = ROOT / ".tox/.etcd"
     command = ["go", "build", "-o", f"{cache}/", "./load", "./server"]
     subprocess.run(command, cwd=GO, check=True)
     return cache

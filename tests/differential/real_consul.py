@@ -5,11 +5,10 @@ import json
 import os
 import shutil
 import subprocess
-import tempfile
 import time
 from contextlib import contextmanager
-from pathlib import Path
 
+from tests.pages import ROOT
 from zkpy.testing.realserver import HOST, ZKPY, RealServer, free_ports
 
 PACKAGE = "consul=1.7.3"
@@ -51,7 +50,7 @@ class Running:
 def find_consul():
     """The path of the program, which is installed if need be; None if that is not possible."""
     found = os.environ.get("CONSUL") or shutil.which("consul")
-    prefix = Path(tempfile.gettempdir()) / "zkpy-consul"
+    prefix = ROOT / ".tox/.consul"
     if found is None and not (prefix / "bin/consul").exists() and shutil.which("micromamba"):
         command = ["micromamba", "create", "-qy", "-p", prefix, "-c", "conda-forge", PACKAGE]
         subprocess.run(command, check=False, stdout=subprocess.DEVNULL)

@@ -2,7 +2,6 @@
 
 import subprocess
 import sys
-import tarfile
 from importlib.metadata import version
 from itertools import chain
 
@@ -60,8 +59,7 @@ def test_py_consul_passes_its_own_tests(tmp_path):
     command = [sys.executable, "-m", "pip", "download", *options, "-d", tmp_path, sources]
     subprocess.run(command, check=True)
     (archive,) = tmp_path.glob("*.tar.gz")
-    with tarfile.open(archive) as files:
-        files.extractall(tmp_path, filter="data")
+    subprocess.run(["tar", "-xzf", archive, "-C", tmp_path], check=True)
     home = tmp_path / archive.name.removesuffix(".tar.gz")
     (port,) = free_ports(1)
     without = {*chain(*NOT_THERE.values())}
