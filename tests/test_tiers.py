@@ -49,11 +49,11 @@ def test_no_two_environments_run_ensembles_at_a_time():
     runs = find_runs()
     for file in FILES:
         environment, _ = runs[tiers.part_of(file, ("served", "ensemble"))]
-        assert environment in (*ENSEMBLES, "install")
+        assert environment in ENSEMBLES
 
 
 def test_environments_beside_the_ensembles_have_the_lowest_priority():
-    for environment in set(itertools.chain(*COMPUTING)) - {"lint"}:
+    for environment in itertools.chain(*COMPUTING):
         commands = TOX[f"testenv:{environment}"]["commands"].replace("\\\n", "")
         for command in commands.strip().splitlines():
             assert command.startswith(("{[run]computing}", "nice -n 19", "python -c"))
