@@ -31,6 +31,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 from scripts.run_tox import count_junit
 from tests.faults import calm
 from tests.faults.figures import percentile
+from tests.mutation import run as mutation
 from tests.programs import kubeadm_trial
 from tests.programs.control_plane import find_missing
 from tests.programs.kubernetes_trial import OBJECT_BYTES, Size, run_trial
@@ -62,6 +63,8 @@ STARTS_PER_LOOK: Final = 10
 ROUNDS_S: Final = 4.0
 """Seconds that a round of faults takes, to choose the number of rounds."""
 KILLS_MIN: Final = 200
+KILLED_MIN: Final = 0.95
+"""The share of an area's mutants that its tests must kill."""
 TICK_MS: Final = 200
 FAILOVER_S: Final = (0.5, 1.5)
 
@@ -84,6 +87,7 @@ class Task:
     """The first seed."""
     jobs: int
     scratch: Path
+    mutated: mutation.Choice
 
 
 Section = Callable[[Task], list[Row]]
@@ -183,6 +187,15 @@ def _mutant_row(name: str, times: list[float]) -> Row:
     median = statistics.median(times) / CPU_MINUTES
     shown = f"{median:.2f} ({len(times)} times, longest {max(times) / CPU_MINUTES:.2f})"
     return Row(f"mutant {name}: median CPU minutes", "<= 2", shown, median <= 2)
+
+
+def mutate_guards(task: Task) -> list[Row]:
+    """Every chosen mutant, whatever time that takes."""
+    target = f">= {KILLED_MIN:.0%} killed"
+    return [
+        Row(f"mutants of {score.area}", target, str(score), score.share >= KILLED_MIN)
+        for score in mutation.mutate(task.mutated)
+    ]
 
 
 # --- determinism
@@ -429,6 +442,7 @@ SECTIONS: Final[dict[str, tuple[Section, float, str]]] = {
     "simulation": (simulate, 0.30, "seeds under faults, with elections and with an oracle"),
     "starts": (start_in_any_order, 0.05, "empty and old servers in every order: one ensemble"),
     "mutants": (hunt_mutants, 0.15, "old bugs, planted: each must be found"),
+    "guards": (mutate_guards, 0.0, "each guard of the safety code taken out: a test must fail"),
     "determinism": (compare_runs, 0.05, "seeds run twice, under different string hashes"),
     "fuzzing": (fuzz, 0.10, "malformed input: client port, peer link, datagrams"),
     "faults": (break_processes, 0.12, "three and five real processes killed, stopped, cut off"),
@@ -479,11 +493,15 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--first", type=int, help="the first seed; default: from the clock")
     parser.add_argument("--jobs", type=int, default=os.cpu_count() or 1, help="simulations at once")
     parser.add_argument("--out", type=Path, default=ROOT / "prove", help="directory for scorecards")
+    parser.add_argument("--only", metavar="PATH", help="guards: only this folder, file or area")
+    parser.add_argument("--diff", metavar="COMMIT", help="guards: only the lines changed since")
     parser.add_argument("--trace", type=int, nargs="+", help=argparse.SUPPRESS)
     options = parser.parse_args()
     unknown = [name for name in options.sections if name not in SECTIONS]
     if unknown:
         parser.error(f"no such section: {', '.join(unknown)}; there are {', '.join(SECTIONS)}")
+    if (options.only or options.diff) and options.sections != ["guards"]:
+        parser.error("--only and --diff belong to one section: scripts/prove guards --only PATH")
     if options.first is None:
         options.first = int(time.time()) % 10_000_000 * 100
     return options
@@ -494,8 +512,10 @@ def run_section(name: str, names: list[str], options: argparse.Namespace) -> lis
     seconds = options.hours * 3600 * share / (sum(SECTIONS[each][1] for each in names) or 1)
     print(f"--- {name}: {text}; {seconds:.0f} s, seeds from {options.first}", flush=True)
     with tempfile.TemporaryDirectory(prefix="zkpy-prove-") as scratch:
+        paths, out = [options.only] if options.only else [], options.out / "mutation"
+        mutated = mutation.Choice(paths, options.diff, jobs=options.jobs, out=out)
         try:
-            return work(Task(seconds, options.first, options.jobs, Path(scratch)))
+            return work(Task(seconds, options.first, options.jobs, Path(scratch), mutated))
         except Exception as failure:
             cause = failure.__cause__ or failure
             return [Row(name, "completes", f"{failure}: {type(cause).__name__} {cause}", False)]

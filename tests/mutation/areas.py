@@ -1,0 +1,112 @@
+"""The safety code, in areas, and the tests of each area."""
+
+import tomllib
+from dataclasses import dataclass
+from pathlib import Path
+
+
+@dataclass(frozen=True)
+class Area:
+    name: str
+    code: str
+    """One folder or file in each line.  Names after a file choose some of its functions."""
+    tests: str
+    """The paths of the tests, the nearest first."""
+
+    def list_code(self):
+        """Return the paths, each with its chosen functions."""
+        return [(path, names) for path, *names in map(str.split, self.code.strip().splitlines())]
+
+    def read_equivalents(self):
+        """The mutants that cannot change what the code does: a name -> the reason."""
+        path = Path(__file__).parent / "equivalent" / f"{self.name}.toml"
+        groups = tomllib.loads(path.read_text())["equivalent"] if path.exists() else []
+        return {name: group["reason"] for group in groups for name in group["mutants"]}
+
+
+RECIPES = """tests/recipes/test_trust.py tests/recipes/test_session.py tests/recipes/test_watches.py
+    tests/recipes/locks tests/recipes/test_aio.py tests/recipes/test_election.py
+    tests/recipes/test_queue.py tests/recipes/test_counter.py tests/recipes/test_misuse.py
+    tests/recipes/config/test_subscriber.py tests/recipes/test_patterns_in_outages.py"""
+
+AREAS = (
+    Area(
+        "zab",
+        "zkpy/zab",
+        """tests/zab tests/simulator/test_scripts.py tests/simulator/test_synchronisation.py
+        tests/simulator/test_elections.py tests/simulator/test_founding.py
+        tests/simulator/test_failover.py tests/simulator/test_leader_serves.py
+        tests/simulator/test_regressions.py tests/simulator/test_space.py
+        tests/simulator/test_slow_disks.py tests/simulator/test_status.py
+        tests/simulator/test_starts.py tests/replica/test_reconfig.py tests/replica/test_lag.py
+        tests/replica/test_new_roles.py tests/replica/test_snapshots.py""",
+    ),
+    Area("shared", "zkpy/recipes/shared", RECIPES),
+    Area("locks", "zkpy/recipes/locks", "tests/recipes/locks tests/recipes/test_election.py"),
+    Area("members", "zkpy/server/members", "tests/server/members"),
+    Area(
+        "start",
+        "zkpy/offline/start_plan.py",
+        "tests/offline/test_start_plan.py tests/simulator/test_starts.py",
+    ),
+    Area(
+        "zookeeper-rights",
+        """
+        zkpy/state/acl.py
+        zkpy/replica/zookeeper/authentication.py
+        zkpy/replica/zookeeper/identities.py
+        zkpy/replica/zookeeper/reads.py get_acl _read_item _check
+        zkpy/replica/zookeeper/events.py notify
+        zkpy/replica/leader/prepare.py _delete _reconfig _check
+        """,
+        """tests/state/test_acl.py tests/replica/zookeeper tests/replica/leader
+        tests/server/zookeeper/test_skip_acl.py tests/server/zookeeper/test_secure.py""",
+    ),
+    Area(
+        "etcd-rights",
+        """
+        zkpy/etcd/auth.py
+        zkpy/etcd/permissions.py
+        zkpy/etcd/tokens.py
+        zkpy/etcd/api.py start permit admits confirm judge write read update_rights
+        zkpy/etcd/watches.py _why_not
+        zkpy/replica/keys/rights.py
+        """,
+        """tests/etcd/test_auth.py tests/etcd/test_tokens.py tests/replica/keys/test_rights.py
+        tests/etcd/test_backup.py tests/server/rights""",
+    ),
+    Area(
+        "consul-rights",
+        """
+        zkpy/consul/tokens.py
+        zkpy/consul/kv.py permits readable require
+        zkpy/consul/catalog/changes.py may_change
+        zkpy/consul/catalog/check_signatures.py
+        zkpy/consul/catalog/view.py may_read instances at_node node
+        zkpy/server/consul/callers.py
+        zkpy/server/consul/key_store.py _unless_refused _pass_judgement
+        zkpy/server/consul/port.py answer _answer
+        zkpy/server/consul/registrations.py _own_machine deregister_entity
+        zkpy/server/consul/sessions.py _judge
+        """,
+        """tests/consul/catalog tests/server/consul/test_access.py tests/server/rights
+        tests/server/consul/test_catalog_keys.py tests/server/consul/test_nodes.py
+        tests/server/consul/test_checks.py""",
+    ),
+    Area(
+        "admin-rights",
+        """
+        zkpy/admin/web.py respond _check_change
+        zkpy/admin/tables.py is_public
+        zkpy/console/csrf.py
+        zkpy/console/tree.py sees may
+        zkpy/server/http/backup_rights.py
+        zkpy/server/http/backups.py answer_admin _prepare _check
+        zkpy/server/http/console.py _answer _check_reach _find_hosts _read_user
+        zkpy/server/http/console_sessions.py
+        """,
+        """tests/admin/test_web.py tests/console/test_rights.py tests/console/test_console.py
+        tests/server/http/test_backups.py tests/server/rights tests/console/test_repairs.py
+        tests/console/test_stores.py""",
+    ),
+)
