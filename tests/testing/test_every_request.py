@@ -112,3 +112,48 @@ def test_more_requests_than_the_bound_are_not_passed_over(server):
 
     with pytest.raises(RuntimeError, match="more than 1 requests"):
         play()
+
+
+def test_rival_acts_between_the_loss_and_the_new_connection(server):
+    orders = {}
+    for run in server.faults():
+        with run:
+            client, worker, done = run.client(), run.safe_client(), []
+
+            def work(worker=worker, done=done):
+                if worker.exists("/order"):
+                    done.append(worker.delete("/order"))
+
+            run.meanwhile(work)
+            client.retry(client.create, "/order")
+            work()
+        orders[str(run)] = len(done)
+    assert [name for name, count in orders.items() if count != 1] == [
+        "the connection was lost after request 1 (create /order)",
+        "the session ended after request 1 (create /order)",
+    ]
+
+
+def test_error_of_a_rival_fails_the_run(server):
+    def play():
+        for run in server.faults():
+            with run:
+                run.meanwhile(lambda: 1 / 0)
+                client = run.client()
+                client.retry(client.exists, "/a")
+
+    with pytest.raises(ZeroDivisionError) as found:
+        play()
+    assert "raised by the rival, in the run in which the connection" in found.value.__notes__[0]
+
+
+def test_preparations_meet_no_fault(server):
+    runs = []
+    for run in server.faults():
+        runs.append(run)
+        with run:
+            client = run.client()
+            with run.without_faults():
+                client.create("/a")
+            client.retry(client.exists, "/a")
+    assert (runs[0].requests, len(runs)) == (1, 6)

@@ -7,14 +7,16 @@
 
 The first run has no fault.  The others have one each: before or after the first request of
 `run.client()`, before or after the second, and so on, the connection is lost, or the session ends.
-So a block of five requests runs 21 times.
+So a block of five requests runs 21 times.  `run.meanwhile(rival)` names what another client does
+between the loss and the new connection.
 
 What the block raises or asserts comes out with a note that names the fault.  Each run has a chroot
 of its own, so that it finds no znodes of others.
 """
 
 import contextlib
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from functools import partial
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
@@ -49,6 +51,8 @@ class Run:
     """One run of the block, to be used as `with run:`."""
 
     def __init__(self, zookeeper: ZooKeeper, what: str, fault: Fault | None) -> None:
+        self._rival: Callable[[], object] | None = None
+        self._rival_failure: BaseException | None = None
         self._zookeeper = zookeeper
         self._what = what
         self._fault = fault
@@ -61,9 +65,12 @@ class Run:
     @property
     def hosts(self) -> str:
         """The address at which the fault happens, for a program that connects by itself."""
+        return f"{self._entered().hosts}{self._chroot}"
+
+    def _entered(self) -> FaultProxy:
         if self._proxy is None:
             raise RuntimeError("write `with run:` around the code that uses the run")
-        return f"{self._proxy.hosts}{self._chroot}"
+        return self._proxy
 
     def client(self, **options: Any) -> "KazooClient":
         """A client that meets the fault.  `options` are those of KazooClient."""
@@ -72,6 +79,38 @@ class Run:
     def safe_client(self, **options: Any) -> "KazooClient":
         """A client without faults that sees the same znodes."""
         return self._zookeeper.client(**options)
+
+    def meanwhile(self, rival: Callable[[], object]) -> None:
+        """Call `rival` at the fault, in another thread.  It uses a `safe_client`.  The client that
+        meets the fault hears nothing, and cannot connect again, until `rival` has returned.
+
+        An error of `rival` is raised at the end of the block.  A later call replaces the rival."""
+        self._rival = rival
+
+    @contextlib.contextmanager
+    def without_faults(self) -> Iterator[None]:
+        """A block whose requests meet no fault and cause no runs, for preparations and checks."""
+        proxy = self._entered()
+        before, proxy.counts = proxy.counts, False
+        try:
+            yield
+        finally:
+            proxy.counts = before
+
+    def _strike(self, do: Callable[[Link], None] | None, link: Link) -> None:
+        """The connection is cut after the rival, so a call that fails at once finds it finished."""
+        with link.proxy.doors_shut():
+            link.proxy.stall()
+            try:
+                if do is not None:
+                    do(link)
+                if self._rival is not None:
+                    self._rival()
+            except BaseException as failure:  # pytest's own failures are no Exception
+                self._rival_failure = failure
+            finally:
+                link.cut()
+                link.proxy.flow()
 
     @property
     def met(self) -> bool:
@@ -98,6 +137,7 @@ class Run:
             # the program under test would make no such request.
             self._proxy.uncounted = ("exists", self._chroot)
             if self._fault is not None:
+                self._fault.do = partial(self._strike, self._fault.do)
                 self._proxy.arm(self._fault)
             self._stack = stack.pop_all()
         return self
@@ -110,9 +150,13 @@ class Run:
     ) -> None:
         assert self._proxy is not None
         self.requests = len(self._proxy.seen)
+        note = f"in the run in which {self}" if self._fault else f"{self}"
         if failure is not None:
-            failure.add_note(f"in the run in which {self}" if self._fault else f"{self}")
+            failure.add_note(note)
         self._stack.close()
+        if self._rival_failure is not None:
+            self._rival_failure.add_note(f"raised by the rival, {note}")
+            raise self._rival_failure
 
 
 def runs(zookeeper: ZooKeeper, most: int) -> Iterator[Run]:

@@ -93,6 +93,8 @@ class FaultProxy:
         self.upstream_host = host
         self.uncounted = ("", "")
         """Operation and path of requests that are passed on like pings."""
+        self.counts = True
+        """While this is false, all requests are passed on like pings."""
         self.seen: list[Seen] = []
         self.answered = 0
         """How many of `seen` have had their answer passed on to the client."""
@@ -312,7 +314,7 @@ class Link:
 
     def _meet(self, frame: bytes) -> Fault | None:
         xid, operation = struct.unpack_from(">ii", frame)
-        if xid < 0 or operation == CLOSE_SESSION:
+        if xid < 0 or operation == CLOSE_SESSION or not self.proxy.counts:
             return None
         name = _NAMES.get(operation, str(operation))
         path = "" if operation in _HAS_NO_PATH else path_of(frame)
