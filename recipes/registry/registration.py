@@ -41,7 +41,7 @@ from zkpy.recipes.shared.aio import awaitable
 from zkpy.recipes.shared.callbacks import awaited
 from zkpy.recipes.shared.loop import Loop
 from zkpy.recipes.shared.running import LEAVE_S, Running, patience
-from zkpy.recipes.shared.wait import Found, TimeUp, Wait, is_closed, session_of
+from zkpy.recipes.shared.wait import Found, TimeUp, Wait, is_closed, no_try, session_of
 from zkpy.recipes.shared.watches import Watch
 
 log = logging.getLogger(__name__)
@@ -176,7 +176,7 @@ class ServiceRegistration(Running):
         if is_closed(self.client):
             self._end(timeout)
         try:
-            self._loop.wait(lambda: False, timeout)
+            self._loop.wait(lambda: False, no_try(timeout))
         except TimeUp:
             log.info("%s: no confirmation yet that the znode is deleted", self.path)
             return False

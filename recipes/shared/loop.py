@@ -70,7 +70,7 @@ class Loop:
         """The calls of `wait` in progress."""
         self._stopped, self._ended = Signal(), Signal()
         self._wait: Wait | None = None
-        self._started = False
+        self._started = self._rests = False
         self._told_breaks = 0
         self.failure: BaseException | None = None
         """The error of the last background step, unless a lost connection caused it."""
@@ -128,27 +128,38 @@ class Loop:
 
     def wait(self, holds: Callable[[], object], timeout: float | None) -> None:
         """Wait until `holds()` is true.  Raises TimeUp, CancelledError once the loop is stopped,
-        and ConnectionClosedError in a process that was forked after the start."""
+        and ConnectionClosedError in a process that was forked after the start.
+
+        With a timeout of 0, this waits only for the steps that are due."""
 
         def found() -> bool:
+            # Read first: a step that ends after `holds` was called may have made it true.
+            is_due = wait.is_try and self._is_due()
             with self._mutex:
                 if holds():
                     return True
                 if self.stopping:
                     raise CancelledError
                 self._check_life()
-                return False
+            if not is_due:
+                wait.expect_watch()
+            return False
 
         with Wait(self.client, timeout) as wait:
             self._readers[wait] = None
             try:
-                wait.until_change(found)
+                wait.until(found, POLL_S if wait.is_try else None)
             except TimeUp:
                 link = "" if self.client.connected else ", and there is no connection"
                 message = f"{self._thread.name}: not within {timeout} s{link}"
                 raise TimeUp(message) from self.failure
             finally:
                 del self._readers[wait]
+
+    def _is_due(self) -> bool:
+        """Whether a step is under way or follows, without any change by another client."""
+        is_behind = self.is_woken or not self._rests or not self.session.confirms
+        return is_behind and self.is_running and not waits_for_caller(self._thread)
 
     async def changes(self, read: Callable[[], T]) -> AsyncIterator[T]:
         """Yield `read()` whenever it differs from the last value, and is not NOTHING, until the
@@ -235,7 +246,9 @@ class Loop:
         try:
             while not self.stopping:
                 pause = self._turn()
+                self._rests = True
                 self._event.wait(pause)
+                self._rests = False
                 # The next turn sees any change from here on, or the change wakes us from its wait.
                 self._event.clear()
         finally:

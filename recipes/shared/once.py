@@ -6,6 +6,9 @@ out, the note has another version and the server refuses the second; the same ho
 arrives after the second. Only if the session has ended, and the note with it, the outcome remains
 unknown.
 
+A version does not tell a znode from a later one at the same path.  So the caller names the czxids
+that it has read, and a multi is not sent again once one of these znodes has been replaced.
+
     PARENT/<32 hex>   ephemeral; its version counts the multis of one object in one session
 
 A program may make an object for each request, and never close it.  The note of an object that is
@@ -16,32 +19,25 @@ import collections
 import contextlib
 import threading
 import weakref
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final
 
 import attrs
 from kazoo.client import KazooClient, TransactionRequest
 from kazoo.exceptions import BadVersionError, NoNodeError, SessionExpiredError
-from kazoo.protocol.serialization import Transaction
 
 from zkpy.recipes.shared.gate import ThreadGate
 from zkpy.recipes.shared.nodes import Removal, SessionNode
-from zkpy.recipes.shared.wait import UnknownOutcomeError, Wait, session_of
+from zkpy.recipes.shared.wait import LARGEST as LARGEST
+from zkpy.recipes.shared.wait import UnknownOutcomeError, Wait, check_size, session_of
+from zkpy.recipes.shared.wait import is_too_large as is_too_large
 
 Fill = Callable[[TransactionRequest], object]
 """Adds the caller's writes to a multi; called each time that the multi is sent."""
-LARGEST: Final = 1_048_000
-"""The largest multi, in bytes.  By default, servers accept requests of up to 1,048,575."""
+Seen = Mapping[str, int]
+"""The czxids that the caller has read, by path."""
 MOST_SPARES: Final = 8
 """The number of spare notes that a client keeps.  Its next multi deletes the older ones."""
-
-
-def is_too_large(request: TransactionRequest) -> bool:
-    """Whether a server would refuse the multi because of its size.
-
-    It refuses by closing the connection, which a client takes for one more lost answer: the multi
-    would be sent again for ever."""
-    return len(Transaction(request.operations).serialize()) > LARGEST
 
 
 @attrs.frozen
@@ -76,19 +72,22 @@ class Once:
         if note.session is not None:
             self._spares.append(Spare(self.parent, note.name, note.session, self._version))
 
-    def commit(self, wait: Wait, fill: Fill) -> list[Any]:
+    def commit(self, wait: Wait, fill: Fill, seen: Seen | None = None) -> list[Any]:
         """Send the multi, and return one result for each write.
 
         The results contain errors if the server refused the multi.  They are empty if it was
-        carried out and the answer was lost.  After UnknownOutcomeError or TimeUp, the multi may
-        have been carried out, but cannot be later than this object's next one.  Raises ValueError,
-        without sending it, if the multi is too large, and RuntimeError if `fill` calls `commit`."""
+        carried out and the answer was lost.  They are one NoNodeError if the request was lost, and
+        a znode in `seen` has been deleted since.  After UnknownOutcomeError or TimeUp, the multi
+        may have been carried out, but cannot be later than this object's next one.  Raises
+        ValueError, without sending it, if the multi is too large, and RuntimeError if `fill` calls
+        `commit`."""
         with self._alone(wait):
             self._use_spares()
+            losses = wait.losses
             try:
                 results: list[Any] | None = None
                 while results is None:
-                    results = wait.persist(lambda: self._attempt(wait, fill))
+                    results = wait.persist(lambda: self._attempt(wait, fill, seen or {}, losses))
             finally:
                 if self._sent:
                     self._discard()
@@ -127,7 +126,7 @@ class Once:
         self._note.delete()
         self._sent = False
 
-    def _attempt(self, wait: Wait, fill: Fill) -> list[Any] | None:
+    def _attempt(self, wait: Wait, fill: Fill, seen: Seen, losses: int) -> list[Any] | None:
         """The results; None if the note did not exist and so nothing was written."""
         if self._sent and session_of(self.client) not in (None, self._note.session):
             raise UnknownOutcomeError(self.parent)
@@ -135,9 +134,11 @@ class Once:
             self._version = 0
         request = TransactionRequest(self.client)
         request.set_data(self._note.path, b"", self._version)
-        fill(request)
-        if is_too_large(request):
-            raise ValueError(f"the writes are too large for one request of {LARGEST} bytes")
+        gone = [each for each in seen if wait.losses > losses and wait.czxid(each) != seen[each]]
+        if not gone:
+            # Otherwise the note's write goes alone, and tells whether the multi was carried out.
+            fill(request)
+        check_size(request)
         again, self._sent = self._sent, True
         try:
             noted, *results = wait.result(request.commit_async())
@@ -146,7 +147,7 @@ class Once:
             self._sent = again
             raise
         self._sent = False
-        return self._judge(noted, results, again)
+        return self._judge(noted, [NoNodeError(gone[0])] if gone else results, again)
 
     def _judge(self, noted: Any, results: list[Any], again: bool) -> list[Any] | None:
         if again and isinstance(noted, BadVersionError):

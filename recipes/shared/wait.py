@@ -6,6 +6,9 @@
 ConnectionLoss means that a request may have been carried out or not.  It says nothing about the
 session, whose state `session.py` knows.
 
+A timeout of 0 makes the call a *try*: it waits for the server, but never for other clients.  A wait
+for other clients is a wait for a watch, so it goes through `until_change` or `Change.has_come`.
+
 Do not wait in kazoo's own threads (watches, listeners): such a thread would wait for itself. `Wait`
 raises an error where it would wait for ever: in such a thread, and in a process that was forked
 after the client was started.
@@ -29,6 +32,7 @@ from kazoo.exceptions import (
     RuntimeInconsistency,
     SessionExpiredError,
 )
+from kazoo.protocol.serialization import Transaction
 
 from zkpy.recipes.shared.aio import Signal
 from zkpy.recipes.shared.callbacks import POLL_S
@@ -43,6 +47,10 @@ UNKNOWN_OUTCOME: Final = (ConnectionLoss, OperationTimeoutError, SessionExpiredE
 """After these errors, the request may have been carried out or not."""
 TRY_S: Final = 1.0
 """How long a call that only tries waits for a connection."""
+ANSWER_S: Final = 2.0
+"""How long a call that only tries waits for each answer."""
+LARGEST: Final = 1_048_000
+"""The largest request, in bytes.  By default, servers accept requests of up to 1,048,575."""
 CLOSED: Final = "the client is stopped, or was never started"
 FORKED: Final = "the client was started before this process was forked: start another one here"
 
@@ -75,27 +83,28 @@ class Wait:
     A context manager: inside the block, changes of the connection wake it."""
 
     def __init__(self, client: KazooClient, timeout: float | None = None) -> None:
-        """`timeout` is in seconds from now; None waits for ever."""
+        """`timeout` is in seconds from now; None waits for ever, and 0 or less only tries."""
         self.client, self.session = client, Session.of(client)
-        self._is_try = False
+        self.is_try = timeout is not None and timeout <= 0
         self._timeout = timeout
-        self._deadline = None if timeout is None else time.monotonic() + timeout
+        self._deadline = None if timeout is None or self.is_try else time.monotonic() + timeout
         self._event = Signal(client.handler.event_object)
         self._cancelled = False
+        self.losses = 0
+        """How often `persist` has repeated a step: other clients may have written meanwhile."""
         self.endings: dict[object, Callable[[], object]] = {}
         """Functions to call when this wait is over."""
 
     @classmethod
     def trying(cls, client: KazooClient, timeout: float | None = None) -> "Wait":
-        """A wait for the server's answers alone.  It also ends after TRY_S without a connection
-        that can write, and a silent connection is dropped before the session's timeout."""
-        wait = cls(client, timeout or None)
-        wait._is_try = True
+        """A try, which also ends after `timeout` seconds if that is above 0."""
+        wait = cls(client, timeout)
+        wait.is_try = True
         return wait
 
     @property
     def has_timeout(self) -> bool:
-        return self._deadline is not None
+        return self._deadline is not None or self.is_try
 
     def __enter__(self) -> "Wait":
         self.session.waits[self.wake] = None
@@ -117,7 +126,9 @@ class Wait:
     def until(self, condition: Callable[[], object], poll: float | None = None) -> None:
         """Wait until `condition()` is true.  Raises TimeUp, CancelledError.
 
-        With `poll`, the condition is checked at least every so many seconds."""
+        A try waits as long as for an answer.  With `poll`, the condition is checked at least every
+        so many seconds."""
+        began = time.monotonic()
         gone_since: float | None = None
         while True:
             # Cleared before the condition is read: a change after the read wakes us again.
@@ -132,11 +143,13 @@ class Wait:
                 link = "" if is_connected(self.client) else ", and there is no connection"
                 raise TimeUp(f"not done within {self._timeout} s{link}")
             patience = None
-            if self._is_try and not self._can_write():
-                gone_since = gone_since or now
-                patience = gone_since + TRY_S - now
+            if self.is_try:
+                patience, why = began + ANSWER_S - now, f"no answer within {ANSWER_S} s"
+                if not self._can_write():
+                    gone_since = gone_since or now
+                    patience, why = gone_since + TRY_S - now, "there is no connection"
                 if patience <= 0:
-                    raise TimeUp("there is no connection")
+                    raise TimeUp(why)
             self.session.refuse_own_threads()
             limits = (each for each in (left, poll, patience) if each is not None)
             self._event.wait(min(limits, default=None))
@@ -147,10 +160,17 @@ class Wait:
         def holds() -> bool:
             if condition():
                 return True
-            self.session.refuse_own_threads(watches=True)
+            self.expect_watch()
             return False
 
         self.until(holds)
+
+    def expect_watch(self) -> None:
+        """Call this before a wait for other clients.  Raises TimeUp in a try, and RuntimeError in
+        the thread of the watches."""
+        if self.is_try:
+            raise TimeUp("not done at once, and a timeout of 0 does not wait for other clients")
+        self.session.refuse_own_threads(watches=True)
 
     def _can_write(self) -> bool:
         return is_connected(self.client) and not self.session.is_read_only
@@ -178,6 +198,7 @@ class Wait:
                 log.debug("retrying after %r", why)
             except NotReadOnlyCallError:
                 self.until(lambda: not self.session.is_read_only)
+            self.losses += 1
 
     # --- requests -----------------------------------------------------------------------------
 
@@ -223,6 +244,13 @@ class Wait:
         another program that told it of a change, has seen from other servers."""
         self.result(self.client.sync_async(path))
 
+    def czxid(self, path: str) -> int | None:
+        """What tells a znode from all others at its path; None if it does not exist.  This syncs,
+        so the answer shows each write whose own answer was lost."""
+        self.sync(path)
+        stat = self.result(self.client.exists_async(path))
+        return None if stat is None else int(stat.czxid)
+
     def ensure(self, path: str) -> None:
         """Create a persistent znode and its parents, unless they exist."""
         self.result(self.client.ensure_path_async(path))
@@ -249,7 +277,8 @@ class Wait:
             return
 
     def commit(self, request: TransactionRequest) -> None:
-        """Send a multi.  Raises the error that refused it."""
+        """Send a multi.  Raises the error that refused it, and ValueError if it is too large."""
+        check_size(request)
         raise_first(self.result(request.commit_async()))
 
 
@@ -262,6 +291,12 @@ class CheckedWait(Wait):
 
     def until(self, condition: Callable[[], object], poll: float | None = None) -> None:
         super().until(lambda: condition() or self._check(), POLL_S)
+
+
+def no_try(timeout: float | None) -> float | None:
+    """The timeout of a call that ends an object, and leaves the rest to the background.  With 0, it
+    waits for nothing, so that a program can end many objects at once."""
+    return None if timeout is None else max(timeout, 1e-9)
 
 
 # --- the state of a client --------------------------------------------------------------------
@@ -282,7 +317,21 @@ def session_of(client: KazooClient) -> int | None:
     return None if identity is None else int(identity[0])
 
 
-# --- the results of a multi ---------------------------------------------------------------------
+# --- the size and the results of a multi --------------------------------------------------------
+
+
+def is_too_large(request: TransactionRequest | bytes) -> bool:
+    """Whether a server would refuse a multi, or a write of this data, because of its size.
+
+    It refuses by closing the connection, which a client takes for one more lost answer: the request
+    would be sent again for ever."""
+    data = request if isinstance(request, bytes) else Transaction(request.operations).serialize()
+    return len(data) > LARGEST
+
+
+def check_size(request: TransactionRequest | bytes) -> None:
+    if is_too_large(request):
+        raise ValueError(f"the writes are too large for one request of {LARGEST} bytes")
 
 
 def first_error(results: Iterable[Any]) -> Exception | None:

@@ -88,7 +88,7 @@ class Change(Watch):
         super().close()
 
     def has_come(self) -> bool:
-        """Raises RuntimeError where it never will: in the thread of the watches."""
+        """Raises the errors of `Wait.expect_watch` if it has not."""
         if not self._has_come:
-            self._wait.session.refuse_own_threads(watches=True)
+            self._wait.expect_watch()
         return self._has_come
