@@ -39,7 +39,7 @@ NOT_COMPILED = """
     zkpy/replica/keys/audit.py zkpy/replica/leader/own_changes.py zkpy/zab/origin.py
     zkpy/replica/zookeeper/audit.py zkpy/replica/zookeeper/authentication.py
     zkpy/replica/zookeeper/digest_md5.py zkpy/zab/bootstrap.py zkpy/zab/disk_watch.py
-    zkpy/zab/election.py zkpy/zab/stuck_election.py zkpy/zab/sync.py
+    zkpy/zab/election.py zkpy/zab/retries.py zkpy/zab/stuck_election.py zkpy/zab/sync.py
 """
 """Modules with attrs classes, which mypyc cannot compile, or that run too seldom to gain."""
 COMPILER = (os.environ.get("CC") or sysconfig.get_config_var("CC") or "cc").split()[0]

@@ -35,9 +35,9 @@ or taken back to the release before, one member at a time.
   releases, down to the digest.
 - The question for the members (`zkpy.server.members.inquiry`) has no version, because it takes the
   place of the Hello.
-- OLDEST_VERSION follows one release behind; then the old forms can be deleted.
+- OLDEST_VERSION stays at least one release behind.  When it rises, the old forms can be deleted.
 
-`tests/wire/golden` holds the bytes of this version, and `test_version_3.py` those of the last one.
+`tests/wire/golden` holds the bytes of this version, and `test_version_3.py` those of older ones.
 `tests/faults/test_update.py` compares trees and snapshots of both releases, and updates a real
 ensemble member by member, and back.
 """
@@ -59,11 +59,12 @@ from zkpy.wire.errors import RemoteProtocolError
 from zkpy.wire.roles import Role as Role
 from zkpy.wire.roles import Standing as Standing
 
-PROTOCOL_VERSION: Final = 4
+PROTOCOL_VERSION: Final = 5
 OLDEST_VERSION: Final = 3
 VOTES_VERSION: Final = 4
 """The first version that has links for votes."""
 NO_CLUSTER: Final = bytes(16)
+NO_TOKEN: Final = 0
 NO_VOTE: Final = -1
 Mark = tuple[int, int]
 """zxid and chain value there."""
@@ -419,3 +420,5 @@ class Notification:
     is_told: bool = False
     """An operator lets that candidate, which is blank, found an ensemble without the voters that do
     not answer.  So the others elect it, and need not wait for those voters, either."""
+    token: int = NO_TOKEN
+    """A hash of the token of the sender's cluster (`ZabOptions.token`).  Since version 5."""

@@ -1,4 +1,4 @@
-"""The forms of protocol version 3, which the release before speaks.  The next release deletes this
+"""The forms of protocol version 3, which 0.1.0 speaks.  When OLDEST_VERSION rises, delete this
 file, and the calls to it in `wire.link` and `wire.votes`.  Version 3 has no links for votes, so
 `VOTES_VERSION`, `VoteLinks.is_old` and the divided greeting in `PeerLink` go with it.
 
@@ -44,7 +44,8 @@ _ASKS_FOR_TERMS: Final = -1
 _DOUBTS: Final = -1
 _IS_TOLD: Final = 1 << 62
 _TOO_OLD: Final = (
-    "it runs a release before the last one: update that server first, one release at a time"
+    "it runs an early build of 0.1.0, which is too old to work with this release: stop all "
+    "members, update them, and start them again"
 )
 
 

@@ -4,6 +4,7 @@
            its incarnation, its sequence number, echo of the receiver's incarnation, round,
            leader, a field for version 3 alone, epoch;
            >q?? zxid, doubts, is told;
+           >Q hash of the cluster's token, since version 5;
            32 bytes of HMAC-SHA-256 over all that precedes (zeros if there is no key)
 
 A vote goes to members of unknown version.  So it may only grow behind its last field, where older
@@ -21,9 +22,12 @@ from zkpy.wire.peer import PROTOCOL_VERSION, Notification, Role, Standing, check
 
 _HEAD: Final = struct.Struct(">4sBBB16sqQQQqqqq")
 _TAIL: Final = struct.Struct(">q??")
+_TOKEN: Final = struct.Struct(">Q")
 _MAGIC: Final = b"zkE1"
 _MAC_BYTES: Final = 32
-NOTIFICATION_BYTES: Final = _HEAD.size + _TAIL.size + _MAC_BYTES
+NOTIFICATION_BYTES: Final = _HEAD.size + _TAIL.size + _TOKEN.size + _MAC_BYTES
+_OLDER_BYTES: Final = {3: _HEAD.size + _MAC_BYTES, 4: _HEAD.size + _TAIL.size + _MAC_BYTES}
+"""Version -> size of its votes."""
 NOTIFICATION_BYTES_MAX: Final = 512
 """Limit for later versions."""
 _ROLES: Final = frozenset(int(role) for role in Role)
@@ -35,7 +39,8 @@ def encode_notification(notification: Notification, key: bytes | None = None) ->
     data = _HEAD.pack(
         *(_MAGIC, PROTOCOL_VERSION, n.role, n.standing, n.cluster_id, n.sid, n.incarnation),
         *(n.sequence, n.echo, n.round, n.leader, version_3.encode_zxid(n), n.epoch),
-    ) + _TAIL.pack(n.zxid, n.doubts, n.is_told)
+    )
+    data += _TAIL.pack(n.zxid, n.doubts, n.is_told) + _TOKEN.pack(n.token)
     return data + (hmac.digest(key, data, "sha256") if key else bytes(_MAC_BYTES))
 
 
@@ -49,7 +54,7 @@ def decode_notification(data: bytes, keys: Sequence[bytes] = ()) -> Notification
         raise RemoteProtocolError("datagram of another protocol")
     check_version(version)
     is_old = version == version_3.VERSION
-    size = _HEAD.size + _MAC_BYTES if is_old else NOTIFICATION_BYTES
+    size = _OLDER_BYTES.get(version, NOTIFICATION_BYTES)
     if len(data) < size or (len(data) > size and version <= PROTOCOL_VERSION):
         raise RemoteProtocolError(f"datagram of {len(data)} bytes")
     if role not in _ROLES or standing not in _STANDINGS:
@@ -61,6 +66,8 @@ def decode_notification(data: bytes, keys: Sequence[bytes] = ()) -> Notification
     n = Notification(role, standing, *fields)
     tail = version_3.decode_zxid(role, n.zxid) if is_old else _TAIL.unpack_from(data, _HEAD.size)
     n.zxid, n.doubts, n.is_told = tail
+    if version not in _OLDER_BYTES:
+        (n.token,) = _TOKEN.unpack_from(data, _HEAD.size + _TAIL.size)
     return n
 
 

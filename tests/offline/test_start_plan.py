@@ -16,6 +16,7 @@ from zkpy.offline.markers import (
     MOVED,
     RESTORED,
     SEED,
+    TOKEN,
     UNNUMBERED,
 )
 from zkpy.offline.start_plan import (
@@ -60,11 +61,11 @@ def record(voters, proposed=None, cluster_id=OURS, sid=2):
 COPY = record(VoterSet.of([1]), cluster_id=id_with(BACKUP, b""), sid=1)
 
 
-def plan(identity=None, markers=(), members=THREE, autocreate=None, now_ms=0, **etcd):
+def plan(identity=None, markers=(), members=THREE, autocreate=None, now_ms=0, token="", **etcd):
     """With any of the fields of `EtcdStart`, the server runs with etcd's flags."""
     directory = Directory("DIR", identity, dict(markers))
     flags = EtcdStart("b", **etcd) if etcd else None
-    return plan_start(Facts(directory, 2, members, autocreate, now_ms, etcd=flags))
+    return plan_start(Facts(directory, 2, members, autocreate, now_ms, etcd=flags, token=token))
 
 
 def says(outcome, kind, words):
@@ -98,7 +99,7 @@ def test_a_single_server_that_may_not_begin_and_an_unfinished_import_are_refused
 def test_a_new_cluster_is_founded_by_a_majority_unless_a_member_has_one():
     assert plan(autocreate=True, answers=None) == Ask((A, C))
     assert plan(autocreate=True, answers={A: Answer(THREE, 0), C: "down"}) == Plan(
-        True, Permit.TOLD
+        True, Permit.TOLD, markers={TOKEN: "etcd-cluster\n"}, token="etcd-cluster"
     )
     assert plan(autocreate=True, answers={A: Answer(RENUMBERED, 1)}) == MemberList(8, RENUMBERED)
     assert plan(autocreate=False, answers={}, has_list=True) == Plan(False)
@@ -114,6 +115,51 @@ def test_a_joining_server_waits_for_an_answer_and_until_it_is_added():
     assert says(plan(autocreate=False, answers={A: "down"}), Wait, "answered (http://a:1: down)")
     waits = plan(autocreate=False, answers={A: Answer(WITHOUT_B, 1)})
     assert says(waits, Wait, "`etcdctl member add b --peer-urls=http://b:1`")
+
+
+# --- tokens
+
+RUNS = Answer(THREE, 1, THEIRS, "production")
+
+
+def plan_new(answers, **more):
+    return plan(answers=answers, is_new=True, **{"autocreate": True} | more)
+
+
+@pytest.mark.parametrize("token", ["staging", ""])
+def test_a_new_member_stays_out_of_a_cluster_with_another_token(token):
+    assert says(plan_new({A: RUNS, C: RUNS}, token=token), Wait, "http://a:1,http://c:1 have anoth")
+
+
+def test_the_remains_of_an_old_cluster_do_not_stop_a_new_one():
+    outcome = plan_new({A: RUNS, C: "down"}, token="staging")
+    assert outcome == Plan(True, Permit.TOLD, markers={TOKEN: "staging\n"}, token="staging")
+
+
+@pytest.mark.parametrize(
+    ("own", "is_new", "theirs"),
+    [("production", True, "production"), ("staging", False, "production"), ("staging", True, "")],
+)
+def test_a_joining_server_stores_the_token_of_the_cluster(own, is_new, theirs):
+    facts = {"answers": {A: attrs.evolve(RUNS, token=theirs)}, "token": own, "is_new": is_new}
+    assert plan(autocreate=is_new, **facts) == MemberList(2, THREE)
+    outcome = plan(markers={TOKEN: "earlier\n"}, autocreate=False, has_list=True, **facts)
+    assert outcome.token == theirs and outcome.markers == {TOKEN: theirs + "\n" if theirs else None}
+
+
+@pytest.mark.parametrize("stored", [{}, {TOKEN: "production\n"}])
+def test_the_flag_does_not_change_the_token_of_a_member(stored):
+    outcome = plan(record(ALL), stored, token="staging", answers=None)
+    assert (outcome.token, outcome.markers) == (stored.get(TOKEN, "").strip(), {})
+
+
+def test_a_server_that_has_been_alone_invites_others_with_the_token_in_its_flags():
+    assert plan(record(ALONE), {TOKEN: "etcd-cluster\n"}, token="ours", answers={}).token == "ours"
+
+
+@pytest.mark.parametrize(("flag", "token"), [("", "restored"), ("started", "started")])
+def test_restored_data_has_the_token_of_its_first_start_or_of_the_restore(flag, token):
+    assert plan(COPY, {RESTORED: "", TOKEN: "restored\n"}, token=flag, answers={}).token == token
 
 
 # --- a member's data

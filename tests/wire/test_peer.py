@@ -312,7 +312,8 @@ def test_a_vote_survives_encoding():
     assert len(data) == NOTIFICATION_BYTES <= 512
     assert decode_notification(data) == NOTE
     blank = attrs.evolve(NOTE, cluster_id=NO_CLUSTER, leader=-1, zxid=-1, echo=0)
-    for vote in (blank, attrs.evolve(NOTE, doubts=True), attrs.evolve(NOTE, is_told=True)):
+    changes = {"doubts": True}, {"is_told": True}, {"token": 2**64 - 1}
+    for vote in (blank, *(attrs.evolve(NOTE, **each) for each in changes)):
         assert decode_notification(encode_notification(vote)) == vote
 
 
@@ -365,7 +366,7 @@ def test_datagrams_of_newer_members_are_read(more):
     ("data", "why"),
     [
         (datagram(OLDEST_VERSION - 1), "protocol version 2"),
-        (datagram(PROTOCOL_VERSION, b"more"), "datagram of 133 bytes"),
+        (datagram(PROTOCOL_VERSION, b"more"), "datagram of 141 bytes"),
     ],
 )
 def test_datagrams_that_no_supported_release_sends_are_refused(data, why):

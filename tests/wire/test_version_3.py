@@ -68,12 +68,17 @@ def test_all_other_messages_are_unchanged():
     ("side", "data"), [(Side.LEADER, old_ping(-1, b"")), (Side.LEARNER, encode_message(INFO))]
 )
 def test_a_release_without_terms_is_refused(side, data):
-    with pytest.raises(RemoteProtocolError, match="one release at a time"):
+    with pytest.raises(RemoteProtocolError, match="too old .* stop all members"):
         link_with_old_member(side).receive_data(data)
 
 
 def test_an_old_vote_is_read():
     assert decode_notification(SIGNED_VOTE, [b"election key"]) == NOTE
+
+
+def test_a_vote_of_version_4_has_no_token():
+    data = encode_notification(attrs.evolve(NOTE, token=7))
+    assert decode_notification(data[:4] + b"\4" + data[5:-40] + data[-32:]) == NOTE
 
 
 @pytest.mark.parametrize(

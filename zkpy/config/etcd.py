@@ -37,6 +37,10 @@ class Etcd:
     `--listen-metrics-urls`."""
     name: str = key("etcdName", config_values.unicode, unset="")
     """The name of this server in the list of members; `server.N` by default."""
+    cluster_token: str = key("etcdClusterToken", config_values.unicode, unset="")
+    """Keeps two clusters apart, as etcd's `--initial-cluster-token`.  A server without data neither
+    founds nor joins a cluster with servers that have another token.  The token is stored with the
+    data, so the key has no effect on a member, or with `db.autocreate=false`."""
     certificate_users: bool = key("etcdCertificateUsers", config_values.flag, "true")
     """If true, a client without a token acts as the user in the common name of its certificate."""
     manages_members: bool = key("etcdManagesMembers", config_values.flag, "false")

@@ -18,6 +18,7 @@ from zkpy.config.text import read_variable_file
 
 KEYS_OF_FLAGS: Final = {
     "name": "etcdName",
+    "initial-cluster-token": "etcdClusterToken",
     "data-dir": "dataDir",
     "wal-dir": "dataLogDir",
     "advertise-client-urls": "etcdAdvertisedUrls",
@@ -71,7 +72,7 @@ WITHOUT_MEANING: Final = """
     max-wals memory-mlock backend-bbolt-freelist-type backend-batch-interval backend-batch-limit
     max-concurrent-streams grpc-keepalive-min-time grpc-keepalive-interval grpc-keepalive-timeout
     socket-reuse-port socket-reuse-address enable-grpc-gateway raft-read-timeout raft-write-timeout
-    feature-gates initial-cluster-token strict-reconfig-check pre-vote v2-deprecation enable-v2
+    feature-gates strict-reconfig-check pre-vote v2-deprecation enable-v2
     enable-v2v3 client-cert-file client-key-file
     self-signed-cert-validity cors auth-token bcrypt-cost enable-pprof metrics logger log-outputs
     log-output log-package-levels debug enable-log-rotation log-rotation-config-json
@@ -108,7 +109,7 @@ DEFAULTS: Final = dict(
     each.split("=")
     for each in """
     snapshot-count=10000 heartbeat-interval=100 max-snapshots=5 max-wals=5 logger=zap
-    log-outputs=stderr initial-cluster-token=etcd-cluster discovery-fallback=proxy
+    log-outputs=stderr discovery-fallback=proxy
     proxy-failure-wait=5000 proxy-refresh-interval=30000 proxy-dial-timeout=1000
     proxy-write-timeout=5000 proxy-read-timeout=0 self-signed-cert-validity=1 pre-vote=true
     strict-reconfig-check=true enable-grpc-gateway=true initial-election-tick-advance=true

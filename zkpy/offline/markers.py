@@ -29,8 +29,10 @@ IMPORTING: Final = "importing"
 data would look empty, and could found an ensemble without the data."""
 MOVED: Final = "moved"
 """An import has ended.  The file has the time when ZooKeeper stopped, in ms since 1970."""
-ALL: Final = (INITIALIZE, SEED, RESTORED, UNNUMBERED, FORCED, IMPORTING, MOVED)
-_WITH_TEXT: Final = (SEED, RESTORED, MOVED)
+TOKEN: Final = "cluster-token"
+"""The `--initial-cluster-token` with which the cluster has begun.  Data without it matches any."""
+ALL: Final = (INITIALIZE, SEED, RESTORED, UNNUMBERED, FORCED, IMPORTING, MOVED, TOKEN)
+_WITH_TEXT: Final = (SEED, RESTORED, MOVED, TOKEN)
 DISK: Final = OsFileSystem()
 READ_ONLY: Final = OsFileSystem(read_only=True)
 

@@ -72,7 +72,8 @@ def restore(config: Config, backup: Backup, now_ms: int, options: RestoreOptions
 
 def markers_after_restore(named: MemberList | None) -> dict[str, str | None]:
     text = "" if named is None else f"{named.server_id}\n{named.members}"
-    return {markers.SEED: None, markers.UNNUMBERED: None, markers.RESTORED: text}
+    stale = dict.fromkeys((markers.SEED, markers.UNNUMBERED, markers.TOKEN))
+    return {**stale, markers.RESTORED: text}
 
 
 def find_origin(state: ReplicatedState, token: str) -> bytes:

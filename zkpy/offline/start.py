@@ -49,6 +49,7 @@ def gather_facts(config: Config, directory: Directory, etcd: EtcdStart | None = 
         time.time_ns() // 1_000_000,
         config.source,
         etcd,
+        config.etcd.cluster_token,
     )
 
 

@@ -15,7 +15,8 @@ The first row that fits counts.  Rows with * are for `zkpy etcd`, which has to f
                         * a member has other data               wait
                         * a member has this backup's ensemble   joins it
                         otherwise                               founds with a majority
-    no data             * a member has an ensemble              joins it; waits to be added
+    no data             * `new`, and no majority has its token  wait
+                        * a member has an ensemble              joins it; waits to be added
                         * `existing`, and no member answers     wait
                         `db.autocreate=true`, `new`, `zkpy init`  founds with a majority
                         `db.autocreate=false`                   joins; refusal if it is alone
@@ -26,6 +27,9 @@ The first row that fits counts.  Rows with * are for `zkpy etcd`, which has to f
                         otherwise                               serves once a majority has joined
     a member's          the settings name no other member       refusal
                         otherwise                               goes on with the members in its log
+
+A server without data takes no notice of servers with another `--initial-cluster-token`, unless it
+starts with `existing`.  It stores the token of the cluster that it joins, or else its own.
 
 The core carries a plan out, and holds to one rule (`zkpy.zab.bootstrap`): an ensemble serves for
 the first time only when a majority of the voters in the settings belongs to it for good.  So no
@@ -52,6 +56,7 @@ from zkpy.offline.markers import (
     MOVED,
     RESTORED,
     SEED,
+    TOKEN,
     UNNUMBERED,
 )
 from zkpy.replica.membership import alone_in, founding_set, known_to, text_of
@@ -60,6 +65,7 @@ from zkpy.zab.bootstrap import Permit
 from zkpy.zab.origin import NO_ORIGIN, id_with, origin_for, origin_of
 from zkpy.zab.quorum import VoterSet
 
+DEFAULT_TOKEN: Final = "etcd-cluster"
 RETURN_MS: Final = 10_000
 RETURN_MS_MAX: Final = 120_000
 
@@ -99,6 +105,7 @@ class Answer:
     version: int
     """0 if the server knows only its own settings."""
     cluster_id: bytes = NO_CLUSTER
+    token: str = ""
 
 
 Answers = Mapping[PeerAddress, Answer | str]
@@ -126,6 +133,8 @@ class EtcdStart:
     """None until the plan has asked for them."""
     has_list: bool = False
     """Whether the settings have the list of members from an answer."""
+    is_new: bool = False
+    """Whether the flags say `new`.  The settings do not once they have such a list."""
 
 
 @attrs.frozen
@@ -140,6 +149,8 @@ class Facts:
     source: str = "zoo.cfg"
     """Where the settings come from."""
     etcd: EtcdStart | None = None
+    token: str = ""
+    """`--initial-cluster-token`, if it is set."""
 
     @property
     def answers(self) -> Answers | None:
@@ -193,6 +204,8 @@ class Plan:
     return_ms: int = 0
     """How long sessions may take to come back; 0: their timeouts."""
     warning: str = ""
+    token: str = ""
+    """The token of the cluster; empty if it has none."""
 
 
 Outcome = Refusal | Wait | Ask | Prepare | MemberList | Plan
@@ -234,7 +247,7 @@ def plan_start(facts: Facts) -> Outcome:
         outcome = _start_member(facts, directory.member)
     if not isinstance(outcome, Plan):
         return outcome
-    return _judge_standalone(facts) or _tidy(facts, outcome)
+    return _judge_standalone(facts) or _keep_token(facts, _tidy(facts, outcome))
 
 
 def markers_when_serving(sid: int, members: Configuration, voters: VoterSet) -> dict[str, str]:
@@ -378,7 +391,7 @@ def _start_empty(facts: Facts) -> Outcome:
     if facts.answers is None:
         return Ask(facts.others)
     if plan.may_found and not _members_of_ensembles(facts):
-        return plan
+        return _judge_tokens(facts) or plan
     if _answered(facts):
         return _find_place(facts, _answered(facts).values())
     reasons = [f"{_show(facts, [at])}: {why}" for at, why in facts.answers.items()]
@@ -466,6 +479,31 @@ def _tidy(facts: Facts, plan: Plan) -> Plan:
     return attrs.evolve(plan, markers=changes, return_ms=return_ms, warning=warning)
 
 
+def _keep_token(facts: Facts, plan: Plan) -> Plan:
+    stored = facts.directory.markers.get(TOKEN, "").strip()
+    token = _find_token(facts, stored)
+    changes = {} if token == stored else {TOKEN: f"{token}\n" if token else None}
+    return attrs.evolve(plan, token=token, markers={**changes, **plan.markers})
+
+
+def _find_token(facts: Facts, stored: str) -> str:
+    directory, member = facts.directory, facts.directory.member
+    is_alone = member is not None and VoterSet.decode(member.proposed_voters).alone(facts.server_id)
+    if is_alone and facts.others and stored_members(directory) is None:
+        return _own_token(facts)  # it invites the others in its flags
+    if member is not None or directory.is_damaged:
+        return stored
+    joined = _members_of_ensembles(facts).values()
+    if joined or (facts.autocreate is False and not directory.is_restored):
+        return max((each.token for each in joined or _answered(facts).values()), default="")
+    # The flags of a restored member may lack the token that etcdutl was given.
+    return (facts.token or stored) if directory.is_restored else _own_token(facts)
+
+
+def _own_token(facts: Facts) -> str:
+    return facts.token or ("" if facts.etcd is None else DEFAULT_TOKEN)
+
+
 def _time_to_return(stopped_ms: str, now_ms: int) -> int:
     """After an import, sessions get longer than their clients have waited: kazoo doubles its pause
     after each attempt, up to about a minute."""
@@ -478,7 +516,32 @@ def _time_to_return(stopped_ms: str, now_ms: int) -> int:
 
 
 def _answered(facts: Facts) -> dict[PeerAddress, Answer]:
-    return {at: each for at, each in (facts.answers or {}).items() if isinstance(each, Answer)}
+    answers = (facts.answers or {}).items()
+    return {at: each for at, each in answers if isinstance(each, Answer) and _is_meant(facts, each)}
+
+
+def _is_meant(facts: Facts, answer: Answer) -> bool:
+    """Whether this server may be meant for that cluster.  As in etcd, the token counts only for a
+    server that is `new`, and has no data."""
+    directory = facts.directory
+    has_data = directory.member is not None or directory.is_restored or directory.is_damaged
+    is_new = facts.etcd is not None and facts.etcd.is_new and not has_data
+    return not is_new or answer.token in ("", _own_token(facts))
+
+
+def _judge_tokens(facts: Facts) -> Wait | None:
+    """The remains of an old cluster do not keep a majority from founding a new one."""
+    answers = (facts.answers or {}).items()
+    others = [at for at, each in answers if isinstance(each, Answer) and not _is_meant(facts, each)]
+    left = [sid for sid, spec in facts.members.servers.items() if not {*others} & {*spec.addresses}]
+    if facts.members.is_quorum(left):
+        return None
+    return Wait(
+        f'this server has the --initial-cluster-token "{_own_token(facts)}", but the servers at '
+        f"{_show(facts, others)} have another one, so they are another cluster. Correct "
+        "--initial-cluster or the token. If this server is a member of that cluster, start it "
+        "with --initial-cluster-state=existing"
+    )
 
 
 def _members_of_ensembles(facts: Facts) -> dict[PeerAddress, Answer]:

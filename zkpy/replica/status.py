@@ -398,7 +398,8 @@ def _why_idle(replica: Replica) -> str | None:
     blank = zab.role is Role.LOOKING and zab.member.standing is Standing.BLANK
     waits = blank and not zab.options.autocreate
     why = (
-        zab.election.why_stuck
+        zab.election.other_tokens
+        or zab.election.why_stuck
         or zab.election.why_waiting(replica.backend.now)
         or zab.election.strangers
     )

@@ -152,7 +152,9 @@ def run(
                 readers = Readers(config, replica, metrics, template)
                 look, tables = readers.look, readers.tables
             if own.members is not None:
-                ensemble = OtherMembers(config, own.members, replica, members, keys, mechanism)
+                ensemble = OtherMembers(
+                    config, own.members, replica, members, keys, mechanism, own.plan.token
+                )
             server = Server(
                 config,
                 replica,

@@ -5,6 +5,7 @@ one line for the operator (`ConfigError`), and has changed nothing.
 """
 
 import errno
+import hashlib
 import logging
 import os
 import random
@@ -36,6 +37,7 @@ from zkpy.replica.zookeeper.identities import Authenticator
 from zkpy.replica.zookeeper.local import LocalSessionRules
 from zkpy.server.clock import monotonic_ms, monotonic_ns, wall_ms
 from zkpy.server.sockets import bind, refusal_of, wait_to_bind
+from zkpy.wire.peer import NO_TOKEN
 from zkpy.zab.member import ZabOptions
 
 if TYPE_CHECKING:
@@ -244,10 +246,16 @@ def zab_options(config: Config, server_id: int, plan: Plan) -> ZabOptions:
         finalize_ms=min(200, max(20, tick_ms // 4)),
         autocreate=plan.may_found,
         permit=plan.permit,
+        token=hash_token(plan.token),
         keeps_members=config.reconfig_enabled,
         window_bytes_max=limits.window_bytes_max,
         batch_ms=limits.batch_ms,
     )
+
+
+def hash_token(token: str) -> int:
+    digest = hashlib.sha256(token.encode(errors="replace")).digest()
+    return int.from_bytes(digest[:8], "big") if token else NO_TOKEN
 
 
 def membership_rules(config: Config) -> MembershipRules:

@@ -56,6 +56,7 @@ SnapAborted: drop it, the old state stays in force.
 Modules: window (the log in memory), quorum and standing (which members count), member (state that
 outlives a role), election, stuck_election (whether an election can succeed), silence and doubts
 (when a silent leader is left), role (what all roles have in common), bootstrap (who may begin an
-ensemble), origin (the backup of a restored one), looker, leader, batches and stream (when and what
-a leader sends), learner, sync (plan_sync), counts (metrics), zab (the object above).
+ensemble), origin (the backup of a restored one), retries (pauses between attempts with one leader),
+looker, leader, batches and stream (when and what a leader sends), learner, sync (plan_sync),
+disk_watch (a slow disk), counts (metrics), zab (the object above).
 """

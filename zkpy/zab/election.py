@@ -30,11 +30,12 @@ from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
 from zkpy.base import zxid as zxids
-from zkpy.wire.peer import NO_CLUSTER, NO_VOTE, Notification, Role, Standing
+from zkpy.wire.peer import NO_CLUSTER, NO_TOKEN, NO_VOTE, Notification, Role, Standing
 from zkpy.zab.bootstrap import Beginner, Permit, explain_restore, find_restore
 from zkpy.zab.doubts import Doubts
 from zkpy.zab.member import Member
 from zkpy.zab.origin import origin_of
+from zkpy.zab.retries import Retries
 from zkpy.zab.standing import FOUNDERS, RECORDED, SETTLED
 from zkpy.zab.stuck_election import Word, why_stuck
 
@@ -97,6 +98,7 @@ class Election:
         self.looking = False
         self.vote = NOBODY
         self.doubts = Doubts()
+        self.retries = Retries(member.options.init_ms)
         self._role = Role.LOOKING
         self._epoch = 0
         self._ballots: dict[int, _Ballot] = {}
@@ -111,6 +113,8 @@ class Election:
         """Why this search cannot succeed (see `stuck_election`)."""
         self._strangers: dict[int, bytes] = {}
         """Server -> cluster id of another ensemble that was reported to the operator."""
+        self._other_tokens: dict[int, None] = {}
+        """Members whose last datagram was ignored for its token."""
         self._words: dict[int, tuple[Word, int]] = {}
         """Voter -> its last word about itself since this search began, and when it came."""
         self._said = ""
@@ -193,10 +197,14 @@ class Election:
             # Adopting it would leave no later round: the next one could not be encoded, so one
             # datagram would have crashed this process (ZOOKEEPER-3769).
             return False
+        if self._has_other_token(n):
+            self._tell_of_token(n.sid)
+            return False
         peer = self._peers.get(n.sid)
         known = peer is not None and peer.incarnation == n.incarnation
         if peer is not None and known and n.sequence <= peer.sequence:
             return False
+        self._other_tokens.pop(n.sid, None)
         self._remember(n)
         self._meet(n, now)
         asks = n.role == Role.LOOKING and not self.looking
@@ -351,6 +359,19 @@ class Election:
         both = self.member.standing in SETTLED and word.standing in SETTLED
         return both and NO_CLUSTER not in (own, word.cluster_id) and own != word.cluster_id
 
+    def _has_other_token(self, n: Notification) -> bool:
+        """A member without data must not found or join a cluster that it is not meant for.  Once
+        it has data, the cluster id or the origin keeps it apart."""
+        member, own = self.member, self.member.options.token
+        if n.token == own or NO_TOKEN in (n.token, own) or member.origin:
+            return False
+        return member.standing in FOUNDERS or member.cluster_id == NO_CLUSTER
+
+    def _tell_of_token(self, sid: int) -> None:
+        if sid in self._named() and sid not in self._other_tokens:
+            self._other_tokens[sid] = None
+            self.member.alarms.append(_describe_token(sid))
+
     def _tell_of_stranger(self, n: Notification) -> None:
         """Report it once: it sends again and again, and may share its number with one of ours."""
         if self._strangers.get(n.sid) != n.cluster_id:
@@ -387,12 +408,18 @@ class Election:
         ]
         return "; ".join(texts) or None
 
+    @property
+    def other_tokens(self) -> str | None:
+        """Members that this one ignores for their token while it looks for a leader."""
+        sids = sorted(self._other_tokens) if self.looking else []
+        return "; ".join(map(_describe_token, sids)) or None
+
     # --- time
 
     def deadline(self) -> int | None:
         if not self.looking:
             return None
-        times = [self._resend_at]
+        times = [self._resend_at, self.retries.next_at]
         if self._finalize_at is not None:
             times.append(self._finalize_at)
         for claim in self._claims.values():
@@ -448,7 +475,17 @@ class Election:
         if claimed is not None:
             return claimed
         elected = self._elected(now)
-        return elected if elected is None or self._may_begin(now) else None
+        if elected is None or not self._may_try(elected, now):
+            return None
+        return elected if self._may_begin(now) else None
+
+    def epoch_of(self, leader: int) -> int:
+        """The epoch that this leader has named; 0 if it has named none."""
+        claim = self._claims.get(leader)
+        return 0 if claim is None else claim.epoch
+
+    def _may_try(self, leader: int, now: int) -> bool:
+        return self.retries.allows(leader, self.epoch_of(leader), now)
 
     # --- beginning an ensemble
 
@@ -518,7 +555,7 @@ class Election:
         claims = [
             (claim.epoch, sid)
             for sid, claim in self._claims.items()
-            if claim.role == Role.LEADING and claim.leader == sid
+            if claim.role == Role.LEADING and claim.leader == sid and self._may_try(sid, now)
         ]
         for _, sid in sorted(claims, reverse=True):
             waited = now - self._claims[sid].since >= self.member.options.resend_ms
@@ -608,4 +645,12 @@ class Election:
             self._epoch,
             self.doubts.is_own,
             self.vote.is_told,
+            member.options.token,
         )
+
+
+def _describe_token(sid: int) -> str:
+    return (
+        f"server {sid} has another --initial-cluster-token, so it belongs to another cluster, and "
+        "this server ignores it"
+    )

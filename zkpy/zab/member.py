@@ -25,7 +25,7 @@ from zkpy.base.effects import (
     WriteIdentity,
 )
 from zkpy.wire.errors import RemoteProtocolError
-from zkpy.wire.peer import NO_CLUSTER, Ping, Standing
+from zkpy.wire.peer import NO_CLUSTER, NO_TOKEN, Ping, Standing
 from zkpy.zab.bootstrap import Permit
 from zkpy.zab.counts import Timings
 from zkpy.zab.disk_watch import DiskWatch
@@ -71,6 +71,8 @@ class ZabOptions:
     """Whether blank members may found an ensemble (`db.autocreate`)."""
     permit: int = Permit.NONE
     """What entitles this member to begin an ensemble (see `bootstrap`)."""
+    token: int = NO_TOKEN
+    """A hash of the cluster's token.  A member without data ignores servers with another one."""
     keeps_members: bool = False
     """Only a reconfig changes the members (`reconfigEnabled`): a decision for one voter stands,
     whatever the files name."""

@@ -354,6 +354,9 @@ class Zab:
 
     def _enter(self, active: ActiveRole, leader: int, now: int) -> None:
         self.member.timings.election.add(now - self._looking_since)
+        retries = self.election.retries
+        retries.begin(leader, self.election.epoch_of(leader), now)
+        self.member.warning = retries.take_warning(self.why_looking, now) or self.member.warning
         self.active, self.leader = active, leader
         self._show()
 
@@ -403,6 +406,7 @@ class Zab:
             if 0 < self._served_epoch < self.epoch:
                 self._counts.leader_changes += 1
             self._served_epoch = self.epoch
+            self.election.retries.note_serving(self.epoch)
 
     def _weigh_doubts(self, now: int) -> None:
         """Leave a silent leader if a quorum does."""

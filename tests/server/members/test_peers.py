@@ -346,3 +346,14 @@ async def test_a_message_for_several_links_reaches_each():
         want = encode_message(one.hello) + encode_message(info)
         for reader, _ in links:
             assert await reader.readexactly(len(want)) == want
+
+
+@pytest.mark.parametrize(("incarnations", "count"), [((7, 7, 8, 8, 9), 0), ((7, 8, 7, 8, 7), 1)])
+async def test_two_servers_with_one_id_are_told_from_restarts(incarnations, count, caplog):
+    async with scene() as it:
+        calls = []
+        for each in incarnations:
+            await it.knock(Hello(PROTOCOL_VERSION, NO_CLUSTER, 3, each))
+            calls += [("down", 3), ("up", 3)]
+            await it.members[1].inputs.until(*calls[1:])
+    assert caplog.text.count("two servers have the id 3, at 127.0.0.1") == count

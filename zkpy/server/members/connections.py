@@ -18,7 +18,6 @@ import attrs
 
 from zkpy.base.effects import Ready
 from zkpy.base.errors import ConfigError
-from zkpy.base.membership import show
 from zkpy.config import Config, ServerSpec
 from zkpy.offline.start_plan import Answer
 from zkpy.replica.membership import text_of, version_of
@@ -26,7 +25,7 @@ from zkpy.replica.status import Status
 from zkpy.server.blocking_calls import aside
 from zkpy.server.driver import Driver
 from zkpy.server.members.addresses import Directory
-from zkpy.server.members.inquiry import ask_for_members
+from zkpy.server.members.inquiry import ask_for_members, write_answer
 from zkpy.server.members.links import PeerLink, Peers
 from zkpy.server.members.ports import (
     Ports,
@@ -84,6 +83,7 @@ class OtherMembers:
         certificates: "Certificates | None" = None,
         election_keys: Sequence[bytes] = (),
         mechanism: "Mechanism | None" = None,
+        token: str = "",
     ) -> None:
         """`certificates` are for links with other members, who log in by `mechanism`."""
         own = own_line(config)
@@ -97,6 +97,7 @@ class OtherMembers:
         self._certificates = certificates
         self._election_keys = election_keys
         self._mechanism = mechanism
+        self._token = token
         self._keyring: Keyring | None = None
         self.membership = MembershipWatch(config, own.server_id, self._directory)
         self._stopped = threading.Event()
@@ -174,8 +175,8 @@ class OtherMembers:
         """The members for a server that asks: those in the log, or else those in the files."""
         voters = self._facts.voter_sets[0]
         if not voters.version or not voters.note:
-            return show(str(self._config.membership), 0)
-        return show(text_of(voters), version_of(voters))
+            return write_answer(str(self._config.membership), 0, self._token)
+        return write_answer(text_of(voters), version_of(voters), self._token)
 
     def _move_ports(self, own: ServerSpec) -> None:
         """A reconfig may have given this server other ports.  Ports that are published under other

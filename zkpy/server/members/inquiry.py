@@ -4,16 +4,18 @@ A server without data learns its id in this way (`joining`), and a member that h
 learns the address of its leader.  The server connects to the member's quorum port, with TLS if the
 members use it, and logs in if they do that.  Then it sends `QUESTION` in place of a Hello.  The
 member answers behind its own Hello with the text of `/zookeeper/config` and a line end, and closes
-the connection.
+the connection.  The cluster's token follows in a second line `version=token HEX`, since that is the
+only kind of line that 0.2.0 skips.
 """
 
 import asyncio
+import re
 import socket
 import ssl
 from contextlib import ExitStack
 from typing import IO, TYPE_CHECKING, Final
 
-from zkpy.base.membership import PeerAddress, parse_configuration, version_in
+from zkpy.base.membership import PeerAddress, parse_configuration, show, version_in
 from zkpy.config import Config
 from zkpy.offline.start_plan import Answer
 from zkpy.replica.zookeeper.digest_md5 import SaslError
@@ -28,6 +30,12 @@ if TYPE_CHECKING:
 ANSWER_BYTES_MAX: Final = 1024 * 1024
 NO_LIST: Final = "the server there does not list its members"
 NO_GREETING: Final = "the server there closes the connection: does it take only TLS?"
+_TOKEN: Final = re.compile(r"^version=token ([0-9a-f]+)$", re.MULTILINE)
+
+
+def write_answer(members: str, version: int, token: str) -> str:
+    line = f"\nversion=token {token.encode(errors='replace').hex()}" if token else ""
+    return show(members, version) + line
 
 
 def ask_for_members(
@@ -80,7 +88,8 @@ def _exchange(
     text = incoming.read(ANSWER_BYTES_MAX).decode()
     if "\nversion=" not in text or not text.endswith("\n"):
         return NO_LIST
-    return Answer(parse_configuration(text), version_in(text), hello.cluster_id)
+    token = bytes.fromhex("".join(_TOKEN.findall(text))).decode()
+    return Answer(parse_configuration(text), version_in(text), hello.cluster_id, token)
 
 
 def _log_in(link: socket.socket, incoming: IO[bytes], mechanism: Mechanism, host: str) -> None:

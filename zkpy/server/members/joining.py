@@ -41,6 +41,7 @@ def find_start(data_dir: str, is_forced: bool, load: Load) -> tuple[Config, Etcd
     directory = start.peek(data_dir)
     config = load(stored_members(directory))
     etcd = EtcdStart(config.etcd.name, config.ssl_quorum, is_forced, _find_etcd_data(config))
+    etcd = attrs.evolve(etcd, is_new=config.ensemble_autocreate)
     while True:
         outcome = plan_start(start.gather_facts(config, directory, etcd))
         if isinstance(outcome, Ask):

@@ -115,6 +115,8 @@ class Peers:
         self._servers: dict[asyncio.AbstractServer, int] = {}
         """With the port of each.  Compiled code cannot ask them for it: uvloop's `sockets` is a
         list, and asyncio's a tuple."""
+        self._processes: dict[int, tuple[tuple[int, str], ...]] = {}
+        """Member -> incarnation and host of the last two processes with its id."""
         self.complain = Complaints().add
         self.stopped = False
 
@@ -256,6 +258,7 @@ class Peers:
             link.abort()
             return
         link.sid, link.incarnation = hello.sid, hello.incarnation
+        self._note_process(hello, link.host)
         if link.carries_votes or isinstance(hello, VotesHello):
             self._greeted_for_votes(link, hello)
             return
@@ -268,6 +271,19 @@ class Peers:
         self.up[link.sid] = link
         link.come_up()
         self.driver.link_up(link.sid)
+
+    def _note_process(self, hello: Hello, host: str) -> None:
+        """A process that greets again after its successor was not restarted: both run."""
+        known = self._processes.get(hello.sid, ())
+        if hello.sid not in self.directory or (known and known[-1][0] == hello.incarnation):
+            return
+        self._processes[hello.sid] = (*known[-1:], (hello.incarnation, host))
+        if known and known[0][0] == hello.incarnation:
+            hosts = " and ".join(sorted({host, known[-1][1]}))
+            self.complain(
+                f"two servers have the id {hello.sid}, at {hosts}, and take each other's links: "
+                "stop one of them, or give it an id of its own (myid, or --name)"
+            )
 
     def _greeted_for_votes(self, link: "PeerLink", hello: Hello) -> None:
         link.carries_votes = True

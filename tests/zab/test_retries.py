@@ -1,0 +1,91 @@
+"""A member that cannot stay with its leader pauses longer each time; a failover has no pause."""
+
+import itertools
+
+import pytest
+
+from tests.zab.test_election import ELECTING, Voter
+from zkpy.wire.peer import Role
+from zkpy.zab.retries import FREE_RETRIES, PAUSE_MS_MAX, REMIND_MS
+
+STEP_MS = 100
+
+
+def follow(voter, leader=3, epoch=1):
+    """The others name their leader until this member follows it; returns the time of that."""
+    (other,) = {2, 3} - {leader}
+    while True:
+        voter.hear(other, role=Role.FOLLOWING, leader=leader, epoch=epoch)
+        voter.hear(leader, role=Role.LEADING, epoch=epoch)
+        if voter.zab.active.dial == leader:
+            return voter.now
+        voter.pass_time(STEP_MS)
+
+
+def lose_link(voter):
+    leader = voter.zab.leader
+    voter.zab.link_up(leader, voter.now)
+    voter.zab.link_down(leader, voter.now)
+
+
+def fail_attempts(voter, count):
+    times = []
+    for _ in range(count):
+        times.append(follow(voter))
+        lose_link(voter)
+    return times
+
+
+def test_the_pauses_double_up_to_a_limit():
+    pauses = [later - earlier for earlier, later in itertools.pairwise(fail_attempts(Voter(), 11))]
+    assert pauses == [0, 0, 100, 200, 400, 800, 1600, 3200, PAUSE_MS_MAX, PAUSE_MS_MAX]
+
+
+def test_the_end_of_a_pause_needs_no_new_datagram():
+    voter = Voter()
+    fail_attempts(voter, FREE_RETRIES + 1)
+    voter.hear(2, role=Role.FOLLOWING, leader=3, epoch=1)
+    voter.hear(3, role=Role.LEADING, epoch=1)
+    voter.pass_time(99)
+    assert voter.zab.active.dial is None
+    voter.pass_time(1)
+    assert voter.zab.active.dial == 3
+
+
+@pytest.mark.parametrize(("leader", "epoch"), [(2, 2), (3, 2)])
+def test_another_leader_or_epoch_is_followed_at_once(leader, epoch):
+    voter = Voter()
+    fail_attempts(voter, 9)
+    before = voter.now
+    assert follow(voter, leader, epoch) == before
+
+
+def test_a_member_that_pauses_elects_a_new_leader_at_once():
+    voter = Voter()
+    fail_attempts(voter, 9)
+    voter.hear(3, role=Role.LEADING, epoch=1)
+    voter.hear(2, round=voter.zab.election.round)
+    voter.pass_time(ELECTING.finalize_ms)
+    assert voter.zab.active.dial == 2
+
+
+def test_a_link_that_has_lasted_ends_the_series():
+    voter = Voter()
+    fail_attempts(voter, 9)
+    follow(voter)
+    voter.now += 2 * PAUSE_MS_MAX
+    lose_link(voter)
+    assert not voter.zab.election.retries.is_repeating(voter.now)
+    assert len(set(fail_attempts(voter, FREE_RETRIES + 1))) == 1
+
+
+def test_one_warning_a_minute_stands_for_all_attempts():
+    voter, warnings = Voter(), []
+    voter.sequences = itertools.count(1)
+    end = voter.now + REMIND_MS + 2 * PAUSE_MS_MAX
+    while voter.now < end:
+        fail_attempts(voter, 1)
+        warnings += voter.zab.member.take_warnings()
+    assert len(warnings) == 2 and voter.zab.election.retries.is_repeating(voter.now)
+    assert warnings[0].startswith("3 attempts in a row with server 3 as the leader have failed (")
+    assert "the link to the leader was closed" in warnings[0]
