@@ -13,7 +13,10 @@ class InvalidConfigError(ConfigError):
     def __init__(self, problems: Iterable[str]) -> None:
         self.problems = list(problems)
         """One message for each invalid value, such as `pools[2].size: not an int`."""
-        super().__init__("; ".join(self.problems))
+        super().__init__(self.problems)
+
+    def __str__(self) -> str:
+        return "; ".join(self.problems)
 
 
 class FormatError(ConfigError):
@@ -25,7 +28,10 @@ class ConflictError(ConfigError):
 
     def __init__(self, expected: int, found: int) -> None:
         self.expected, self.found = expected, found
-        super().__init__(f"revision {found} is in force, not {expected}")
+        super().__init__(expected, found)
+
+    def __str__(self) -> str:
+        return f"revision {self.found} is in force, not {self.expected}"
 
 
 class TooLargeError(ConfigError):

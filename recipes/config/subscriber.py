@@ -35,7 +35,6 @@ from zkpy.recipes.config.publisher import check_value
 from zkpy.recipes.config.schema import Schema
 from zkpy.recipes.config.store import load, save
 from zkpy.recipes.shared.aio import NOTHING, awaitable
-from zkpy.recipes.shared.callbacks import awaited, scheduled
 from zkpy.recipes.shared.listeners import tell
 from zkpy.recipes.shared.loop import Loop
 from zkpy.recipes.shared.running import Running
@@ -94,7 +93,8 @@ class ConfigSubscriber(Running, Generic[T]):
         revision is then the znode's version plus 1."""
         self.client, self.path, self.schema = client, path.rstrip("/"), Schema(kind)
         self._file = None if file is None else Path(file)
-        self._accept = None if accept is None else awaited(accept)
+        self._loop = Loop(client, f"config {self.path}", self._step, begin=self._begin)
+        self._accept = None if accept is None else self._loop.callbacks.awaited(accept)
         self._plain = plain
         self._listeners: list[Callable[[Published[T]], object]] = []
         self._telling = threading.RLock()
@@ -104,13 +104,14 @@ class ConfigSubscriber(Running, Generic[T]):
         self._read_after = -1
         """The number of breaks before the read that confirmed our revision."""
         self.was_read = False
-        """Whether the server has answered once, even if there was no configuration."""
+        """Whether the server has answered since the start, even if there was no configuration."""
+        self._is_left_over = False
+        """Whether the value is only that of an earlier start, which a new object would not have."""
         self.refused: Refused | None = None
         """The revision in force, if it was refused."""
         self._refused_data = b""
         self.store_problem: OSError | ConfigError | None = None
         """The error, if the file could not be written."""
-        self._loop = Loop(client, f"config {self.path}", self._step)
         self._watch = Watch(client, self._loop.wake)
 
     # --- what is known ----------------------------------------------------------------------
@@ -150,7 +151,7 @@ class ConfigSubscriber(Running, Generic[T]):
         given.  Raises TimeUp, and CancelledError after `stop`.  Listeners must not call this."""
 
         def holds() -> bool:
-            enough = self.revision >= revision
+            enough = self.revision >= revision and not self._is_left_over
             return enough and freshness in (None, self.freshness)
 
         self._loop.wait(holds, timeout)
@@ -169,7 +170,7 @@ class ConfigSubscriber(Running, Generic[T]):
         If revisions follow each other quickly, only the last is reported.  This method waits while
         another listener is being called."""
         # Not `awaited`: a task that adds a listener would wait for a thread that waits for a task.
-        told = scheduled(told)
+        told = self._loop.callbacks.scheduled(told)
         with self._telling:
             self._listeners.append(told)
             good = self._good
@@ -183,10 +184,16 @@ class ConfigSubscriber(Running, Generic[T]):
     # --- life ---------------------------------------------------------------------------------
 
     def start(self) -> None:
-        """Load the copy from the file, if it is usable, and follow the server."""
-        if self._file is not None:
-            self._restore(load(self._file, self.path, self.schema))
+        """Load the copy from the file, if it is usable, and follow the server.  After a stop, the
+        last value stays readable, but without a file `wait` waits for the server again."""
         self._loop.start()
+
+    def _begin(self) -> None:
+        self.was_read = False
+        if self._good is not None:
+            self._is_left_over = self._file is None
+        elif self._file is not None:
+            self._restore(load(self._file, self.path, self.schema))
 
     def stop(self) -> None:
         """Stop following the server. The value stays available, as stale."""
@@ -230,6 +237,7 @@ class ConfigSubscriber(Running, Generic[T]):
         with self._loop.change():
             self.was_read = True
             self._read_after = breaks if is_current else -1
+            self._is_left_over &= not is_current
 
     def _on_read(self, found: Found) -> bool:
         """Whether our revision is now the one in force.
@@ -286,7 +294,7 @@ class ConfigSubscriber(Running, Generic[T]):
     def _show(self, good: Good[T]) -> None:
         with self._telling:
             with self._loop.change():
-                self._good = good
+                self._good, self._is_left_over = good, False
             for told in list(self._listeners):
                 tell(told, good.published, self.path)
 

@@ -21,7 +21,7 @@ from zkpy.recipes.locks.guard import Guard, LockLostError, NotHeldError
 from zkpy.recipes.locks.hold import Event, Hold, HoldState, OnChange
 from zkpy.recipes.locks.names import contenders_of
 from zkpy.recipes.shared.aio import awaitable, in_task, run, warn_of_standstill
-from zkpy.recipes.shared.callbacks import scheduled
+from zkpy.recipes.shared.callbacks import Callbacks
 from zkpy.recipes.shared.gate import ThreadGate
 from zkpy.recipes.shared.listeners import tell
 from zkpy.recipes.shared.nodes import Removal, SequentialNode
@@ -58,6 +58,7 @@ class BaseLock:
         self._waits: dict[Wait, None] = {}
         self._hold: Hold | None = None
         self._listeners: list[OnChange] = []
+        self._callbacks = Callbacks()
 
     # --- the holder's view ---------------------------------------------------------------
 
@@ -83,8 +84,9 @@ class BaseLock:
 
         The first HELD is reported in the thread that acquires the lock, and RELEASED in the thread
         that releases it.  All other states are reported in kazoo's threads.  `told` must not block,
-        and must not use this client.  An `async def` runs in the caller's event loop instead."""
-        self._listeners.append(scheduled(told))
+        and must not use this client.  An `async def` runs in an event loop instead: the caller's,
+        or else that of the task that acquires the lock."""
+        self._listeners.append(self._callbacks.scheduled(told))
 
     def remove_listener(self, told: OnChange) -> None:
         """Stop calling `told`."""
@@ -136,13 +138,20 @@ class BaseLock:
                 # The same thread acquires it once more.
                 self.guard().check()
                 return True
+            self._callbacks.start()
             self._hold = self._contend(wait, blocking)
         except BaseException:
-            self._gate.leave()
+            self._leave()
             raise
         if self._hold is None:
-            self._gate.leave()
-        return self._hold is not None
+            self._leave()
+            return False
+        return True
+
+    def _leave(self) -> None:
+        if self._gate.depth == 1:
+            self._callbacks.stop()
+        self._gate.leave()
 
     def release(self) -> None:
         """Release the lock, and wait until its znode is deleted.  Raises NotHeldError if the lock
@@ -163,7 +172,7 @@ class BaseLock:
             hold.release()
             removal = self._node.delete()
         # The next caller need not wait for the answer: the server keeps the order of requests.
-        self._gate.leave()
+        self._leave()
         if removal is not None and waits:
             with Wait(self.client) as wait:
                 wait.done(removal)

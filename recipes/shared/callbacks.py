@@ -1,7 +1,8 @@
 """A program's callbacks, which may be `async def`: such a function is awaited, or refused.
 
 Wrap a callback when the program hands it over.  Its coroutines then run in the event loop that is
-running at that moment.
+running at that moment.  An object that outlives a call wraps its callbacks with its `Callbacks`.  A
+module may then make the object, and each start gives the callbacks their event loop.
 """
 
 import asyncio
@@ -9,15 +10,18 @@ import concurrent.futures
 import contextvars
 import inspect
 import logging
+import os
 import threading
+import weakref
 from collections.abc import Awaitable, Callable, Coroutine
-from typing import Any, Final, ParamSpec, TypeVar
+from typing import Any, Final, ParamSpec, Self, TypeVar
 
 from zkpy.recipes.shared.aio import await_in_task, in_task, running_loop
 
 log = logging.getLogger(__name__)
 P = ParamSpec("P")
 T = TypeVar("T")
+C = TypeVar("C", bound="Callback")
 
 POLL_S: Final = 0.1
 """How often a thread looks whether the event loop for which it waits can still answer."""
@@ -29,13 +33,15 @@ _WAITING: Final[dict[threading.Thread, asyncio.AbstractEventLoop]] = {}
 def awaited(function: Callable[P, T | Awaitable[T]]) -> Callable[P, T]:
     """A blocking function that returns the callback's result.  Raises TypeError for an `async def`
     if no event loop is running."""
-    return function if isinstance(function, Awaited) else Awaited(function)
+    return function if isinstance(function, Awaited) else Awaited(function).bind(running_loop())
 
 
 def scheduled(function: Callable[P, object]) -> Callable[P, object]:
     """Like `awaited`, for a caller that must not block: the coroutines run later, one after the
     other, and their errors are logged."""
-    return function if isinstance(function, Scheduled) else Scheduled(function)
+    if isinstance(function, Scheduled):
+        return function
+    return Scheduled(function).bind(running_loop())
 
 
 def waits_for_caller(thread: threading.Thread) -> bool:
@@ -58,13 +64,70 @@ def refuse_async(*functions: object) -> None:
         raise TypeError(f"{name} cannot be awaited here: make it a plain function")
 
 
+class Callbacks:
+    """The callbacks of one object."""
+
+    def __init__(self) -> None:
+        self._all = weakref.WeakValueDictionary[int, Callback]()
+        self._is_started = False
+        self._loop: asyncio.AbstractEventLoop | None = None
+
+    def awaited(self, function: Callable[P, T | Awaitable[T]]) -> Callable[P, T]:
+        """Like `awaited`, but an `async def` needs no event loop before the start."""
+        return self._add(Awaited(function))
+
+    def scheduled(self, function: Callable[P, object]) -> Callable[P, object]:
+        """Like `scheduled`, but an `async def` needs no event loop before the start."""
+        return self._add(Scheduled(function))
+
+    def _add(self, callback: C) -> C:
+        self._all[id(callback)] = callback.bind(self._loop) if self._is_started else callback
+        return callback
+
+    def start(self) -> None:
+        """Use the caller's event loop.  Raises TypeError if an `async def` then has none."""
+        self._loop = running_loop()
+        for each in self._alive():
+            each.bind(self._loop)
+        self._is_started = True
+
+    def stop(self) -> None:
+        """Callbacks that are added from now on wait for the next start."""
+        self._is_started, self._loop = False, None
+
+    @property
+    def can_run(self) -> bool:
+        """Whether the event loop of each `async def` is running."""
+        return all(each.can_run for each in self._alive())
+
+    def _alive(self) -> "list[Callback]":
+        # A copy, since another thread may add a listener.
+        found = (each() for each in self._all.valuerefs())
+        return [each for each in found if each is not None]
+
+
 class Callback:
     """It is equal to its function, so that a program can remove a listener by that."""
 
     def __init__(self, function: Callable[..., Any]) -> None:
         self._function, self._loop = function, running_loop()
-        if self._loop is None and is_async(function):
+        self._given = self._loop, os.getpid()
+        """The event loop and the process in which the program handed the function over."""
+
+    def bind(self, loop: asyncio.AbstractEventLoop | None) -> Self:
+        """Use `loop`, unless the loop of the hand-over still runs in this process."""
+        given, process = self._given
+        if given is None or process != os.getpid():
+            self._loop = loop
+        else:
+            self._loop = given if given.is_running() else loop or given
+        if is_async(self._function) and (self._loop is None or self._loop.is_closed()):
             raise self._refusal()
+        return self
+
+    @property
+    def can_run(self) -> bool:
+        return not is_async(self._function) or (self._loop is not None and self._loop.is_running())
 
     def __eq__(self, other: object) -> bool:
         return bool(self._function == (other._function if isinstance(other, Callback) else other))
@@ -76,7 +139,7 @@ class Callback:
         name = getattr(self._function, "__name__", self._function)
         return TypeError(
             f"{name} is a coroutine function, and needs an event loop: "
-            "hand it over in a task, and use the methods for tasks"
+            "use `async with`, or the methods for tasks"
         )
 
     def _loop_for(self, coroutine: Coroutine[Any, Any, Any]) -> asyncio.AbstractEventLoop:
@@ -117,6 +180,12 @@ class Scheduled(Callback):
     def __init__(self, function: Callable[..., Any]) -> None:
         super().__init__(function)
         self._order = asyncio.Lock()
+
+    def bind(self, loop: asyncio.AbstractEventLoop | None) -> Self:
+        before = self._loop
+        if super().bind(loop)._loop is not before:
+            self._order = asyncio.Lock()
+        return self
 
     def __call__(self, *args: Any, **kwargs: Any) -> None:
         result = self._function(*args, **kwargs)

@@ -5,19 +5,25 @@ byte for each request to a socket that wakes its connection's thread.  That sock
 and then blocks every sender, that thread included.  `Hooks` wraps four methods of one client, and
 replaces the writing end of that socket.  The requests stay in kazoo's own queue, so their order and
 their errors are kazoo's.  `poll` and `wake_when_ready` only save processor time.
+
+A forked process shares the sockets of its parent's clients, and with gevent it even runs their
+greenlets.  So `Hooks.leave_to_parent` cuts it off from each client before any other code runs.
 """
 
 import contextlib
 import copy
+import os
 import select
 import socket
 import threading
+import weakref
 from abc import ABC, abstractmethod
 from collections.abc import Callable
-from typing import Any, Final
+from typing import Any, Final, NoReturn
 
 import kazoo.version
 from kazoo.client import KazooClient
+from kazoo.exceptions import ConnectionClosedError, ConnectionDropped
 from kazoo.handlers.threading import AsyncResult, SequentialThreadingHandler
 from kazoo.protocol.paths import _prefix_root
 from kazoo.protocol.serialization import Auth, Create, Sync
@@ -30,6 +36,8 @@ MOST_IN_FLIGHT: Final = 100
 """The number of requests that may lack their answer.  A heartbeat waits behind no more."""
 CREATE_CONTAINER: Final = 19
 CONTAINER_FLAG: Final = 4
+FORKED: Final = "the client was started before this process was forked: start another one here"
+_HOOKED: Final["weakref.WeakSet[Hooks]"] = weakref.WeakSet()
 
 
 def hookable(client: KazooClient) -> KazooClient:
@@ -78,6 +86,7 @@ class Hooks(ABC):
         if type(client.handler) is SequentialThreadingHandler and hasattr(select, "poll"):
             connection.handler = copy.copy(client.handler)
             connection.handler.select = poll
+        _HOOKED.add(self)
         self.ring()
 
     @abstractmethod
@@ -170,6 +179,58 @@ class Hooks(ABC):
         with self.on_change(state):
             self._kazoos_change(state)
 
+    def leave_to_parent(self) -> None:
+        """Right after a fork, in the child.  This takes no lock, since a thread of the parent may
+        have held it, and lets no other greenlet run."""
+        client, connection = self.client, self._connection
+        if is_stopping(client) and connection.connection_stopped.is_set():
+            # The next start makes a wake-up socket that the parent does not read.
+            connection.connection_closed = happened(client)
+            return
+        connection._zkpy_is_forked = True
+        # A greenlet of the connection ends at its next use of a socket, and tells no listener.
+        connection.handler = copy.copy(connection.handler)
+        connection.handler.select = refusal(ConnectionDropped)
+        connection._socket = socket.socket()
+        connection._socket.close()
+        connection._read_sock = connection._write_sock = None
+        client._session_callback = lambda state: None
+        # Requests fail at once, `stop` has nothing to do, and `start` says what is wrong.
+        client._state = KeeperState.CLOSED
+        client._stopped, connection.connection_stopped = happened(client), happened(client)
+        client.handler._running = False
+        client.start_async = refusal(ConnectionClosedError)
+
+
+def happened(client: KazooClient) -> Any:
+    event = client.handler.event_object()
+    event.set()
+    return event
+
+
+def refusal(error: type[Exception]) -> Callable[..., NoReturn]:
+    def refuse(*ignored: object) -> NoReturn:
+        raise error(FORKED)
+
+    return refuse
+
+
+def leave_clients_to_parent() -> None:
+    for hooks in list(_HOOKED):
+        hooks.leave_to_parent()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=leave_clients_to_parent)
+
+
+def module_lock() -> threading.Lock:
+    """A lock that is free in a forked process, even if a thread of the parent held it."""
+    lock = threading.Lock()
+    if hasattr(os, "register_at_fork"):
+        os.register_at_fork(after_in_child=lambda: lock.release() if lock.locked() else None)
+    return lock
+
 
 def poll(
     readers: list[socket.socket], writers: list[socket.socket], errors: object, timeout: float
@@ -228,6 +289,9 @@ def is_closed(client: KazooClient) -> bool:
 def is_forked(client: KazooClient) -> bool:
     """Whether the client was started before this process was forked.  Its threads are not in this
     process, so no request would ever be answered."""
+    if hasattr(client._connection, "_zkpy_is_forked"):
+        return True
+    # A client that had no recipe at the fork can be known only by its thread.
     thread = client._connection._connection_routine
     has_gone = isinstance(thread, threading.Thread) and not thread.is_alive()
     # A thread that ends in its own process sets this event first.

@@ -3,24 +3,25 @@
 import collections
 import logging
 from collections.abc import Callable, Iterable
+from threading import current_thread, main_thread
 from typing import Final, Generic, TypeVar
-
-from zkpy.recipes.shared.callbacks import awaited
 
 log = logging.getLogger(__name__)
 
 E = TypeVar("E")
 
-CALLBACK_ERRORS: Final = (Exception, SystemExit)
-"""What a program's callback may raise.  SystemExit would silently end the thread that calls it, and
-with it all that this thread has to do."""
+CALLBACK_ERRORS: Final = BaseException
+"""What a program's callback may raise.  An error such as SystemExit or asyncio's CancelledError
+would silently end the thread that calls it, and with it all that this thread has to do."""
 
 
 def tell(told: Callable[[E], object], event: E, name: str) -> None:
     """Call a listener of `name`.  Its errors are logged, and harm nothing else."""
     try:
         told(event)
-    except CALLBACK_ERRORS:
+    except CALLBACK_ERRORS as why:
+        if isinstance(why, KeyboardInterrupt) and current_thread() is main_thread():
+            raise
         log.exception("a listener of %s failed", name)
 
 
@@ -42,7 +43,7 @@ class Listeners(Generic[E]):
         return not self._untold
 
     def add(self, told: Callable[[E], object]) -> None:
-        self._listeners.append(awaited(told))
+        self._listeners.append(told)
 
     def note(self, events: Iterable[E]) -> None:
         self._untold.extend(events)

@@ -61,9 +61,11 @@ class LiveView(Running, Generic[E, T, V]):
         self._model = model
         self._shown: dict[str, V] = {}
         self._stale, self._was_read = True, False
+        self._is_left_over = False
+        """Whether the view is still that of an earlier start."""
         self._listeners = Listeners[E](path)
         self._mutex = threading.RLock()
-        self._loop = Loop(client, name, self._step, self._on_broken)
+        self._loop = Loop(client, name, self._step, self._on_broken, begin=self._begin)
         self._followed: list[Children[T]] = []
         self._nodes = self._follow(nodes, read)
 
@@ -84,14 +86,14 @@ class LiveView(Running, Generic[E, T, V]):
         """Wait until `condition` is true for the present members or instances.  Raises TimeUp, and
         CancelledError after `stop`."""
         refuse_async(condition)
-        self._loop.wait(lambda: bool(condition(self._shown)), timeout)
+        self._loop.wait(lambda: not self._is_left_over and condition(self._shown), timeout)
 
     def __aiter__(self) -> AsyncIterator[dict[str, V]]:
         return self._loop.changes(lambda: self._shown if self._was_read else NOTHING)
 
     def add_listener(self, told: Callable[[E], object]) -> None:
         """Call `told` with each event from now on, in order."""
-        self._listeners.add(told)
+        self._listeners.add(self._loop.callbacks.awaited(told))
 
     def accept(self) -> None:
         """Treat all missing znodes as gone.  Call this method to end a stale view when many
@@ -101,8 +103,13 @@ class LiveView(Running, Generic[E, T, V]):
         self._loop.wake()
 
     def start(self) -> None:
-        """Begin to follow the znodes, in a thread of this object's own."""
+        """Begin to follow the znodes, in a thread of this object's own.  After a stop, the first
+        read replaces the last view, and listeners get the differences."""
         self._loop.start()
+
+    def _begin(self) -> None:
+        self._is_left_over |= self._was_read
+        self._was_read = False
 
     def stop(self) -> None:
         """Stop reading.  The last view remains readable, as stale."""
@@ -135,7 +142,8 @@ class LiveView(Running, Generic[E, T, V]):
     def _on_broken(self) -> None:
         for each in self._followed:
             each.forget()
-        self._deal(self._model.disconnect)
+        self._change(self._model.disconnect)
+        self._listeners.tell()
 
     def _pause(self) -> float | None:
         """Seconds until the next step, if nothing else causes one earlier.  No watch tells of a
@@ -148,8 +156,12 @@ class LiveView(Running, Generic[E, T, V]):
         return min(pauses, default=None)
 
     def _deal(self, step: Callable[[], list[E]]) -> None:
-        """Take a step of the model, and call the listeners."""
-        self._change(step)
+        """Pass what was read to the model, and call the listeners."""
+        if self._is_left_over:
+            # A new object would not know the znodes that have gone since the stop.
+            self._change(lambda: step() + self._model.accept())
+        else:
+            self._change(step)
         self._listeners.tell()
 
     def _change(self, step: Callable[[], list[E]]) -> None:
@@ -159,6 +171,7 @@ class LiveView(Running, Generic[E, T, V]):
                 self._shown = self._show()
                 self._stale = self._model.is_stale
                 self._was_read |= not self._stale
+                self._is_left_over &= self._stale
 
 
 def now_ms() -> int:

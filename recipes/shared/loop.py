@@ -5,7 +5,8 @@ loop; never unless the session is confirmed. A watch only says that something ma
 many watches between two steps make one step, and a step reads everything that it needs.
 
 All of this runs in one thread, which is not one of kazoo's: a step may wait for answers, and
-the program's callbacks may block, or use the client.
+the program's callbacks may block, or use the client.  Each `start` makes a new thread, so a loop
+may be made before a fork, and may start again after a stop.
 """
 
 import contextlib
@@ -14,18 +15,19 @@ import math
 import threading
 import time
 from collections.abc import AsyncIterator, Callable, Iterator
+from functools import partial
 from typing import Final, TypeVar
 
 from kazoo.client import KazooClient
 from kazoo.exceptions import CancelledError, ConnectionClosedError, NotReadOnlyCallError
 
 from zkpy.recipes.shared.aio import NOTHING, Signal, in_task, nothing, run
-from zkpy.recipes.shared.callbacks import POLL_S, waits_for_caller
+from zkpy.recipes.shared.callbacks import POLL_S, Callbacks, waits_for_caller
+from zkpy.recipes.shared.hooks import FORKED, is_forked
 from zkpy.recipes.shared.listeners import CALLBACK_ERRORS
 from zkpy.recipes.shared.session import Session, State
 from zkpy.recipes.shared.wait import (
     CLOSED,
-    FORKED,
     UNKNOWN_OUTCOME,
     TimeUp,
     Wait,
@@ -38,6 +40,8 @@ T = TypeVar("T")
 
 RETRY_S: Final = 1.0
 """The pause after a step that failed with an error that a new connection does not cure."""
+END_S: Final = 5.0
+"""How long a start waits for the thread of the start before."""
 
 Step = Callable[[Wait], float | None]
 """Returns the longest time until the next call, in seconds; None if there is no limit."""
@@ -51,43 +55,71 @@ def refuse_unpatched(client: KazooClient) -> None:
 
 
 class Loop:
-    """Runs `step` in its own thread, from `start` to `stop`."""
+    """Runs `step` in its own thread, from each `start` to the next `stop`."""
 
     def __init__(
-        self, client: KazooClient, name: str, step: Step, broken: Callable[[], object] = nothing
+        self,
+        client: KazooClient,
+        name: str,
+        step: Step,
+        broken: Callable[[], object] = nothing,
+        *,
+        begin: Callable[[], object] = nothing,
     ) -> None:
-        """`broken` is called in the loop's thread after the connection was lost."""
-        self.client, self.session = client, Session.of(client)
+        """`broken` is called in the loop's thread after the connection was lost, and after a
+        restart.  Each `start` that is not refused calls `begin`, while there is no thread."""
+        self.client, self.session, self.name = client, Session.of(client), name
+        self.callbacks = Callbacks()
+        """Wraps the program's callbacks, so that they use the event loop of each start."""
         self.breaks = 0
-        """How often a connection broke.  Data that was read before a break may be outdated."""
+        """How often a connection broke or the loop restarted.  Data that was read before a break
+        may be outdated."""
         self.needs_sync = True
         """Whether this client has no last zxid: at the start, and after the end of a session.  A
         member that lags behind may then show it an older state than it has seen."""
-        self._step, self._broken = step, broken
+        self._step, self._broken, self._begin = step, broken, begin
         self._event = threading.Event()
         self._mutex = threading.RLock()
         self._readers: dict[Wait, None] = {}
         """The calls of `wait` in progress."""
         self._stopped, self._ended = Signal(), Signal()
+        """The present run's.  A call that began in one run keeps them, and so ends with it."""
         self._wait: Wait | None = None
-        self._started = self._rests = False
+        self._is_started = self._rests = False
         self._told_breaks = 0
         self.failure: BaseException | None = None
         """The error of the last background step, unless a lost connection caused it."""
         self._problem = ""
         """Why a call may wait for ever, as last logged."""
-        self._thread = threading.Thread(target=self._run, name=name, daemon=True)
+        self._thread: threading.Thread | None = None
 
     def start(self) -> None:
-        """Start the thread.  Raises RuntimeError after an earlier start or stop, and
-        ConnectionClosedError if this process was forked after the client was started."""
-        if self.stopping or self._started:
-            raise RuntimeError(f"{self._thread.name} can be started only once: make another")
+        """Start a thread.  Raises RuntimeError if the loop runs already, and ConnectionClosedError
+        if this process was forked after the client was started."""
         refuse_forked(self.client)
         refuse_unpatched(self.client)
-        self.session.add_listener(self._on_session)
-        self._thread.start()
-        self._started = True  # before, the thread may not count as alive
+        if self.stopping:
+            self._await_end(END_S)
+        with self._mutex:
+            if self._is_started and not self.stopping:
+                raise RuntimeError(f"{self.name} runs already: stop it first")
+            if self.is_running:
+                raise RuntimeError(f"{self.name} cannot start again before its callback returns")
+            if self.stopping:
+                self._stopped, self._ended, self._thread = Signal(), Signal(), None
+                self.breaks += self._is_started
+                self.needs_sync, self.failure = True, None
+            self._is_started = True
+            run_once = partial(self._run, self._stopped, self._ended)
+        try:
+            self.callbacks.start()
+            self._begin()
+            self.session.add_listener(self._on_session)
+            self._thread = threading.Thread(target=run_once, name=self.name, daemon=True)
+            self._thread.start()
+        except BaseException:
+            self.stop()
+            raise
 
     def stop(self, timeout: float | None = None) -> bool:
         """End the thread, and wait for its end for at most `timeout` seconds.
@@ -95,18 +127,26 @@ class Loop:
         True if it has ended.  Called by the thread itself, or by code for which the thread waits,
         this returns True at once: the thread ends after the present step."""
         self._stopped.set()
+        if is_forked(self.client):
+            # The parent's thread may have held any lock at the fork.
+            return True
+        self.callbacks.stop()
         self.session.remove_listener(self._on_session)
         wait = self._wait
         if wait is not None:
             wait.cancel()
         self._event.set()
         self._notify()
+        return self._await_end(timeout)
+
+    def _await_end(self, timeout: float | None) -> bool:
+        thread, ended = self._thread, self._ended
         deadline = time.monotonic() + (math.inf if timeout is None else timeout)
-        while self._thread.is_alive() and not waits_for_caller(self._thread):
+        while thread is not None and thread.is_alive() and not waits_for_caller(thread):
             left = deadline - time.monotonic()
-            if self._ended.wait(max(0, min(left, POLL_S))):
+            if ended.wait(max(0, min(left, POLL_S))):
                 if not in_task():
-                    self._thread.join()
+                    thread.join()
                 break
             if left <= 0:
                 return False
@@ -131,6 +171,7 @@ class Loop:
         and ConnectionClosedError in a process that was forked after the start.
 
         With a timeout of 0, this waits only for the steps that are due."""
+        stopped = self._stopped
 
         def found() -> bool:
             # Read first: a step that ends after `holds` was called may have made it true.
@@ -138,7 +179,7 @@ class Loop:
             with self._mutex:
                 if holds():
                     return True
-                if self.stopping:
+                if stopped.is_set():
                     raise CancelledError
                 self._check_life()
             if not is_due:
@@ -151,29 +192,31 @@ class Loop:
                 wait.until(found, POLL_S if wait.is_try else None)
             except TimeUp:
                 link = "" if self.client.connected else ", and there is no connection"
-                message = f"{self._thread.name}: not within {timeout} s{link}"
+                message = f"{self.name}: not within {timeout} s{link}"
                 raise TimeUp(message) from self.failure
             finally:
                 del self._readers[wait]
 
     def _is_due(self) -> bool:
         """Whether a step is under way or follows, without any change by another client."""
+        thread = self._thread
         is_behind = self.is_woken or not self._rests or not self.session.confirms
-        return is_behind and self.is_running and not waits_for_caller(self._thread)
+        return is_behind and self.is_running and not (thread and waits_for_caller(thread))
 
     async def changes(self, read: Callable[[], T]) -> AsyncIterator[T]:
         """Yield `read()` whenever it differs from the last value, and is not NOTHING, until the
         loop is stopped.  A slow task misses the values in between."""
         shown = latest = NOTHING
+        has_stopped = self._stopped.is_set
 
         def differs() -> bool:
             nonlocal latest
             latest = read()
             return latest is not NOTHING and latest != shown
 
-        while not self.stopping:
-            await run(self.wait, lambda: self.stopping or differs(), None)
-            if not self.stopping:
+        while not has_stopped():
+            await run(self.wait, lambda: has_stopped() or differs(), None)
+            if not has_stopped():
                 shown = latest
                 yield shown
 
@@ -181,7 +224,7 @@ class Loop:
         """Log why a call may wait for ever.  It is no error: another thread may start the loop, or
         the client."""
         problem = ""
-        if not self._started:
+        if not self._is_started:
             problem = "it was not started yet"
         elif self._is_left_behind():
             raise ConnectionClosedError(FORKED)
@@ -190,26 +233,28 @@ class Loop:
         if problem != self._problem:
             self._problem = problem
             if problem:
-                log.warning("%s: a call waits, but %s", self._thread.name, problem)
+                log.warning("%s: a call waits, but %s", self.name, problem)
 
     def _is_left_behind(self) -> bool:
         """Whether this is a process that was forked after the start, without the thread."""
-        return self._started and not self._thread.is_alive() and not self.stopping
+        return self._is_started and not self.stopping and is_forked(self.client)
 
     def warn_of_fork(self) -> None:
         """Log once that this process will never see a change.  Call it when a program reads."""
         if self._problem != FORKED and self._is_left_behind():
             self._problem = FORKED
-            log.warning("%s shows old data for ever: %s", self._thread.name, FORKED)
+            log.warning("%s shows old data for ever: %s", self.name, FORKED)
 
     @property
     def stopping(self) -> bool:
-        """Whether `stop` was called."""
+        """Whether `stop` was called since the last start."""
         return self._stopped.is_set()
 
     @property
     def is_running(self) -> bool:
-        return self._thread.is_alive() and not self._ended.is_set()
+        thread = self._thread
+        is_alive = thread is not None and thread.is_alive() and not is_forked(self.client)
+        return is_alive and not self._ended.is_set()
 
     @property
     def follows(self) -> bool:
@@ -241,10 +286,11 @@ class Loop:
             self.needs_sync = True
         self._event.set()
 
-    def _run(self) -> None:
+    def _run(self, stopped: Signal, ended: Signal) -> None:
         self._event.clear()  # the first turn sees all that has happened since the start
         try:
-            while not self.stopping:
+            # With gevent, this code also goes on in a forked process.
+            while not stopped.is_set() and not is_forked(self.client):
                 pause = self._turn()
                 self._rests = True
                 self._event.wait(pause)
@@ -252,7 +298,7 @@ class Loop:
                 # The next turn sees any change from here on, or the change wakes us from its wait.
                 self._event.clear()
         finally:
-            self._ended.set()
+            ended.set()
 
     def _turn(self) -> float | None:
         try:
@@ -274,7 +320,7 @@ class Loop:
             if self.stopping:
                 return None
             if repr(why) != repr(self.failure):
-                log.exception("%s failed: retrying every %s s", self._thread.name, RETRY_S)
+                log.exception("%s failed: retrying every %s s", self.name, RETRY_S)
             self.failure = why
             return RETRY_S
 

@@ -16,7 +16,15 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import ConnectionDropped
 from kazoo.protocol.states import KeeperState
 
-from zkpy.recipes.shared.hooks import Hooks, hookable, is_closed, is_forked, is_stopping, threads_of
+from zkpy.recipes.shared.hooks import (
+    Hooks,
+    hookable,
+    is_closed,
+    is_forked,
+    is_stopping,
+    module_lock,
+    threads_of,
+)
 from zkpy.recipes.shared.listeners import tell
 from zkpy.recipes.shared.trust import State, Trust
 
@@ -26,7 +34,7 @@ HEARTBEAT: Final = "/zookeeper/heartbeat"
 """The path of the heartbeats' syncs.  No such znode exists."""
 ENDS: Final = (KeeperState.EXPIRED_SESSION, KeeperState.AUTH_FAILED, KeeperState.CLOSED)
 CLOCK: Final = getattr(time, "CLOCK_BOOTTIME", None)
-_MUTEX: Final = threading.Lock()
+_MUTEX: Final = module_lock()
 
 
 def now() -> float:
@@ -45,6 +53,8 @@ class Session(Hooks):
             with _MUTEX:
                 if not hasattr(client, "_zkpy_session"):
                     client._zkpy_session = cls(client)
+            # Outside the lock: with gevent, other greenlets run while a thread starts.
+            client._zkpy_session._start_timer()
         session: Session = client._zkpy_session
         return session
 
@@ -60,7 +70,6 @@ class Session(Hooks):
         self._alarm = client.handler.event_object()
         self._timer: Any = None
         super().__init__(client)
-        self._start_timer()
 
     @property
     def confirms(self) -> bool:

@@ -36,7 +36,7 @@ from kazoo.protocol.serialization import Transaction
 
 from zkpy.recipes.shared.aio import Signal
 from zkpy.recipes.shared.callbacks import POLL_S
-from zkpy.recipes.shared.hooks import create_container, is_forked, wake_when_ready
+from zkpy.recipes.shared.hooks import FORKED, create_container, is_forked, wake_when_ready
 from zkpy.recipes.shared.hooks import is_closed as is_closed
 from zkpy.recipes.shared.session import Session
 
@@ -52,7 +52,6 @@ ANSWER_S: Final = 2.0
 LARGEST: Final = 1_048_000
 """The largest request, in bytes.  By default, servers accept requests of up to 1,048,575."""
 CLOSED: Final = "the client is stopped, or was never started"
-FORKED: Final = "the client was started before this process was forked: start another one here"
 
 Watch = Callable[..., None] | None
 """A function for kazoo to call once, when the znode changes."""

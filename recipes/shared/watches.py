@@ -10,7 +10,6 @@ tells all present `Watch`es.
     wait.until(change.has_come)
 """
 
-import threading
 import weakref
 from collections.abc import Callable
 from typing import Final
@@ -18,6 +17,7 @@ from typing import Final
 import attrs
 from kazoo.client import KazooClient
 
+from zkpy.recipes.shared.hooks import module_lock
 from zkpy.recipes.shared.wait import Wait
 
 
@@ -33,7 +33,7 @@ class SharedWatch:
 
 
 _SHARED: Final = weakref.WeakValueDictionary[tuple[KazooClient, str], SharedWatch]()
-_MUTEX: Final = threading.Lock()
+_MUTEX: Final = module_lock()
 
 
 def shared_watch(client: KazooClient, path: str) -> SharedWatch:

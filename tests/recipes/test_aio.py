@@ -289,9 +289,11 @@ def test_async_callback_without_an_event_loop_is_refused(client, root):
     async def told(event):
         """Would never run."""
 
-    for hand_over in (Lock(client, root).add_listener, partial(LeaderWatch, client, root)):
+    lock = Lock(client, root)
+    lock.add_listener(told)
+    for start in (lock.acquire, partial(LeaderWatch, client, root, told)):
         with pytest.raises(TypeError, match="told is a coroutine function"):
-            hand_over(told)
+            start()
     with pytest.raises(TypeError, match="coroutine function"):
         awaited(lambda: told(1))()
 

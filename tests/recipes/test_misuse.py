@@ -2,7 +2,6 @@
 
 import multiprocessing
 import threading
-from types import SimpleNamespace
 
 import pytest
 from kazoo.client import KazooClient
@@ -20,7 +19,6 @@ from zkpy.recipes.kafka.znodes import Znodes
 from zkpy.recipes.locks import HoldState, Lock, LockSuspendedError
 from zkpy.recipes.membership import ClusterMember, ClusterObserver
 from zkpy.recipes.queue import Queue
-from zkpy.recipes.shared.loop import Loop
 from zkpy.recipes.shared.wait import TimeUp
 from zkpy.recipes.tasks import TaskBoard, TaskWorker
 from zkpy.testing.proxy import LIMIT_S
@@ -201,11 +199,3 @@ def test_sys_exit_in_a_listener_does_not_end_a_subscriber(client, root):
         assert told.wait(LIMIT_S)
         publisher.publish(Settings(rate=2))
         assert config.wait(revision=2, timeout=LIMIT_S).value.rate == 2
-
-
-def test_a_call_waits_while_another_thread_starts_its_loop():
-    """The new thread has a number before it counts as alive."""
-    loop = Loop(KazooClient(), "name", lambda wait: None)
-    loop._thread = SimpleNamespace(name="name", ident=1, is_alive=lambda: False)
-    with pytest.raises(TimeUp):
-        loop.wait(lambda: False, 0)

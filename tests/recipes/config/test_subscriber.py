@@ -142,15 +142,22 @@ def test_blocking_listener_does_not_block_wait(client, root, publisher):
         go_on.set()
 
 
-def test_subscriber_starts_only_once(client, root):
-    with (
-        subscribed(client, root) as subscriber,
-        pytest.raises(RuntimeError, match="make another"),
-    ):
-        subscriber.start()
-    with pytest.raises(RuntimeError, match="make another"):
-        subscriber.start()
-    assert not client.state_listeners
+def test_a_restarted_subscriber_waits_for_the_server(connect, proxy, client, root):
+    publisher = ConfigPublisher(client, root, Settings)
+    publisher.publish(Settings(rate=1))
+    with ConfigSubscriber(connect(proxy.hosts), root, Settings) as subscriber:
+        subscriber.wait(timeout=LIMIT_S)
+        with pytest.raises(RuntimeError, match="runs already"):
+            subscriber.start()
+    publisher.publish(Settings(rate=2))
+    proxy.refuse()
+    proxy.cut()
+    with subscriber:
+        assert (subscriber.value.rate, subscriber.freshness) == (1, Freshness.STALE)
+        with pytest.raises(TimeUp):
+            subscriber.wait(timeout=0)
+        proxy.admit()
+        assert subscriber.wait(timeout=LIMIT_S).value.rate == 2
 
 
 def test_stop_ends_a_wait(client, root, spawn):
