@@ -116,6 +116,11 @@ class Disk:
         return sound and any(self.cluster_id)
 
     @property
+    def is_joining(self) -> bool:
+        """Whether its log is a copy that has never counted.  A deposed leader may replace it."""
+        return self.identity is not None and not any(self.cluster_id)
+
+    @property
     def may_have_held(self) -> bool:
         """The disk may have lost entries, so it takes part in no election until it is a full member
         again."""
@@ -282,7 +287,7 @@ class Invariants(Watcher):
                 if isinstance(step, Append):
                     self._check_appended(member, step.entries)
         for sid, message in ready.peers:
-            check = _ON_SEND.get(type(message))
+            check = ON_SEND.get(type(message))
             if check is not None:
                 check(self, member, sid, message)
         if ready.clients and self.checks_client_silence:
@@ -346,7 +351,7 @@ class Invariants(Watcher):
 
     def _check_applied(self, member: Member, seen: Seen, zxid: int) -> None:
         sid = member.sid
-        if zxid < seen.applied:
+        if zxid < seen.applied and not self.disks[sid].is_joining:
             raise Violation("A2", f"server {sid} goes back to {show(zxid)}")
         chain = self._chain_at(member, zxid)
         if zxid > self._last:
@@ -485,7 +490,7 @@ class Invariants(Watcher):
             log.append(entry)
 
     def _on_truncate(self, sid: int, disk: Disk, step: Truncate) -> None:
-        if self._cuts_committed(disk.log, step.zxid):
+        if self._cuts_committed(disk.log, step.zxid) and not disk.is_joining:
             raise Violation("A9", f"server {sid} cuts committed entries behind {show(step.zxid)}")
         disk.log.truncate(step.zxid)
         if disk.log.last != step.zxid:
@@ -514,7 +519,7 @@ class Invariants(Watcher):
     def _check_adopted(self, sid: int, disk: Disk, adopted: DiskLog) -> None:
         """A SNAP must not lose entries of the committed order that its receiver had."""
         position = bisect_right(self._order, adopted.last)
-        if position < len(self._order):
+        if position < len(self._order) and not disk.is_joining:
             following = self._order[position]
             if disk.log.chain_at(following) == self._chains[following]:
                 raise Violation("A9", f"server {sid} loses {show(following)} to a SNAP")
@@ -673,7 +678,7 @@ def _is_majority(sids: list[int], members: Members) -> bool:
     return 2 * sum(2 * present[group] > total[group] for group in groups) > len(groups)
 
 
-_ON_SEND: Final[dict[type, Callable[[Invariants, Member, int, Any], None]]] = {
+ON_SEND: Final[dict[type, Callable[[Invariants, Member, int, Any], None]]] = {
     Ack: Invariants._on_ack,
     LeaderInfo: Invariants._on_leader_info,
     AckEpoch: Invariants._on_ack_epoch,
