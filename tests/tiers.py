@@ -7,7 +7,9 @@ part, and tests/test_tiers.py checks that an environment of tox runs each.  The 
 
 COMPUTING = tuple(
     f"tests/{name}/"
-    for name in "base config consul etcd offline replica simulator state storage wire zab".split()
+    for name in (
+        "base config consul etcd explorer offline replica simulator state storage wire zab"
+    ).split()
 )
 """The tests in these folders use no real timer, so they may wait for a processor."""
 

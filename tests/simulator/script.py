@@ -67,9 +67,11 @@ class ScriptError(Exception):
     """The script itself is wrong."""
 
 
-def run_script(text: str) -> str:
-    """Run a script; returns the same text with what really happened."""
-    stage = Stage()
+def run_script(text: str, stage: Any = None) -> str:
+    """Run a script; returns the same text with what really happened.
+
+    `stage` plays the commands, and is a new `Stage` by default."""
+    stage = stage or Stage()
     out: list[str] = []
     for block in text.rstrip("\n").split("\n\n"):
         lines = block.split("\n")

@@ -61,12 +61,13 @@ class Driver:
         suspect=False,
         options=OPTIONS,
         base=(0, CHAIN_START),
+        rng=None,
     ):
         if identity is not None:
             identity = replace(identity, server_id=me)
         window = Window(*base, entries, committed)
         self.now = 1000
-        self.zab = Zab(me, identity, window, options, random.Random(7), self.now, suspect)
+        self.zab = Zab(me, identity, window, options, rng or random.Random(7), self.now, suspect)
         self.batch = None
         self.last = None
         self.snapshots = []
@@ -79,7 +80,7 @@ class Driver:
     def sent(self, sid=None):
         """One pass: returns the messages that it sends (to `sid`), and keeps the writes."""
         self.applied += [entry.zxid for entry in self.zab.take_committed()]
-        ready = self.last = self.zab.ready(self.zab.member.window.applied, 5)
+        ready = self.last = self.zab.ready(self.zab.member.window.applied, 5, self.now)
         if ready.disk is not None:
             assert self.batch is None
             self.batch = ready.disk
