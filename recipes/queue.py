@@ -26,24 +26,22 @@ shows two of these).
 """
 
 import asyncio
-import heapq
-import logging
-import re
-from collections.abc import Iterable, Iterator, Sequence
+import time
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import islice
 from typing import Final, Self
 
 from kazoo.client import KazooClient, TransactionRequest
-from kazoo.exceptions import NodeExistsError, NoNodeError
+from kazoo.exceptions import NoAuthError, NodeExistsError, NoNodeError
 
-from zkpy.formats.contenders import NUMBER, distance
 from zkpy.recipes.locks.hold import Event, Hold, HoldState, OnChange
 from zkpy.recipes.locks.lock import Lock
 from zkpy.recipes.shared.aio import awaitable
+from zkpy.recipes.shared.backlog import Backlog, free_entries, priority_of
 from zkpy.recipes.shared.callbacks import awaited, scheduled
-from zkpy.recipes.shared.claims import NOT_MINE, Claim, GiveBack
+from zkpy.recipes.shared.claims import NOT_MINE, Claim, GiveBack, UnusableError, read_entry
 from zkpy.recipes.shared.gate import ThreadGate
 from zkpy.recipes.shared.listeners import tell
 from zkpy.recipes.shared.once import Fill, Once, is_too_large
@@ -51,9 +49,6 @@ from zkpy.recipes.shared.running import Running
 from zkpy.recipes.shared.wait import TimeUp, UnknownOutcomeError, Wait, raise_first, session_of
 from zkpy.recipes.shared.watches import Change
 
-log = logging.getLogger(__name__)
-
-ENTRY: Final = re.compile(rf"entry-(\d{{3}})-({NUMBER.pattern})")
 PRIORITIES: Final = range(1000)
 MOST_BYTES: Final = 1_000_000
 """The largest put.  The claim of the value needs a larger request, which the server must accept."""
@@ -63,45 +58,6 @@ OVERHEAD: Final = 200
 
 class ItemLostError(Exception):
     """This taker has lost the item: it did not complete it, and another taker may have it."""
-
-
-# --- decisions (pure) ------------------------------------------------------------------------
-
-
-def free_entries(entries: Iterable[str], taken: Iterable[str]) -> list[str]:
-    """The entries that are not taken, by priority, then in the order of arrival.
-
-    Numbers are compared as a server counts them, in 32 bits that overflow (see `locks/turn.py`).
-    Names of another form are ignored."""
-    return list(in_turn(entries, taken))
-
-
-def in_turn(entries: Iterable[str], taken: Iterable[str]) -> Iterator[str]:
-    """The names of `free_entries`, one at a time: most takers need only the first."""
-    free = set(entries).difference(taken)
-    if "--" in "".join(free):
-        yield from after_overflow(sorted(free))
-        return
-    # Without negative numbers, the order is that of the names.
-    heap = list(free)
-    heapq.heapify(heap)
-    while heap:
-        if ENTRY.fullmatch(name := heapq.heappop(heap)):
-            yield name
-
-
-def after_overflow(names: Iterable[str]) -> list[str]:
-    found = [(int(its[1]), int(its[2]), its[0]) for its in map(ENTRY.fullmatch, names) if its]
-    origin = found[0][1] if found else 0
-    return [name for _, _, name in sorted(found, key=lambda its: place_of(its[0], its[1], origin))]
-
-
-def place_of(priority: int, number: int, origin: int) -> tuple[int, int]:
-    return priority, distance(origin, number)
-
-
-def priority_of(name: str) -> int:
-    return int(name.split("-")[1])
 
 
 def check_put(values: Sequence[bytes], priority: int, path: str) -> None:
@@ -117,9 +73,6 @@ def check_put(values: Sequence[bytes], priority: int, path: str) -> None:
 
 def nothing(*ignored: object) -> None:
     """Do nothing."""
-
-
-# --- the loop ----------------------------------------------------------------------------------
 
 
 class Queue:
@@ -139,8 +92,7 @@ class Queue:
         self._waits: dict[Wait, None] = {}
         self._gate = ThreadGate(reentrant=False)
         """Only one taker of this object stands in the server's line, which each newcomer lists."""
-        self._too_large: set[str] = set()
-        """Entries for which the log has the warning that they are too large."""
+        self._backlog = Backlog(client, f"{self.path}/entries", f"{self.path}/taken")
 
     # --- put ----------------------------------------------------------------------------------
 
@@ -246,47 +198,51 @@ class Queue:
     def _await_free(self, wait: Wait, on_change: OnChange, turn: Hold) -> "Item | None":
         """Wait for a free item; None if this taker's node in the line has gone."""
         while not turn.is_final():
-            change = Change(wait)
+            change, since = Change(wait), time.monotonic()
             item = self._take_free(wait, on_change, None, change)
             if item is not None:
                 return item
-            wait.until(lambda: change.has_come() or turn.is_final())  # noqa: B023
+            self._await_change(wait, turn, change, since)
         return None
+
+    def _await_change(self, wait: Wait, turn: Hold, change: Change, since: float) -> None:
+        """Wait until the queue or the turn changes, or a skipped entry is due."""
+        pause = partial(self._backlog.skipped.pause, since)
+        wait.until(lambda: change.has_come() or turn.is_final() or pause() == 0, pause())
+        change.close()
 
     def _take_free(
         self, wait: Wait, on_change: OnChange, most: int | None, change: Change | None = None
     ) -> "Item | None":
         """Take a free item; None if there is none, or if other takers got the first `most`."""
-        for name in islice(self._free(wait, change), most):
-            item = self._take(wait, name, on_change)
-            if item is not None:
-                return item
-        return None
-
-    def _free(self, wait: Wait, change: Change | None) -> Iterator[str]:
-        """The free entries.  Both lists are requested at once; `change` comes with a later
-        change of either one."""
-        places = [f"{self.path}/{each}" for each in ("entries", "taken")]
         while True:
-            asked = [
-                self.client.get_children_async(each, watch=change and change.of(each))
-                for each in places
-            ]
             try:
-                return in_turn(*map(wait.result, asked))
+                for name in islice(self._backlog.free(wait, change), most):
+                    if item := self._try_take(wait, name, on_change):
+                        return item
             except NoNodeError:
                 self._prepare(wait)
+            else:
+                return None
+
+    def _try_take(self, wait: Wait, name: str, on_change: OnChange) -> "Item | None":
+        try:
+            return self._take(wait, name, on_change)
+        except UnusableError as why:
+            self._backlog.skipped.add(name, str(why))
+            return None
 
     def _take(self, wait: Wait, name: str, on_change: OnChange) -> "Item | None":
-        found = wait.read(f"{self.path}/entries/{name}")
+        found = read_entry(wait, f"{self.path}/entries/{name}")
         if found is None:
             return None
         if self._attempts is not None and found[1].version >= self._attempts:
-            self._bury(wait, name, found[0], found[1].version)
+            try:
+                self._bury(wait, name, found[0], found[1].version)
+            except NoAuthError:
+                raise UnusableError("an ACL does not let this client move it to dead") from None
             return None
         item = Item(self, name, found[0], found[1].version + 1)
-        if not self._fits(item.claim.request(), name):
-            return None
         held = False
         try:
             held = item.claim.make(wait) and item._hold_on(wait, on_change)
@@ -295,25 +251,14 @@ class Queue:
                 item._give_back()
         return item if held else None
 
-    def _fits(self, request: TransactionRequest, name: str) -> bool:
-        """Whether the value can be written again: another program may have put a larger one."""
-        if not is_too_large(request):
-            return True
-        if name not in self._too_large:
-            self._too_large.add(name)
-            log.warning(
-                "%s/entries/%s is skipped: its value is too large for a claim", self.path, name
-            )
-        return False
-
     def _bury(self, wait: Wait, name: str, value: bytes, version: int) -> None:
         """Move an entry to PATH/dead, unless it is taken, or another client has moved it."""
         wait.ensure(f"{self.path}/dead")
         for grave, sequence in ((name, False), (f"{name}-", True)):
             request = self._burial(name, version)
             request.create(f"{self.path}/dead/{grave}", value, sequence=sequence)
-            if not self._fits(request, name):
-                return
+            if is_too_large(request):
+                raise UnusableError("its value is too large to be moved to dead")
             results = wait.result(request.commit_async())
             if not isinstance(results[-1], NodeExistsError):
                 break

@@ -14,12 +14,18 @@ All values are JSON. `shared/claims.py` says how tasks are claimed. A report is 
 deletes the task and the claim at exactly their versions, and creates the result. So if a worker's
 session has ended, and its task was handed out again, the server refuses the first worker's report,
 however late it comes.
+
+A worker whose work fails at once is faster than the healthy ones, and would use up the attempts of
+most tasks.  `Failures` holds it back.
 """
 
 import asyncio
 import contextlib
+import itertools
 import json
 import logging
+import math
+import time
 import uuid
 import zlib
 from collections.abc import Callable, Iterable
@@ -28,19 +34,17 @@ from typing import Any, Final, Self
 
 import attrs
 from kazoo.client import KazooClient, TransactionRequest
-from kazoo.exceptions import CancelledError
+from kazoo.exceptions import CancelledError, NoNodeError
 
 from zkpy.formats.contenders import NUMBER
 from zkpy.recipes.shared.aio import awaitable, in_task, running_loop
 from zkpy.recipes.shared.callbacks import awaited, is_async
-from zkpy.recipes.shared.claims import NOT_MINE, Claim
-from zkpy.recipes.shared.listeners import CALLBACK_ERRORS
+from zkpy.recipes.shared.claims import NOT_MINE, Claim, Skipped, UnusableError, read_entry
 from zkpy.recipes.shared.loop import Loop
 from zkpy.recipes.shared.nodes import Removal, find_own, name_of
-from zkpy.recipes.shared.once import is_too_large
 from zkpy.recipes.shared.running import Running
 from zkpy.recipes.shared.session import State
-from zkpy.recipes.shared.wait import CheckedWait, TimeUp, Wait
+from zkpy.recipes.shared.wait import CheckedWait, TimeUp, Wait, first_error
 from zkpy.recipes.shared.watches import Change
 
 log = logging.getLogger(__name__)
@@ -50,6 +54,10 @@ MOST_BYTES: Final = 1_000_000
 """The largest payload or result.  The rest of the request has to fit as well."""
 MOST_TEXT: Final = 10_000
 """The largest number of characters of an error that is stored as a result."""
+FIRST_PAUSE_S: Final = 0.05
+ALONE_S: Final = 1.0
+"""A worker is alone once it has seen no claim for this time, which is then its longest pause."""
+LONGEST_PAUSE_S: Final = 60.0
 
 
 class StaleReportError(Exception):
@@ -82,10 +90,44 @@ class Job:
 
 def choose(tasks: Iterable[str], claims: Iterable[str], worker: str) -> str | None:
     """Choose a free task; workers get different ones, if there are enough (pure)."""
-    taken = set(claims)
-    free = sorted(each for each in tasks if each not in taken)
+    return next(iter(in_turn(tasks, claims, worker)), None)
+
+
+def in_turn(tasks: Iterable[str], claims: Iterable[str], worker: str) -> list[str]:
+    """All free tasks, from that of `choose` on."""
+    free = sorted(filter(NUMBER.search, set(tasks).difference(claims)))
     first = zlib.crc32(worker.encode()) % len(free) if free else 0
-    return next(filter(NUMBER.search, free[first:] + free[:first]), None)
+    return free[first:] + free[:first]
+
+
+@attrs.define
+class Failures:
+    """A worker's failures in a row, and how long they hold it back (pure).  A worker that is alone
+    pauses only briefly: no other worker would do the tasks, and the fault may be theirs."""
+
+    count: int = 0
+    last_at: float = -math.inf
+    alone_from: float = -math.inf
+
+    def add(self, now: float) -> None:
+        self.count, self.last_at = self.count + 1, now
+
+    def see(self, now: float, has_rivals: bool) -> None:
+        """Note whether other workers have claims."""
+        self.alone_from = math.inf if has_rivals else min(self.alone_from, now + ALONE_S)
+
+    def pause(self, now: float) -> float:
+        """Seconds until the worker may take a task."""
+        if not self.count:
+            return 0
+        end = self.last_at + min(FIRST_PAUSE_S * 2.0 ** min(self.count - 1, 20), LONGEST_PAUSE_S)
+        return max(0, min(end, max(self.last_at + ALONE_S, self.alone_from)) - now)
+
+    def leaves(self, now: float, token: int, attempts: int) -> bool:
+        """Whether the worker leaves this attempt to the others, as the task has failed before."""
+        is_suspect = self.count >= (1 if token == attempts else 2)
+        is_needless = now < min(self.alone_from, self.last_at + LONGEST_PAUSE_S)
+        return 1 < token <= attempts and is_suspect and is_needless
 
 
 @attrs.frozen
@@ -115,11 +157,9 @@ def decode_payload(data: bytes) -> Any:
         return Unreadable(f"the payload is not JSON: {why}")
 
 
-def decode_outcome(data: bytes) -> tuple[Outcome, str]:
-    """The outcome, and the claim under which it was reported."""
+def decode_outcome(data: bytes) -> Outcome:
     plain = json.loads(data)
-    outcome = Outcome(plain["ok"], plain["result"], plain["worker"], plain["token"])
-    return outcome, plain["claim"]
+    return Outcome(plain["ok"], plain["result"], plain["worker"], plain["token"])
 
 
 class TaskBoard:
@@ -168,7 +208,7 @@ class TaskBoard:
                     is_deleted = True
         if not is_deleted:
             Removal(self.client, f"{self.path}/results", task)
-        return decode_outcome(data)[0]
+        return decode_outcome(data)
 
     submit_async = awaitable(submit)
     take_async = awaitable(take)
@@ -198,7 +238,8 @@ class TaskWorker(Running):
         """`work` returns a value that JSON can hold, of up to a million bytes; if it raises, the
         task is handed out again. It may run more than once for a task, even at the same time in two
         workers. A task that was handed out `attempts` times without a result is given up, and
-        its result says so."""
+        its result says so.  After a failure the worker pauses, for longer with each failure in a
+        row."""
         if attempts < 1:
             raise ValueError(f"attempts must be 1 or more, not {attempts}")
         self.client, self.path, self.name = client, path.rstrip("/"), name
@@ -207,8 +248,7 @@ class TaskWorker(Running):
         self._attempts = attempts
         self.refused = 0
         """How many reports the server refused because they came too late."""
-        self._too_large: dict[str, None] = {}
-        """Tasks from other programs that are too large to be written again."""
+        self._skipped, self._failures = Skipped(f"{self.path}/tasks"), Failures()
         self._loop = Loop(client, f"worker {name}", self._step)
 
     def start(self) -> None:
@@ -232,20 +272,37 @@ class TaskWorker(Running):
     def __exit__(self, kind: type[BaseException] | None, *failure: object) -> None:
         self.stop(0 if kind is asyncio.CancelledError else None)
 
-    def _step(self, wait: Wait) -> None:
+    def _step(self, wait: Wait) -> float | None:
+        self._loop.sync(wait, self.path)
+        claims, tasks = self._children(wait, "claims"), self._children(wait, "tasks")
+        since = time.monotonic()
+        self._failures.see(since, bool(claims))
+        self._skipped.keep(tasks)
+        for task in in_turn(tasks, [*claims, *self._skipped.names()], self.name):
+            if pause := self._failures.pause(time.monotonic()):
+                return pause
+            if not self._try_task(wait, task):
+                return 0
+        return self._skipped.pause(since)
+
+    def _try_task(self, wait: Wait, task: str) -> bool:
+        """Whether the listing can serve the next task: not after a failure, nor after another
+        worker was faster."""
         if self._event_loop is not None and not self._event_loop.is_running():
             # Each task would fail, and be given up in the end.
             raise RuntimeError("the event loop of the work is not running")
-        self._loop.sync(wait, self.path)
-        claims = self._children(wait, "claims")
-        tasks = self._children(wait, "tasks")
-        self._too_large = {each: None for each in self._too_large if each in tasks}
-        task = choose((each for each in tasks if each not in self._too_large), claims, self.name)
-        if task is not None:
-            self._loop.wake()
-            claim = self._claim(wait, task)
-            if claim is not None:
-                self._do(claim, Job(task, decode_payload(claim.value), claim.token, claim.id))
+        try:
+            found = read_entry(wait, f"{self.path}/tasks/{task}")
+            if found is None or not self._loop.follows:
+                return False
+            claim = self._claim_on(task, found[0], found[1].version + 1)
+            if self._failures.leaves(time.monotonic(), claim.token, self._attempts):
+                self._skipped.add(task)
+                return True
+            return self._do(claim, task)
+        except UnusableError as why:
+            self._skipped.add(task, str(why))
+            return True
 
     def _children(self, wait: Wait, place: str) -> list[str]:
         """The children of a node, which is created if it is missing.  The watch causes a step."""
@@ -254,37 +311,54 @@ class TaskWorker(Running):
             wait.ensure(path)
         return found
 
-    def _claim(self, wait: Wait, task: str) -> Claim | None:
-        """Claim a task; None if another worker was faster."""
-        path = f"{self.path}/tasks/{task}"
-        found = wait.read(path)
-        if found is None:
-            return None
-        claim = self._claim_on(task, found[0], found[1].version + 1)
-        if is_too_large(claim.request()):
-            log.warning("%s is skipped: too large for a claim", path)
-            self._too_large[task] = None
-            return None
-        return claim if claim.make(wait) else None
-
     def _claim_on(self, task: str, value: bytes, token: int, id: str | None = None) -> Claim:
         entry, path = f"{self.path}/tasks/{task}", f"{self.path}/claims/{task}"
         return Claim(self.client, entry, path, value, token, id)
 
     # --- work and report ----------------------------------------------------------------------
 
-    def _do(self, claim: Claim, job: Job) -> None:
-        ok, result = self._run(job)
-        # This Wait is separate, so that `stop` does not cancel the report at once.
+    def _do(self, claim: Claim, task: str) -> bool:
+        """Claim a task and do it; False if it is another worker's, or has failed."""
+        # This Wait is separate, so that `stop` cancels neither claim nor report: each claim counts
+        # as an attempt.
         with CheckedWait(self.client, partial(self._check_stop, claim)) as wait:
-            if ok or job.token >= self._attempts:
-                try:
-                    self.report(wait, job, ok, result)
-                    claim.may_exist = False
-                except StaleReportError as why:
-                    self.refused += 1
-                    log.warning("%s: %s", self.path, why)
-            wait.done(claim.give_back())
+            if not claim.make(wait):
+                return False
+            try:
+                job = Job(task, decode_payload(claim.value), claim.token, claim.id)
+                return self._settle(wait, claim, job)
+            except BaseException:
+                self._fail(task)
+                raise
+            finally:
+                wait.done(claim.give_back())
+
+    def _settle(self, wait: Wait, claim: Claim, job: Job) -> bool:
+        """Do the work, and report its outcome if that is final.  False if the work has failed."""
+        ok, result, has_failed = False, None, False
+        if job.token > self._attempts:
+            result = f"given up: handed out {self._attempts} times"
+        elif isinstance(job.payload, Unreadable):
+            result = job.payload.why[:MOST_TEXT]
+        else:
+            ok, result = self._run(job)
+            has_failed = not ok
+        if not has_failed or job.token == self._attempts:
+            try:
+                self.report(wait, job, ok, result)
+                claim.may_exist = False
+            except StaleReportError as why:
+                self.refused += 1
+                log.warning("%s: %s", self.path, why)
+        if has_failed:
+            self._fail(job.task)
+        elif ok:
+            self._failures.count = 0
+        return not has_failed
+
+    def _fail(self, task: str) -> None:
+        self._failures.add(time.monotonic())
+        self._skipped.add(task)
 
     def _check_stop(self, claim: Claim) -> None:
         session = self._loop.session
@@ -293,14 +367,10 @@ class TaskWorker(Running):
             raise CancelledError
 
     def _run(self, job: Job) -> tuple[bool, Any]:
-        if job.token > self._attempts:
-            return False, f"given up: handed out {self._attempts} times"
-        if isinstance(job.payload, Unreadable):
-            return False, job.payload.why[:MOST_TEXT]
         try:
             result = self._work(job)
             encode(result)
-        except CALLBACK_ERRORS as why:
+        except BaseException as why:
             log.exception("%s: task %s failed", self.path, job.task)
             return False, repr(why)[:MOST_TEXT]
         return True, result
@@ -309,25 +379,33 @@ class TaskWorker(Running):
         """Write the result.  Raises StaleReportError."""
         plain = {"ok": ok, "result": result, "worker": self.name, "token": job.token}
         data = dump({**plain, "claim": job.claim})
-        wait.persist(lambda: self._try_report(wait, job, data))
+        tries = itertools.count()
+        wait.persist(lambda: self._try_report(wait, job, data, again=next(tries) > 0))
 
-    def _try_report(self, wait: Wait, job: Job, data: bytes) -> None:
-        request = TransactionRequest(self.client)
-        self._claim_on(job.task, b"", job.token, job.claim).finish(request)
-        request.create(f"{self.path}/results/{job.task}", data)
-        try:
-            wait.commit(request)
-        except NOT_MINE as why:
-            if not self._is_reported(wait, job):
-                raise StaleReportError(f"{job.task}, token {job.token}: {why!r}") from why
+    def _try_report(self, wait: Wait, job: Job, data: bytes, again: bool) -> None:
+        while True:
+            request = TransactionRequest(self.client)
+            self._claim_on(job.task, b"", job.token, job.claim).finish(request)
+            request.create(f"{self.path}/results/{job.task}", data)
+            results = wait.result(request.commit_async())
+            if not isinstance(results[-1], NoNodeError):
+                break
+            wait.ensure(f"{self.path}/results")
+        why = first_error(results)
+        if why is None:
+            return
+        if not isinstance(why, NOT_MINE) or why is results[-1]:
+            raise UnusableError(f"the server refuses its result: {why!r}")
+        if not again or self._is_refused(wait, job, data):
+            raise StaleReportError(f"{job.task}, token {job.token}: {why!r}") from why
 
-    def _is_reported(self, wait: Wait, job: Job) -> bool:
-        """Whether this worker has reported the task before, and the answer was lost."""
+    def _is_refused(self, wait: Wait, job: Job, data: bytes) -> bool:
+        """Whether a report whose answer was lost has certainly had no effect.  A result that is
+        missing proves nothing, since it may have been taken."""
+        if wait.result(self.client.exists_async(f"{self.path}/tasks/{job.task}")):
+            return True
         found = wait.read(f"{self.path}/results/{job.task}")
-        if found is None:
-            return False
-        outcome, claim = decode_outcome(found[0])
-        return claim == job.claim and outcome.token == job.token
+        return found is not None and found[0] != data
 
 
 __all__ = ["Job", "Outcome", "StaleReportError", "TaskBoard", "TaskWorker", "TimeUp", "choose"]

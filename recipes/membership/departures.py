@@ -30,8 +30,10 @@ class Departures:
         self.client, self.path = client, path
 
     def read(self, wait: Wait) -> frozenset[str]:
-        """The last incarnations that have left."""
-        found = wait.read(self.path)
+        """The last incarnations that have left; none if an ACL hides the list."""
+        found = None
+        with suppress(NoAuthError):
+            found = wait.read(self.path)
         return frozenset(decode_departed(found[0]) if found else ())
 
     def leave(self, wait: Wait, node: str, incarnation: str, version: int = -1) -> None:

@@ -8,10 +8,17 @@ from contextlib import suppress
 from typing import Any, Self
 
 from kazoo.client import KazooClient
-from kazoo.exceptions import ConnectionClosedError, NoNodeError
+from kazoo.exceptions import ConnectionClosedError, NoAuthError, NoNodeError
 
 from zkpy.recipes.membership.departures import Departures
-from zkpy.recipes.membership.node import DEPARTED, MEMBERS, check_name, encode_member
+from zkpy.recipes.membership.node import (
+    DEPARTED,
+    MEMBERS,
+    REPLACED,
+    check_name,
+    encode_member,
+    replaced_by,
+)
 from zkpy.recipes.shared.aio import awaitable
 from zkpy.recipes.shared.loop import Loop
 from zkpy.recipes.shared.nodes import SequentialNode
@@ -37,6 +44,8 @@ class ClusterMember(Running):
         """The data of this session's znode; None if it is not known to exist."""
         self._breaks, self._has_left = 0, False
         self._node = self._new_node()
+        self._replacing = ""
+        """The last znode for which the older ones of this name were overwritten."""
         self._departures = Departures(client, f"{self.path}/{DEPARTED}")
         self._loop = Loop(client, f"member {name}", self._step)
 
@@ -73,7 +82,7 @@ class ClusterMember(Running):
             self._loop.stop()
             with Wait(self.client, timeout) as wait:
                 wait.persist(lambda: self._say_goodbye(wait))
-        except (TimeUp, ConnectionClosedError) as why:
+        except (TimeUp, ConnectionClosedError, NoAuthError) as why:
             log.info("%s: cannot record the departure of %s: %r", self.path, self.name, why)
         finally:
             self._there, self._has_left = None, True
@@ -107,6 +116,8 @@ class ClusterMember(Running):
             if self._has_left:
                 # A `leave` that was cancelled has not waited for this step.
                 self._node.delete()
+        if self._replacing != self._node.name:
+            self._replace_incarnations(wait)
         if self._put(wait, wanted):
             with self._loop.change():
                 self._there, self._breaks = wanted, breaks
@@ -115,6 +126,16 @@ class ClusterMember(Running):
             self._loop.wake()
         if wanted is not self._wanted:
             self._loop.wake()
+
+    def _replace_incarnations(self, wait: Wait) -> None:
+        parent = self._node.parent
+        try:
+            for each in replaced_by(self._node.name, wait.children(parent) or []):
+                with suppress(NoNodeError):
+                    wait.result(self.client.set_async(f"{parent}/{each}", REPLACED))
+        except NoAuthError:
+            log.warning("%s: an ACL keeps %s from replacing its old znodes", parent, self.name)
+        self._replacing = self._node.name
 
     def _replace_node(self) -> None:
         self._node.delete()

@@ -7,17 +7,23 @@
 
 The hex digits before the number are different for each znode. So a new znode never meets that of an
 old session, and a create whose answer was lost can be found.
+
+A program that restarts may find the znode of its last incarnation, whose session has not expired
+yet. It overwrites that znode with `REPLACED`, so that no observer falls back on it later. If the
+old program is alive after all, it writes its data again, and counts once the new one has gone.
 """
 
 import json
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
+from zkpy.formats.contenders import NUMBER, distance
 from zkpy.recipes.membership.view import Member
 
 MEMBERS: Final = "members"
 DEPARTED: Final = "departed"
 FORMAT: Final = 1
+REPLACED: Final = b'{"format":1,"replaced":true}'
 MOST_BYTES: Final = 1_000_000
 """The limit of a member's znode. A server closes the connection on a larger request. The client
 would take that for a lost answer, and send the request again for ever."""
@@ -56,6 +62,14 @@ def _mapping(data: bytes | None) -> dict[str, Any]:
     except (ValueError, RecursionError):
         return {}
     return plain if isinstance(plain, dict) and plain.get("format") == FORMAT else {}
+
+
+def replaced_by(own: str, nodes: Iterable[str]) -> list[str]:
+    """The znodes with the member's name of the znode `own` that are older than it."""
+    name, _, number = own.split("~")
+    same = (each for each in nodes if each.startswith(f"{name}~"))
+    found = ((each, NUMBER.search(each)) for each in same)
+    return [each for each, its in found if its and distance(int(number), int(its[0])) < 0]
 
 
 def newest_by_name(members: Iterable[Member]) -> dict[str, Member]:

@@ -68,13 +68,13 @@ class Followed(Generic[K, T]):
                 skipped.add(key)
                 if key not in self.skipped:
                     log.warning("%s cannot be read, and is left out: %r", self._path_of(key), why)
-            if found is None and self._awaits:
+            if found is None and self._awaits and key not in skipped:
                 path = self._path_of(key)
                 found = wait.follow(wait.read, path, self._watches[key].of(path))
             if found is not None:
                 self._known[key] = self._decode(key, *found)
             # The key is there already if its watch has fired meanwhile.
-            self._fresh.setdefault(key, found is not None or self._awaits)
+            self._fresh.setdefault(key, key not in skipped and (found is not None or self._awaits))
         self.skipped = skipped
         return {key: self._known[key] for key in wanted if key in self._known}
 

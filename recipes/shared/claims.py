@@ -7,22 +7,79 @@ A claim is one multi: it creates CLAIM, and writes ENTRY again if it still has t
 The new version is the claim's *token*.  To finish the work is one multi too, which deletes both at
 exactly their versions.  So if a worker's session has ended, and another one has the entry, the
 server refuses the first worker's end, however late it comes.
+
+An entry that cannot be claimed or finished is `Skipped`, so that it does not stop the others.
 """
 
+import logging
+import time
 import uuid
+from collections.abc import Iterable
 from typing import Any, Final
 
 from kazoo.client import KazooClient, TransactionRequest
-from kazoo.exceptions import BadVersionError, NodeExistsError, NoNodeError
+from kazoo.exceptions import BadVersionError, NoAuthError, NodeExistsError, NoNodeError
 
 from zkpy.recipes.shared.nodes import Cleanup
-from zkpy.recipes.shared.wait import Found, Wait, first_error, session_of
+from zkpy.recipes.shared.once import is_too_large
+from zkpy.recipes.shared.wait import Found, Wait, first_error, raise_first, session_of
+
+log = logging.getLogger(__name__)
 
 NOT_MINE: Final = (BadVersionError, NoNodeError, NodeExistsError)
 """The errors of a multi whose claim was too late."""
 OURS: Final = 1
 """The version of these claims.  Each is written a second time in the same multi, so that a claim of
 kazoo's own recipe is never mistaken for one of these."""
+FIRST_SKIP_S: Final = 0.25
+LONGEST_SKIP_S: Final = 10.0
+
+
+class UnusableError(Exception):
+    """An entry cannot be claimed or finished, though other entries may be."""
+
+
+def read_entry(wait: Wait, path: str) -> Found | None:
+    """Like `Wait.read`.  Raises UnusableError."""
+    try:
+        found = wait.read(path)
+    except NoAuthError:
+        raise UnusableError("its ACL does not let this client read it") from None
+    if found is not None and found[1].numChildren:
+        raise UnusableError("it has children, so it cannot be deleted")
+    return found
+
+
+class Skipped:
+    """The entries that a worker leaves alone, for twice as long each time.  They are tried again,
+    since no watch reports a changed ACL."""
+
+    def __init__(self, parent: str) -> None:
+        self._parent = parent
+        self._entries: dict[str, tuple[float, float, str]] = {}
+        """Name -> when its pause ends, the length of the pause, and the reason in the log."""
+
+    def add(self, name: str, why: str = "") -> None:
+        """Skip an entry.  The log has each reason once."""
+        _, pause, logged = self._entries.get(name, (0, FIRST_SKIP_S / 2, ""))
+        if why and why != logged:
+            log.warning("%s/%s is skipped: %s", self._parent, name, why)
+        pause = min(2 * pause, LONGEST_SKIP_S)
+        self._entries[name] = time.monotonic() + pause, pause, why or logged
+
+    def keep(self, existing: Iterable[str]) -> None:
+        """Forget all other entries."""
+        for name in set(self._entries).difference(existing):
+            del self._entries[name]
+
+    def names(self) -> set[str]:
+        now = time.monotonic()
+        return {name for name, (end, _, _) in self._entries.copy().items() if end > now}
+
+    def pause(self, since: float) -> float | None:
+        """Seconds until the first entry is due that was skipped at the time `since`, or later."""
+        ends = [end for end, _, _ in self._entries.copy().values() if end > since]
+        return max(0, min(ends) - time.monotonic()) if ends else None
 
 
 class Claim:
@@ -51,7 +108,11 @@ class Claim:
         return request
 
     def make(self, wait: Wait) -> bool:
-        """Whether the claim succeeded.  If not, or if this raises, it is given back."""
+        """Whether the claim succeeded.  If not, or if this raises, it is given back.  Raises
+        UnusableError."""
+        if is_too_large(self.request()):
+            # Another program has written a larger value than the recipes accept.
+            raise UnusableError("its value is too large for a claim")
         is_made = False
         try:
             is_made = wait.persist(lambda: self._make(wait))
@@ -62,8 +123,11 @@ class Claim:
 
     def _make(self, wait: Wait) -> bool:
         self.may_exist = True
+        results = wait.result(self.request().commit_async())
+        if isinstance(results[-1], NoAuthError):
+            raise UnusableError("its ACL does not let this client write it")
         try:
-            wait.commit(self.request())
+            raise_first(results)
         except NodeExistsError:
             # Whether the existing claim is ours, from a request whose answer was lost. No sync is
             # needed: this member has just refused a second claim, so it knows of the first.

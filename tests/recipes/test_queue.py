@@ -8,12 +8,14 @@ from random import Random
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from kazoo.exceptions import CancelledError, NodeExistsError
+from kazoo.exceptions import CancelledError, NoAuthError, NodeExistsError
 from kazoo.recipe.queue import LockingQueue
 from kazoo.recipe.queue import Queue as KazoosQueue
+from kazoo.security import READ_ACL_UNSAFE
 
 from tests.recipes.faults import meet_all, until
 from tests.recipes.locks.contest import surely
+from tests.recipes.obstacles import OBSTACLES
 from tests.recipes.queuing import SCENARIOS, Ours, Shift
 from zkpy.recipes.locks.hold import Hold
 from zkpy.recipes.queue import (
@@ -254,14 +256,14 @@ def test_item_in_work_is_not_moved_to_the_dead(connect, root):
     queue.put(b"x")
     queue.take(LIMIT_S).release()
     items = []
-    look = late._free
+    look = late._backlog.free
 
     def look_then_another_takes(wait, watch):
-        found = look(wait, watch)
+        found = list(look(wait, watch))
         items.append(queue.take(LIMIT_S))
         return found
 
-    late._free = look_then_another_takes
+    late._backlog.free = look_then_another_takes
     with pytest.raises(TimeUp):
         late.take(0)
     assert nodes(queue.client, root, "dead") == []
@@ -381,6 +383,88 @@ def test_first_taker_without_a_znode_gets_a_new_place(by, connect, proxy, root, 
     wait_for_the_first(proxy, root, seen)
     putter.put(b"x")
     assert waiting.result(LIMIT_S).token == 1
+
+
+# --- entries that cannot be taken ----------------------------------------------------------------
+
+
+@pytest.mark.parametrize("obstacle", OBSTACLES)
+def test_unusable_entry_is_skipped_until_it_is_repaired(obstacle, connect, root, spawn, caplog):
+    queue, operator = Queue(connect(), root), connect()
+    queue.put_all([b"bad", b"a", b"b"])
+    repair = OBSTACLES[obstacle](operator, f"{root}/entries/{names(100, [0])[0]}")
+    assert [queue.take(each).value for each in (0, LIMIT_S)] == [b"a", b"b"]
+    waiting = spawn(queue.take, LIMIT_S)
+    until(lambda: operator.exists(f"{root}/takers") and nodes(operator, root, "takers"))
+    repair()
+    assert waiting.result(LIMIT_S).token <= 3
+    assert caplog.text.count("is skipped") == 1
+
+
+def test_item_that_cannot_be_moved_to_the_dead_is_skipped(client, root):
+    queue = Queue(client, root, attempts=1)
+    queue.put_all([b"bad", b"good"])
+    client.create(f"{root}/dead", acl=READ_ACL_UNSAFE)
+    queue.take(0).release()
+    assert queue.take(0).value == b"good"
+
+
+def test_taker_that_may_claim_nothing_gets_the_error(client, root):
+    queue = Queue(client, root)
+    queue.put(b"x")
+    client.set_acls(f"{root}/taken", READ_ACL_UNSAFE)
+    with pytest.raises(NoAuthError):
+        queue.take(LIMIT_S)
+
+
+# --- long queues ---------------------------------------------------------------------------------
+
+
+def test_one_listing_serves_many_takes(connect, proxy, root):
+    """Also while another client puts and takes."""
+    queue, other = Queue(connect(proxy.hosts), root), Queue(connect(), root)
+    other.put_all(b"%d" % number for number in range(1000))
+    for number in range(0, 60, 2):
+        for offset, taker in enumerate((queue, other)):
+            with taker.take(LIMIT_S) as item:
+                assert item.value == b"%d" % (number + offset)
+        other.put(b"later")
+    listings = [each for each in proxy.seen if each.operation.startswith("get_children")]
+    assert [each.path for each in listings].count(f"{root}/entries") == 1
+
+
+@pytest.mark.parametrize("seed", range(2))
+def test_takes_from_a_long_queue_keep_the_order(seed, connect, root):
+    """Each take gets what a new listing would give, whatever has happened since the last one."""
+    chance, operator = Random(seed), connect()
+    queues, held = [Queue(connect(), root) for _ in range(2)], []
+    for priority in (100, 200):
+        queues[0].put_all([b""] * 400, priority)
+    for _ in range(150):
+        queue, dice = chance.choice(queues), chance.random()
+        if dice < 0.25:
+            queue.put(b"", chance.choice([chance.randrange(100), 50, 50, 100, 200]))
+        elif dice < 0.5 and held:
+            chance.choice([Item.done, Item.done, Item.release])(held.pop(0))
+        elif dice < 0.55:
+            operator.create(f"{root}/entries/foreign", sequence=True)
+        else:
+            free = free_entries(*(nodes(operator, root, each) for each in ("entries", "taken")))
+            if dice < 0.6:
+                operator.delete(f"{root}/entries/{chance.choice(free[:5])}")
+            else:
+                held.append(queue.take(0))
+                assert held[-1].name == free[0]
+
+
+def test_long_queue_may_be_deleted_and_made_again(connect, root):
+    """With as many entries as before, so that only the czxid shows the change."""
+    queue, other = Queue(connect(), root), Queue(connect(), root)
+    other.put_all([b"old"] * 200)
+    queue.take(0).release()
+    other.client.delete(f"{root}/entries", recursive=True)
+    other.put_all([b"new"] * 200, priority=5)
+    assert queue.take(0).value == b"new"
 
 
 # --- beside kazoo --------------------------------------------------------------------------------

@@ -1,14 +1,18 @@
 """Tasks: each has one result, late reports are refused, and no znode stays behind."""
 
+import asyncio
 import threading
+import time
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from kazoo.security import OPEN_ACL_UNSAFE, make_acl
 
 from tests.recipes.faults import meet_all, until
-from zkpy.recipes.tasks import Outcome, TaskBoard, TaskWorker, TimeUp, choose
-from zkpy.testing.proxy import LIMIT_S
+from tests.recipes.obstacles import OBSTACLES
+from zkpy.recipes.tasks import Failures, Outcome, TaskBoard, TaskWorker, TimeUp, choose
+from zkpy.testing.proxy import LIMIT_S, Fault, Link, When
 
 LIMIT = 40
 NAMES = st.lists(st.integers(0, 20).map(lambda n: f"a~{n:010d}"), unique=True)
@@ -166,6 +170,131 @@ def test_two_workers_share_the_tasks(connect, root):
     for each in workers:
         each.stop()
     assert left_behind(board.client, root) == []
+
+
+# --- one bad party -----------------------------------------------------------------------------
+
+
+def test_pause_grows_with_the_failures_while_others_work():
+    failures, pauses = Failures(), []
+    failures.see(0, has_rivals=True)
+    for _ in range(2000):
+        pauses.append(failures.pause(0))
+        failures.add(0)
+    assert pauses[:4] == [0, 0.05, 0.1, 0.2]
+    assert pauses[-1] == 60
+    assert [failures.leaves(59, token, 3) for token in range(1, 5)] == [False, True, True, False]
+    assert not failures.leaves(60, 2, 3)
+    failures.see(10, has_rivals=False)
+    assert [failures.pause(10), failures.pause(11)] == [1, 0]
+    assert not failures.leaves(11, 2, 3)
+
+
+def test_worker_that_always_fails_leaves_its_tasks_to_a_busy_one(connect, root):
+    board, failed = TaskBoard(connect(), root), []
+    inside, go_on = threading.Event(), threading.Event()
+
+    def work(job):
+        inside.set()
+        return go_on.wait(LIMIT_S)
+
+    def fail(job):
+        failed.append(job.token)
+        raise OSError("the disk is full")
+
+    tasks = [board.submit(each) for each in range(4)]
+    with TaskWorker(connect(), root, "healthy", work, attempts=2):
+        assert inside.wait(LIMIT_S)
+        with TaskWorker(connect(), root, "broken", fail, attempts=2) as broken:
+            # It has had each task before it again.
+            entries = broken._skipped._entries
+            until(lambda: [pause > 0.25 for _, pause, _ in entries.copy().values()] == [True] * 3)
+        go_on.set()
+        assert [board.take(each, timeout=LIMIT_S).ok for each in tasks] == [True] * 4
+    assert failed == [1, 1, 1]
+
+
+class Unprintable(Exception):
+    def __repr__(self):
+        raise TypeError
+
+
+@pytest.mark.parametrize(
+    "error", [SystemExit, KeyboardInterrupt, asyncio.CancelledError, GeneratorExit, Unprintable]
+)
+def test_any_error_of_the_work_frees_the_task_after_a_pause(error, client, root):
+    times = []
+
+    def work(job):
+        times.append(time.monotonic())
+        if job.token == 1:
+            raise error
+
+    board = TaskBoard(client, root)
+    with TaskWorker(client, root, "w", work):
+        assert board.take(board.submit(1), timeout=LIMIT_S) == Outcome(True, None, "w", 2)
+    assert times[1] - times[0] >= 0.25
+
+
+@pytest.mark.parametrize("obstacle", OBSTACLES)
+def test_unusable_task_is_skipped_until_it_is_repaired(obstacle, connect, proxy, root, caplog):
+    board = TaskBoard(connect(), root)
+    bad, *others = sorted(board.submit(1) for _ in range(3))
+    repair = OBSTACLES[obstacle](board.client, f"{root}/tasks/{bad}")
+    began = time.monotonic()
+    with TaskWorker(connect(proxy.hosts), root, "w", double):
+        assert [board.take(each, timeout=LIMIT_S).result for each in others] == [2, 2]
+        path = f"{root}/tasks/{bad}"
+        proxy.wait_until(
+            lambda seen: [(e.operation, e.path) for e in seen].count(("get", path)) > 1
+        )
+        assert time.monotonic() - began >= 0.25
+        repair()
+        assert board.take(bad, timeout=LIMIT_S).result == 2
+    assert caplog.text.count("is skipped") == 1
+
+
+def test_missing_directory_of_results_is_made_again(client, root):
+    board = TaskBoard(client, root)
+    task = board.submit(1)
+    with TaskWorker(client, root, "w", lambda job: client.delete(f"{root}/results")):
+        assert board.take(task, timeout=LIMIT_S) == Outcome(True, True, "w", 1)
+
+
+def test_task_whose_result_is_forbidden_is_given_back(client, root, caplog):
+    board = TaskBoard(client, root)
+    task = board.submit(1)
+    client.set_acls(f"{root}/results", [make_acl("world", "anyone", read=True, admin=True)])
+    with TaskWorker(client, root, "w", double, attempts=100):
+        until(lambda: "the server refuses its result" in caplog.text)
+        client.set_acls(f"{root}/results", OPEN_ACL_UNSAFE)
+        assert board.take(task, timeout=LIMIT_S).result == 2
+
+
+def test_stop_lets_a_claim_that_was_sent_have_its_attempt(connect, proxy, root):
+    board = TaskBoard(connect(), root)
+    task = board.submit(1)
+    worker = TaskWorker(connect(proxy.hosts), root, "w", double, attempts=1)
+    fault = proxy.arm(Fault(5, do=lambda link: worker.stop(0), cut=False))
+    worker.start()
+    assert board.take(task, timeout=LIMIT_S) == Outcome(True, 2, "w", 1)
+    assert fault.seen.operation == "multi"
+    assert worker.stop(LIMIT_S)
+
+
+def test_accepted_report_does_not_count_as_refused(connect, proxy, root):
+    """Its answer is lost, and its result is taken before the worker is back."""
+    board = TaskBoard(connect(), root)
+    task = board.submit(1)
+
+    def work(job):
+        proxy.arm(Fault(1, When.AFTER, do=Link.refuse))
+
+    with TaskWorker(connect(proxy.hosts), root, "w", work) as worker:
+        assert board.take(task, timeout=LIMIT_S).ok
+        proxy.wait_refused()
+        proxy.admit()
+    assert worker.refused == 0
 
 
 # --- faults ------------------------------------------------------------------------------------

@@ -5,6 +5,7 @@ import threading
 import pytest
 from kazoo.client import KazooClient
 from kazoo.exceptions import CancelledError
+from kazoo.security import make_digest_acl
 
 from tests.recipes.faults import meet_all, until
 from zkpy.recipes.membership import ClusterMember, ClusterObserver, Kind, TimeUp
@@ -139,6 +140,44 @@ def test_deleted_znode_is_created_again(watched, connect, root):
         # The observer may miss the moment without a znode, but it must not report a departure.
         watched.alive("a")
         assert watched.told(Kind.LEFT) == []
+
+
+@pytest.mark.parametrize("end", ["leave", "crash"])
+def test_replaced_incarnation_stays_away(end, watched, join, connect, root):
+    (old,) = join("a")
+    old._loop.stop()  # like a program that is killed, and whose session has not expired yet
+    _, new = join("b", "a")
+    watched.wait(
+        lambda members: (
+            len(members) == 2 and members["a"].member.joined > members["b"].member.joined
+        )
+    )
+    if end == "leave":
+        new.leave()
+    else:
+        new.client.stop()
+    late = Watched(connect(), root)
+    for each in (watched, late):
+        each.alive("b")
+        assert each.observer.master.name == "b"
+    late.observer.stop()
+
+
+def test_replaced_member_that_lives_counts_once_the_newer_one_has_left(watched, join):
+    old, new = join("a", "a")
+    until(lambda: old.client.exists(old._node.path).version == 2)
+    watched.wait(lambda members: members and members["a"].member.incarnation == new.incarnation)
+    assert new.client.exists(new._node.path).version == 0
+    new.leave()
+    watched.wait(lambda members: members and members["a"].member.incarnation == old.incarnation)
+
+
+def test_hidden_list_of_departures_stops_neither_member_nor_observer(watched, join, client, root):
+    member, _ = join("a", "b")
+    client.create(f"{root}/departed", acl=[make_digest_acl("other", "secret", all=True)])
+    watched.alive("a", "b")
+    member.leave()
+    watched.alive("b")
 
 
 def test_mass_loss_keeps_the_members(watched, join, proxy):
