@@ -142,13 +142,13 @@ class Queue:
         in this thread before `take` returns, RELEASED in the thread that calls `done` or `release`,
         and the other states in kazoo's threads.  Raises TimeUp, and CancelledError after
         `cancel`."""
-        blocking, on_change = timeout != 0, scheduled(on_change)
-        with Wait(self.client, timeout) if blocking else Wait.trying(self.client) as wait:
+        on_change = scheduled(on_change)
+        with Wait(self.client, timeout) as wait:
             self._waits[wait] = None
             try:
-                tries = 1 if blocking else None
+                tries = None if wait.is_try else 1
                 item = wait.persist(lambda: self._take_free(wait, on_change, tries))
-                if item is None and blocking:
+                if item is None and not wait.is_try:
                     item = self._take_in_line(wait, on_change)
             finally:
                 del self._waits[wait]

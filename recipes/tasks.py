@@ -6,9 +6,10 @@
     worker.start()
     outcome = board.take(task, timeout=60)
 
-    PATH/tasks/<32 hex>~<number>   the payload; its version counts how often it was handed out
+    PATH/tasks/<32 hex>~<digits>   the payload; its version counts how often it was handed out
     PATH/claims/<the same>         ephemeral: the worker that has the task, while it is alive
     PATH/results/<the same>        the one result, until it is taken
+    PATH/notes/<32 hex>            ephemeral: see `shared/once.py`
 
 All values are JSON. `shared/claims.py` says how tasks are claimed. A report is one multi: it
 deletes the task and the claim at exactly their versions, and creates the result. So if a worker's
@@ -25,6 +26,7 @@ import itertools
 import json
 import logging
 import math
+import operator
 import time
 import uuid
 import zlib
@@ -41,10 +43,18 @@ from zkpy.recipes.shared.aio import awaitable, in_task, running_loop
 from zkpy.recipes.shared.callbacks import awaited, is_async
 from zkpy.recipes.shared.claims import NOT_MINE, Claim, Skipped, UnusableError, read_entry
 from zkpy.recipes.shared.loop import Loop
-from zkpy.recipes.shared.nodes import Removal, find_own, name_of
+from zkpy.recipes.shared.nodes import Removal
+from zkpy.recipes.shared.once import Once
 from zkpy.recipes.shared.running import Running
 from zkpy.recipes.shared.session import State
-from zkpy.recipes.shared.wait import CheckedWait, TimeUp, Wait, first_error
+from zkpy.recipes.shared.wait import (
+    CheckedWait,
+    TimeUp,
+    UnknownOutcomeError,
+    Wait,
+    first_error,
+    raise_first,
+)
 from zkpy.recipes.shared.watches import Change
 
 log = logging.getLogger(__name__)
@@ -167,31 +177,47 @@ class TaskBoard:
 
     def __init__(self, client: KazooClient, path: str) -> None:
         self.client, self.path = client, path.rstrip("/")
+        self._once = Once(client, f"{self.path}/notes")
 
     def submit(self, payload: Any, *, timeout: float | None = None) -> str:
-        """Submit a task, and return its name.  If an answer is lost, the call looks for the task
-        before it submits it again.
+        """Submit a task, and return its name.  The task is not submitted twice, even if an answer
+        is lost.
 
         Raises TypeError or ValueError if JSON cannot hold the payload, or if it is too large.
-        After TimeUp the task may have been submitted or not."""
-        data, prefix = encode(payload), f"{uuid.uuid4().hex}~"
-        tried: list[bool] = []
+        Raises UnknownOutcomeError if the session ended during the call, and the task may have been
+        done and its result taken meanwhile.  After TimeUp the task may have been submitted or
+        not."""
+        # Workers ignore names that do not end like that of a sequential znode.
+        data, task = encode(payload), f"{uuid.uuid4().hex}~0000000000"
+        path = f"{self.path}/tasks/{task}"
         with Wait(self.client, timeout) as wait:
-            return str(wait.persist(lambda: self._submit(wait, prefix, data, tried)))
+            while True:
+                before = wait.persist(lambda: self._last_changes(wait))
+                try:
+                    raise_first(self._once.commit(wait, lambda writes: writes.create(path, data)))
+                except UnknownOutcomeError:
+                    if wait.persist(lambda: self._is_known(wait, task)):
+                        return task
+                    # A task that has come and gone has changed both directories.
+                    after = wait.persist(lambda: self._last_changes(wait))
+                    if all(map(operator.ne, before, after)):
+                        raise
+                else:
+                    return task
 
-    def _submit(self, wait: Wait, prefix: str, data: bytes, tried: list[bool]) -> str:
-        parent = f"{self.path}/tasks"
-        for each in ("tasks", "claims", "results"):
-            wait.ensure(f"{self.path}/{each}")
-        if tried:
-            # The task may have been created and done already, so that only its result exists.
-            wait.sync(parent)
-            for place in ("tasks", "results"):
-                if found := find_own(wait.children(f"{self.path}/{place}") or [], prefix):
-                    return found
-        tried.append(True)
-        asked = self.client.create_async(f"{parent}/{prefix}", data, sequence=True)
-        return name_of(wait.result(asked))
+    def _last_changes(self, wait: Wait) -> list[int]:
+        """When the tasks and the results last changed.  Missing directories are created."""
+        found = []
+        for path in (f"{self.path}/tasks", f"{self.path}/results"):
+            while (stat := wait.result(self.client.exists_async(path))) is None:
+                for each in ("tasks", "claims", "results"):
+                    wait.ensure(f"{self.path}/{each}")
+            found.append(stat.pzxid)
+        return found
+
+    def _is_known(self, wait: Wait, task: str) -> bool:
+        """Whether the task exists, or its result."""
+        return any(wait.czxid(f"{self.path}/{each}/{task}") for each in ("tasks", "results"))
 
     def take(self, task: str, *, timeout: float | None = None) -> Outcome:
         """Wait for the result, delete it and return it.  Only one caller may take a task's result.
@@ -408,4 +434,13 @@ class TaskWorker(Running):
         return found is not None and found[0] != data
 
 
-__all__ = ["Job", "Outcome", "StaleReportError", "TaskBoard", "TaskWorker", "TimeUp", "choose"]
+__all__ = [
+    "Job",
+    "Outcome",
+    "StaleReportError",
+    "TaskBoard",
+    "TaskWorker",
+    "TimeUp",
+    "UnknownOutcomeError",
+    "choose",
+]

@@ -23,7 +23,7 @@ from zkpy.recipes.shared.aio import awaitable
 from zkpy.recipes.shared.loop import Loop
 from zkpy.recipes.shared.nodes import SequentialNode
 from zkpy.recipes.shared.running import LEAVE_S, Running, patience
-from zkpy.recipes.shared.wait import TimeUp, Wait
+from zkpy.recipes.shared.wait import TimeUp, Wait, no_try
 
 log = logging.getLogger(__name__)
 
@@ -80,7 +80,7 @@ class ClusterMember(Running):
         the next connection or when its session ends."""
         try:
             self._loop.stop()
-            with Wait(self.client, timeout) as wait:
+            with Wait(self.client, no_try(timeout)) as wait:
                 wait.persist(lambda: self._say_goodbye(wait))
         except (TimeUp, ConnectionClosedError, NoAuthError) as why:
             log.info("%s: cannot record the departure of %s: %r", self.path, self.name, why)

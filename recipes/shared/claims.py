@@ -21,8 +21,7 @@ from kazoo.client import KazooClient, TransactionRequest
 from kazoo.exceptions import BadVersionError, NoAuthError, NodeExistsError, NoNodeError
 
 from zkpy.recipes.shared.nodes import Cleanup
-from zkpy.recipes.shared.once import is_too_large
-from zkpy.recipes.shared.wait import Found, Wait, first_error, raise_first, session_of
+from zkpy.recipes.shared.wait import Found, Wait, first_error, is_too_large, raise_first, session_of
 
 log = logging.getLogger(__name__)
 
@@ -125,6 +124,7 @@ class Claim:
         self.may_exist = True
         results = wait.result(self.request().commit_async())
         if isinstance(results[-1], NoAuthError):
+            self.may_exist = False
             raise UnusableError("its ACL does not let this client write it")
         try:
             raise_first(results)

@@ -27,6 +27,7 @@ from tests.recipes.servers import NAMES, measured_server, started
 from zkpy.recipes.aio import AsyncClient
 from zkpy.recipes.config import ConfigPublisher, ConfigSubscriber
 from zkpy.recipes.locks import Lock
+from zkpy.recipes.queue import Queue
 
 PLACES = count(1)
 CONTENDERS = 10
@@ -156,6 +157,43 @@ def take_turns_in_tasks(kind, hosts, path, times):
         yield lambda: run(repeat_all([partial(hold, each) for each in locks], times))
 
 
+# --- at two sizes ---------------------------------------------------------------------------------
+
+
+def take_from(hosts, path, items, times):
+    """Seconds of processor time for a new queue object to take and finish `times` of the items."""
+    with started(hosts) as client:
+        queue = Queue(client, path)
+        for _ in range(items // 500):
+            queue.put_all([b"item"] * 500)
+        before = time.process_time()
+        for _ in range(times):
+            queue.take().done()
+        return time.process_time() - before
+
+
+def drain_queue(hosts, path, size):
+    return take_from(hosts, path, size, size)
+
+
+def take_from_long_queue(hosts, path, size):
+    return take_from(hosts, path, size, 200) / 200
+
+
+SIZED_JOBS = {
+    # Name -> the smaller size, and the job.  Ten times the size may cost fifteen times as much.
+    "drain a queue": (500, drain_queue),
+    # From 100,000 items, a take may cost 5 ms.
+    "take from a long queue, on average of 200": (10_000, take_from_long_queue),
+}
+
+
+def compare_sizes(server, name):
+    size, job = SIZED_JOBS[name]
+    small, large = (job(server.hosts, f"/costs/{next(PLACES)}", each) for each in (size, 10 * size))
+    return f"| {name} | {size:,} | {1000 * small:.1f} | {1000 * large:.1f} | {large / small:.1f} |"
+
+
 # --- all ------------------------------------------------------------------------------------------
 
 JOBS = {
@@ -209,6 +247,11 @@ def main():
         for name in JOBS:
             if options.only in name:
                 print(compare(server, name, options.rounds), flush=True)
+        print("\n| Job | Size | Processor, ms | At ten times the size | Ratio |")
+        print("| --- " * 5 + "|")
+        for name in SIZED_JOBS:
+            if options.only in name:
+                print(compare_sizes(server, name), flush=True)
 
 
 if __name__ == "__main__":

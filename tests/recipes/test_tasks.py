@@ -1,6 +1,7 @@
 """Tasks: each has one result, late reports are refused, and no znode stays behind."""
 
 import asyncio
+import contextlib
 import threading
 import time
 
@@ -11,7 +12,15 @@ from kazoo.security import OPEN_ACL_UNSAFE, make_acl
 
 from tests.recipes.faults import meet_all, until
 from tests.recipes.obstacles import OBSTACLES
-from zkpy.recipes.tasks import Failures, Outcome, TaskBoard, TaskWorker, TimeUp, choose
+from zkpy.recipes.tasks import (
+    Failures,
+    Outcome,
+    TaskBoard,
+    TaskWorker,
+    TimeUp,
+    UnknownOutcomeError,
+    choose,
+)
 from zkpy.testing.proxy import LIMIT_S, Fault, Link, When
 
 LIMIT = 40
@@ -295,6 +304,25 @@ def test_accepted_report_does_not_count_as_refused(connect, proxy, root):
         proxy.wait_refused()
         proxy.admit()
     assert worker.refused == 0
+
+
+@pytest.mark.parametrize("expires", [False, True])
+def test_task_whose_result_is_taken_meanwhile_is_not_submitted_again(expires, connect, proxy, root):
+    board, other = TaskBoard(connect(proxy.hosts), root), TaskBoard(connect(), root)
+
+    def collect(link):
+        (task,) = other.client.get_children(f"{root}/tasks")
+        with TaskWorker(other.client, root, "w", double):
+            assert other.take(task, timeout=LIMIT_S).ok
+        if expires:
+            link.expire()
+
+    other.client.delete(f"{root}/tasks/{board.submit(1)}")
+    fault = proxy.arm(Fault(3, When.AFTER, do=collect))
+    with pytest.raises(UnknownOutcomeError) if expires else contextlib.nullcontext():
+        board.submit(1, timeout=LIMIT_S)
+    assert fault.seen.operation == "multi"
+    assert left_behind(other.client, root) == []
 
 
 # --- faults ------------------------------------------------------------------------------------
