@@ -39,8 +39,7 @@ from kazoo.client import KazooClient, TransactionRequest
 from kazoo.exceptions import CancelledError, NoNodeError
 
 from zkpy.formats.contenders import NUMBER
-from zkpy.recipes.shared.aio import awaitable, in_task, running_loop
-from zkpy.recipes.shared.callbacks import awaited, is_async
+from zkpy.recipes.shared.aio import awaitable, in_task
 from zkpy.recipes.shared.claims import NOT_MINE, Claim, Skipped, UnusableError, read_entry
 from zkpy.recipes.shared.loop import Loop
 from zkpy.recipes.shared.nodes import Removal
@@ -269,16 +268,18 @@ class TaskWorker(Running):
         if attempts < 1:
             raise ValueError(f"attempts must be 1 or more, not {attempts}")
         self.client, self.path, self.name = client, path.rstrip("/"), name
-        self._work = awaited(work)
-        self._event_loop = running_loop() if is_async(work) else None
         self._attempts = attempts
         self.refused = 0
         """How many reports the server refused because they came too late."""
+        self._begin()
+        self._loop = Loop(client, f"worker {name}", self._step, begin=self._begin)
+        self._work = self._loop.callbacks.awaited(work)
+
+    def _begin(self) -> None:
         self._skipped, self._failures = Skipped(f"{self.path}/tasks"), Failures()
-        self._loop = Loop(client, f"worker {name}", self._step)
 
     def start(self) -> None:
-        """Begin to take tasks, in a thread of the worker's own."""
+        """Begin to take tasks, in a thread of the worker's own, also after a `stop`."""
         self._loop.start()
 
     def stop(self, timeout: float | None = None) -> bool:
@@ -314,7 +315,7 @@ class TaskWorker(Running):
     def _try_task(self, wait: Wait, task: str) -> bool:
         """Whether the listing can serve the next task: not after a failure, nor after another
         worker was faster."""
-        if self._event_loop is not None and not self._event_loop.is_running():
+        if not self._loop.callbacks.can_run:
             # Each task would fail, and be given up in the end.
             raise RuntimeError("the event loop of the work is not running")
         try:

@@ -1,7 +1,9 @@
 """`ClusterMember`: keeps one process a member through broken connections and sessions."""
 
 import asyncio
+import json
 import logging
+import os
 import uuid
 from collections.abc import Mapping
 from contextlib import suppress
@@ -30,7 +32,7 @@ log = logging.getLogger(__name__)
 
 class ClusterMember(Running):
     """Announces one member of a cluster, from `join` to `leave` or for the length of a `with`
-    block.  An object can join only once."""
+    block.  After `leave`, the object may join again, as a new incarnation."""
 
     def __init__(
         self, client: KazooClient, path: str, name: str, metadata: Mapping[str, Any] | None = None
@@ -40,6 +42,8 @@ class ClusterMember(Running):
         self.client, self.path, self.name = client, path.rstrip("/"), check_name(name)
         self.incarnation = uuid.uuid4().hex
         self._wanted = encode_member(name, self.incarnation, metadata or {})
+        self._unused_in: int | None = os.getpid()
+        """The one process that may join with this incarnation; None once it has."""
         self._there: bytes | None = None
         """The data of this session's znode; None if it is not known to exist."""
         self._breaks, self._has_left = 0, False
@@ -47,7 +51,7 @@ class ClusterMember(Running):
         self._replacing = ""
         """The last znode for which the older ones of this name were overwritten."""
         self._departures = Departures(client, f"{self.path}/{DEPARTED}")
-        self._loop = Loop(client, f"member {name}", self._step)
+        self._loop = Loop(client, f"member {name}", self._step, begin=self._begin)
 
     @property
     def present(self) -> bool:
@@ -100,6 +104,13 @@ class ClusterMember(Running):
         self.leave(patience(kind))
 
     # --- the loop -----------------------------------------------------------------------------
+
+    def _begin(self) -> None:
+        if self._unused_in != os.getpid():
+            self.incarnation = uuid.uuid4().hex
+            self.update(json.loads(self._wanted)["metadata"])
+        self._unused_in, self._there, self._has_left = None, None, False
+        self._node = self._new_node()
 
     def _new_node(self) -> SequentialNode:
         def prefix(unique: uuid.UUID) -> str:

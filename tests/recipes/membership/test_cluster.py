@@ -90,10 +90,23 @@ def test_stop_ends_a_wait(watched, connect, proxy, root, spawn):
     until(lambda: not client.connected)
     member = ClusterMember(client, root, "a")
     waits = [spawn(member.join), spawn(watched.observer.wait, bool, None)]
-    until(member._loop._thread.is_alive)
+    until(lambda: member._loop.is_running)
     member.leave(0)
     watched.observer.stop()
     assert all(isinstance(each.exception(LIMIT_S), CancelledError) for each in waits)
+
+
+def test_member_joins_again_as_a_new_incarnation(watched, client, root):
+    member = ClusterMember(client, root, "a", {"zone": "x"})
+    incarnations = [member.incarnation]
+    for _ in range(2):
+        with member:
+            watched.alive("a")
+            shown = watched.observer.members["a"].member
+            assert (shown.incarnation, shown.metadata) == (member.incarnation, {"zone": "x"})
+            incarnations.append(shown.incarnation)
+        watched.wait(lambda members: not members)
+    assert incarnations[0] == incarnations[1] != incarnations[2]
 
 
 def test_oldest_member_is_master(watched, join):
