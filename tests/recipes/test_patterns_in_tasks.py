@@ -202,7 +202,7 @@ def test_async_callbacks_without_an_event_loop_are_refused(client, root):
         lambda: ServiceView(client, root, "orders").add_listener(callback),
         lambda: ServiceView(client, root, "orders").wait(callback, 0),
         lambda: Queue(client, root).take(0, on_change=callback),
-        lambda: TaskWorker(client, root, "w", callback),
+        lambda: TaskWorker(client, root, "w", callback).start(),
         lambda: kafka.BrokerRegistration(client, BROKER, on_rival=callback),
         lambda: kafka.Consumer(client, "g", subscription, on_lost=callback),
         lambda: kafka.Controller(client, 1, tell=callback),
