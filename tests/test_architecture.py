@@ -181,6 +181,28 @@ def check_imports(module):
             yield f"{module.name}:{line} imports {name}"
 
 
+THROUGH_THE_DOOR = re.compile(
+    r"zkpy\.zab\.(zab\.\w+|quorum\.\w+|counts\.\w+|origin\.\w+|window\.Window|bootstrap\.Permit"
+    r"|member\.(ZabOptions|Snap\w+|recovered_voters))"
+)
+"""`Zab`, and the values that it takes and returns."""
+BEHIND_THE_DOOR = re.compile(r"(.*[._])?zab\.(member|active|election|_\w+)")
+
+
+def check_door(module):
+    """Only the simulator, whose checkers and planted bugs look inside, goes past `Zab`."""
+    if module.within(["zkpy.zab", "zkpy.simulator"]):
+        return
+    for node in ast.walk(module.tree):
+        if isinstance(node, ast.Import | ast.ImportFrom):
+            source = f"{absolute_source(module, node)}." if hasattr(node, "module") else ""
+            for name in (source + alias.name for alias in node.names):
+                if is_within(name, "zkpy.zab") and not THROUGH_THE_DOOR.fullmatch(name):
+                    yield f"{module.name}:{node.lineno} imports {name}"
+        elif isinstance(node, ast.Attribute) and BEHIND_THE_DOOR.fullmatch(ast.unparse(node)):
+            yield f"{module.name}:{node.lineno} uses {ast.unparse(node)}"
+
+
 def is_pure_part(name):
     return name.startswith("urllib.parse")
 
@@ -429,6 +451,10 @@ def test_imports_follow_the_table():
     assert complaints(check_imports, MODULES) == []
 
 
+def test_zab_is_the_only_door_to_its_package():
+    assert complaints(check_door, MODULES) == []
+
+
 @pytest.mark.parametrize("rule", CORE_RULES, ids=lambda rule: rule.__name__)
 def test_the_core_has_no_io_time_or_hidden_randomness(rule):
     assert complaints(rule, CORE_MODULES) == []
@@ -470,6 +496,10 @@ def test_simulator_has_no_clock_and_no_sockets():
 
 
 BREAKS = [
+    (check_door, "zkpy.replica.x", "from zkpy.zab.leader import Leading"),
+    (check_door, "zkpy.replica.x", "from zkpy.zab.member import Member"),
+    (check_door, "zkpy.replica.x", "me = self._zab.member.me"),
+    (check_door, "zkpy.server.x", "role = replica.zab.active"),
     (check_imports, "zkpy.state.x", "from zkpy.zab import zab"),
     (check_imports, "zkpy.state.x", "from zkpy import storage"),
     (check_imports, "zkpy.state.x", "from .. import storage"),

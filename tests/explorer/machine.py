@@ -151,7 +151,7 @@ class Machine:
         return Facts(
             *(zab.role, zab.leader, zab.epoch, zab.serving),
             *(zab.member.window.last, zab.member.window.applied, zab.member.may_lead),
-            *(zab.active.dial, tuple(zab.member.links), len(batch.steps) if batch else 0),
+            *(zab.dial, tuple(zab.member.links), len(batch.steps) if batch else 0),
             None if deadline is None else deadline - self.now,
         )
 
@@ -268,7 +268,7 @@ class Machine:
     def _send_snapshots(self):
         learners = _take_all(self.driver.snapshots)
         for sid in learners:
-            if self.zab.active.snapshot_room(sid):
+            if self.zab.snapshot_room(sid):
                 self.zab.snapshot_chunk(sid, b"the state")
                 self.zab.snapshot_end(sid, self.digest)
         return learners
@@ -287,7 +287,7 @@ class Machine:
         epoch, token, barrier = self.sync
         if self.zab.epoch != epoch:
             self.sync = None
-        elif self.zab.active.confirmed >= token:
+        elif self.zab.confirmed >= token:
             self.sync = None
             self._tell("sync_answered", barrier)
 
@@ -314,12 +314,12 @@ class Machine:
 
 def member_of(sid, view):
     """A view in the form of the simulator's `Member`, which has no clients and no time."""
-    still = SimpleNamespace(now=0, now_ms=int, failover_ms=0)
+    still = SimpleNamespace(now=0, now_ms=int)
     member = SimpleNamespace(sid=sid, clock=still, world=still, unfinished=[])
     if view is not None:
         role, epoch, accepted, voters, (base, chain, entries, applied), digest = view
         window, voters = Window(base, chain, starmap(Entry, entries)), VoterSet.decode(voters)
-        zab = SimpleNamespace(role=role, epoch=epoch, serving=False, active=still)
+        zab = SimpleNamespace(role=role, epoch=epoch, serving=False, failover_ms=0)
         zab.member = SimpleNamespace(accepted_epoch=accepted, window=window, voters=voters)
         member.replica = SimpleNamespace(zab=zab, zxid=applied, digest=digest)
     return member

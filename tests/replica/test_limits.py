@@ -263,7 +263,7 @@ def test_a_new_leader_knows_that_its_disk_is_full():
     world = Solo()
     set_low(world, True)
     client = world.connect()
-    world.replica._enter_backend()
+    world.replica.role.enter_backend()
     world.run()
     assert client.closed
     assert world.connect().create("/a").error == THROTTLED

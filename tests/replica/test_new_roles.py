@@ -105,7 +105,7 @@ def test_the_log_says_that_it_serves_only_when_it_does():
     """A voter set among the entries makes it describe its role again."""
     world = Solo(membership=parse_configuration(ONE), changes_per_pass=2 * AT_ONCE)
     replica, client, writer = world.replica, world.connect(), world.connect()
-    replica.options = replace(replica.options, standalone=False)
+    replica.options = replica.role._options = replace(replica.options, standalone=False)
     client.ask(OpCode.AUTH, AuthPacket(0, "digest", b"super:test"))
     world.disk_works = False
     client.send(OpCode.RECONFIG, reconfig(TWO))

@@ -94,7 +94,7 @@ class Seat:
             self.crew.page,
             self.pull,
             main.replica.options,
-            rng=main.replica._rng,
+            rng=main.replica.role._rng,
             wall_ms=main.wall,
             now=self.now,
         )

@@ -4,8 +4,8 @@ import pytest
 
 from tests.simulator.single_server import Solo
 from zkpy.base.effects import Ready
-from zkpy.replica.core import READ_ONLY_AFTER_MS
 from zkpy.replica.leader.prepare import Rules
+from zkpy.replica.serving import READ_ONLY_AFTER_MS
 from zkpy.replica.status import status_of
 from zkpy.replica.zookeeper.identities import Authenticator, digest_id
 from zkpy.replica.zookeeper.requests import REQUESTS_AT_ONCE

@@ -237,7 +237,7 @@ class StartsRun:
             return
         zab = leader.replica.zab
         known = configuration_of(zab.member.voters, lines_of([]))
-        able = zab.active.lags if self.story.style == RECONFIG else self.story.everyone
+        able = zab.lags if self.story.style == RECONFIG else self.story.everyone
         missing = [sid for sid in able if sid not in zab.member.voters.everyone()]
         if not missing or not known.servers:
             return

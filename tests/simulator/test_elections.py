@@ -57,7 +57,7 @@ def test_a_leader_that_loses_its_supporter_is_replaced_at_once():
     heir = stage.ensemble.members[high].replica.zab
     while heir.role is not Role.LEADING:
         run(stage, MS // 10)
-    assert not heir.active.learners
+    assert not heir.learners
     play(stage, f"kill {low}", f"boot {low}")
     started = stage.world.now
     play(stage, "until leader")
@@ -182,7 +182,7 @@ def test_a_half_open_link_is_replaced(whose):
     (socket,) = [s for s in stage.ensemble.network.sockets_of(ends[0]) if s.remote == ends[1]]
     stage.ensemble.network.cut(socket, half_open=True)
     play(stage, "ask a set /x two", "run 3s")
-    assert victim in leader_of(stage).replica.zab.active.learners
+    assert victim in leader_of(stage).replica.zab.learners
     assert leaderships(stage) == 1
     settle(stage)
 

@@ -98,7 +98,7 @@ def test_a_write_that_no_leader_can_have_got_keeps_its_connection():
     member = server_of(stage, "a")
     play(stage, f"isolate {member.sid}")
     cut_link_to_leader(stage, member.sid)
-    stage.world.run_until(stage.world.now + SECOND, stop=lambda: member.replica.withheld)
+    stage.world.run_until(stage.world.now + SECOND, stop=lambda: member.replica.role.withheld)
     play(stage, "send a set /x 1", "run 100ms", "heal", "run 2s")
     assert value_at(stage, "b") == "1 version 1"
     assert len(connections_of(stage, "a")) == 1
@@ -125,10 +125,10 @@ def test_a_doubt_that_is_not_repeated_no_longer_counts():
     stage = begin_with_clients()
     leader, first, second = leader_of(stage).sid, server_of(stage, "a"), server_of(stage, "b")
     play(stage, f"block {leader}>{first.sid}", "run 1500ms")
-    assert first.replica.zab.active.doubts
+    assert first.replica.zab.active.hearing.doubts
     play(stage, f"block {first.sid}>{second.sid}", f"unblock {leader}>{first.sid}", "run 500ms")
     play(stage, f"block {leader}>{second.sid}", "run 1500ms")
-    assert second.replica.zab.active.doubts and second.replica.zab.leader == leader
+    assert second.replica.zab.active.hearing.doubts and second.replica.zab.leader == leader
 
 
 def test_a_doubt_that_is_taken_back_no_longer_counts():
@@ -137,9 +137,9 @@ def test_a_doubt_that_is_taken_back_no_longer_counts():
     leader, first, second = leader_of(stage).sid, server_of(stage, "a"), server_of(stage, "b")
     play(stage, f"block {leader}>{first.sid}", "run 600ms", f"block {leader}>{second.sid}")
     play(stage, "run 900ms")
-    assert first.replica.zab.active.doubts and not second.replica.zab.active.doubts
+    assert first.replica.zab.active.hearing.doubts and not second.replica.zab.active.hearing.doubts
     play(stage, f"unblock {leader}>{first.sid}", "run 500ms")
-    assert second.replica.zab.active.doubts and second.replica.zab.leader == leader
+    assert second.replica.zab.active.hearing.doubts and second.replica.zab.leader == leader
 
 
 @pytest.mark.parametrize("second_us", range(0, 6000, 1000))
@@ -207,7 +207,7 @@ def test_a_reader_reports_the_sessions_that_it_has_heard_from_while_they_were_he
     leader, member, client = leader_of(stage), server_of(stage, "a"), stage.clients["a"]
     play(stage, "run 1s", f"isolate {member.sid}")
     cut_link_to_leader(stage, member.sid)
-    stage.world.run_until(stage.world.now + SECOND, stop=lambda: member.replica.withheld)
+    stage.world.run_until(stage.world.now + SECOND, stop=lambda: member.replica.role.withheld)
     asked_ms = leader.clock.now_ms()
     play(stage, "send a get /x", "run 600ms", "heal", "until serving", "run 1s")
     assert len(connections_of(stage, "a")) == 1

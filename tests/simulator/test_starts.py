@@ -4,7 +4,7 @@ import pytest
 
 from tests.simulator.starts import KINDS, StartsRun, run_starts
 from zkpy.offline import start_plan
-from zkpy.zab.leader import Leading
+from zkpy.zab.founding import Founding
 
 
 @pytest.mark.parametrize("number", range(24))
@@ -43,7 +43,7 @@ def test_restored_members_that_each_serve_alone_are_noticed(monkeypatch):
 @pytest.mark.slow
 def test_seeds_that_serve_before_a_majority_has_joined_are_noticed(monkeypatch):
     """In earlier releases, it was enough that a majority had answered."""
-    monkeypatch.setattr(Leading, "_is_only_ensemble", lambda self, full: True)
+    monkeypatch.setattr(Founding, "is_only_ensemble", lambda self, full: True)
     assert finds_two_histories(seeds_of("grown"))
 
 

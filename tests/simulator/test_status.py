@@ -76,7 +76,7 @@ def test_counts_continue_after_a_change_of_leader():
 def test_a_leader_reports_its_slowest_learner():
     stage = begin(voters=3)
     leader, slow = leader_of(stage), followers_of(stage)[0]
-    assert leader.replica.zab.active.lag == 0
+    assert status_of(leader.replica).lag == 0
     raw = opened(stage, leader.sid)
     stage.ensemble.members[slow].slow_disk = 10_000
     for xid in range(1, 8):

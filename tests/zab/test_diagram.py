@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Any
 
 from zkpy.wire.peer import Role
-from zkpy.zab import leader, learner, stream, zab
+from zkpy.zab import leader, learner, progress, zab
 
 Moves = Mapping[Any, str]
 """(from, to), both of one enum, -> cause."""
@@ -33,8 +33,8 @@ def moves(table, prefix):
 def stages():
     """Another region of the leader's state, for each learner by itself."""
     yield "--"
-    yield f"[*] --> {name(stream.Stage.CALLED, 'learner')} : FollowerInfo"
-    yield from arrows(stream.STAGES, "learner")
+    yield f"[*] --> {name(progress.Stage.CALLED, 'learner')} : FollowerInfo"
+    yield from arrows(progress.STAGES, "learner")
     known = [(stage, message) for stage, message in leader.LEGAL if stage is not None]
     yield from heard(known, "learner")
 
@@ -68,7 +68,7 @@ def test_every_phase_can_be_reached():
     for table, phases in (
         (zab.MOVES, Role),
         (leader.MOVES, leader.Phase),
-        (stream.STAGES, leader.Stage),
+        (progress.STAGES, leader.Stage),
         (learner.MOVES, learner.Phase),
     ):
         first, *others = phases

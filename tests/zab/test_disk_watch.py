@@ -6,7 +6,7 @@ from tests.zab.test_leader import FIRST, gave_up, join, serving
 from zkpy.base.effects import EntryKind
 from zkpy.wire.peer import Ack, Ping
 from zkpy.zab.disk_watch import LATE_MS, TELL_MS
-from zkpy.zab.leader import SLOW_MS_MAX
+from zkpy.zab.hand_over import SLOW_MS_MAX
 
 STEP_MS = 250
 SYNC_MS = 3 * LATE_MS

@@ -85,16 +85,16 @@ def test_a_quorum_waits_a_moment_for_a_better_vote():
     voter = Voter()
     voter.hear(3)
     voter.pass_time(ELECTING.finalize_ms - 1)
-    assert voter.zab.active.dial is None
+    assert voter.zab.dial is None
     voter.pass_time(1)
-    assert voter.zab.role is Role.FOLLOWING and voter.zab.active.dial == 3
+    assert voter.zab.role is Role.FOLLOWING and voter.zab.dial == 3
 
 
 def test_a_unanimous_election_ends_at_once():
     voter = Voter()
     voter.hear(2, leader=3)
     voter.hear(3)
-    assert voter.zab.active.dial == 3
+    assert voter.zab.dial == 3
 
 
 def test_a_member_can_win_the_election():
@@ -138,7 +138,7 @@ def test_no_number_of_forged_rounds_keeps_a_joiner_out():
     for sid, role in ((2, Role.FOLLOWING), (3, Role.LEADING)):
         joiner.hear(sid, role=role, leader=3, epoch=4, round=later)
     joiner.pass_time(500)
-    assert joiner.zab.active.dial == 3
+    assert joiner.zab.dial == 3
 
 
 def test_elections_still_work_in_the_last_round():
@@ -150,7 +150,7 @@ def test_elections_still_work_in_the_last_round():
     for sid in (2, 3):
         voter.hear(sid, round=ROUND_MAX, leader=3)
     voter.pass_time(ELECTING.finalize_ms)
-    assert voter.zab.active.dial == 3
+    assert voter.zab.dial == 3
 
 
 def test_a_late_datagram_ends_no_leadership():
@@ -158,9 +158,9 @@ def test_a_late_datagram_ends_no_leadership():
     voter = Voter()
     voter.hear(2, leader=3)
     voter.hear(3, sequence=500)
-    assert voter.zab.active.dial == 3
+    assert voter.zab.dial == 3
     voter.hear(3, round=9, sequence=500)
-    assert voter.zab.active.dial == 3
+    assert voter.zab.dial == 3
     voter.hear(3, round=9, sequence=501)
     assert voter.zab.role is Role.LOOKING
 
@@ -267,15 +267,15 @@ def claims(voter, leader=3):
 def test_a_member_joins_the_leader_that_a_quorum_names():
     voter = Voter()
     list(claims(voter))
-    assert voter.zab.active.dial == 3
+    assert voter.zab.dial == 3
 
 
 def test_a_leader_without_other_witnesses_is_joined_after_a_wait():
     voter = Voter()
     voter.hear(3, role=Role.LEADING, epoch=4)
-    assert voter.zab.active.dial is None
+    assert voter.zab.dial is None
     voter.pass_time(ELECTING.resend_ms)
-    assert voter.zab.active.dial == 3
+    assert voter.zab.dial == 3
 
 
 def test_a_leader_has_to_confirm_that_it_leads():
@@ -293,7 +293,7 @@ def test_the_leader_of_the_later_epoch_is_joined():
     voter.hear(2, role=Role.LEADING, epoch=4)
     voter.hear(3, role=Role.LEADING, epoch=3)
     voter.pass_time(ELECTING.resend_ms)
-    assert voter.zab.active.dial == 2
+    assert voter.zab.dial == 2
 
 
 def test_a_settled_member_answers_and_changes_nothing():
@@ -313,7 +313,7 @@ def test_an_observer_is_no_candidate():
     voter.hear(2)
     voter.hear(3)
     voter.pass_time(5_000)
-    assert voter.zab.active.dial is None, "it waits for a leader's answer"
+    assert voter.zab.dial is None, "it waits for a leader's answer"
     list(claims(voter))
     assert voter.zab.role is Role.OBSERVING
 
@@ -348,7 +348,7 @@ STALE += [{"role": Role.LEADING, "epoch": epoch} for epoch in (0, 3)]
 def learn_the_truth(voter):
     """3 leads epoch 4 and 2 follows it: both say so whenever they are asked."""
     for _ in range(60):
-        if voter.zab.active.dial == 3:
+        if voter.zab.dial == 3:
             return
         if voter.zab.role is Role.LOOKING:
             voter.hear(2, role=Role.FOLLOWING, leader=3, epoch=4)
@@ -375,7 +375,7 @@ def test_a_joiner_finds_the_leader_whatever_round_its_members_report(round_):
     voter = Voter()
     voter.hear(2, role=Role.FOLLOWING, leader=3, epoch=4, round=round_, zxid=LOG[1].zxid)
     voter.hear(3, role=Role.LEADING, epoch=4, round=51 - round_)
-    assert voter.zab.active.dial == 3
+    assert voter.zab.dial == 3
 
 
 EXTREMES = (-(2**63), -1, 0, 1, 2**31, 2**63 - 1)
@@ -413,7 +413,7 @@ def test_no_datagram_crashes_an_election(seed, number):
 def learn_the_truth_from_new_starts(voter):
     """Like `learn_the_truth`; after forged sequences only a restart helps the sender."""
     for turn in range(60):
-        if voter.zab.active.dial == 3:
+        if voter.zab.dial == 3:
             return
         if voter.zab.role is Role.LOOKING:
             new = {"incarnation": 5000, "sequence": turn + 1, "epoch": 4}

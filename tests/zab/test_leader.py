@@ -31,8 +31,9 @@ from zkpy.wire.peer import (
 )
 from zkpy.zab.election import NOBODY
 from zkpy.zab.leader import LEGAL
+from zkpy.zab.progress import Stage
 from zkpy.zab.quorum import Members, Voter, VoterSet
-from zkpy.zab.stream import BYTES_PER_PASS, Stage
+from zkpy.zab.stream import BYTES_PER_PASS
 
 LOG = log_to((1, 4), (2, 3))
 LAST = LOG[-1].zxid
@@ -362,21 +363,21 @@ def test_snap_sends_a_snapshot_and_all_entries_behind_it():
     assert chain is not None
     voters = VOTERS.at(zxids.make(1, 2)).encode()
     assert sent == [SnapBegin(FIRST, chain, zxid, voters)]
-    room = driver.zab.active.snapshot_room(3)
+    room = driver.zab.snapshot_room(3)
     assert room == OPTIONS.snapshot_chunks_inflight
     for _ in range(room):
         driver.zab.snapshot_chunk(3, b"chunk")
-    assert driver.zab.active.snapshot_room(3) == 0
+    assert driver.zab.snapshot_room(3) == 0
     assert driver.sent(3) == [SnapChunk(b"chunk")] * room, (
         "no entries before the end of the snapshot"
     )
     driver.tell(3, SnapAck(3, FIRST))
-    assert driver.zab.active.snapshot_room(3) == 3
+    assert driver.zab.snapshot_room(3) == 3
     driver.zab.snapshot_end(3, 99)
     end, frame = driver.sent(3)
     assert end == SnapEnd(99) and isinstance(frame, Propose)
     assert [z for z, _, _ in frame.entries] == [zxid]
-    assert driver.zab.active.snapshot_room(3) is None
+    assert driver.zab.snapshot_room(3) is None
 
 
 def test_a_snapshot_for_a_lost_link_is_dropped():
@@ -384,7 +385,7 @@ def test_a_snapshot_for_a_lost_link_is_dropped():
     call(driver, 3)
     driver.tell(3, AckEpoch(True, [], 0))
     driver.zab.link_down(3, driver.now)
-    assert driver.zab.active.snapshot_room(3) is None
+    assert driver.zab.snapshot_room(3) is None
 
 
 # --- broadcast
@@ -479,9 +480,9 @@ def test_a_slow_learner_costs_limited_memory():
     assert 3 < frames < 12
     assert driver.zab.member.window.held_bytes <= 2 * 20_000 + 1_000
     assert driver.closed == [3] and driver.zab.serving
-    (warning,) = driver.zab.member.take_warnings()
+    (warning,) = driver.zab.take_warnings()
     assert warning.startswith("server 3 is too far behind")
-    assert driver.zab.member.take_warnings() == []
+    assert driver.zab.take_warnings() == []
 
 
 def test_writes_under_way_do_not_make_a_learner_too_slow():
@@ -739,7 +740,9 @@ def test_a_leader_yields_to_a_later_promise_only_once_in_a_while():
     call(driver, 3, epoch=20)
     assert driver.zab.serving and driver.closed[-1] == 3
     driver.now += OPTIONS.yield_ms
-    driver.zab.receive(2, Ping(driver.zab._leading.round if driver.zab._leading else 0, b""), 0)
+    driver.zab.receive(
+        2, Ping(driver.zab._leading.rounds.round if driver.zab._leading else 0, b""), 0
+    )
     call(driver, 3, epoch=20)
     assert gave_up(driver)
 
@@ -752,10 +755,10 @@ def test_a_leadership_is_confirmed_by_a_later_round():
     token = driver.zab.confirm_leadership()
     assert driver.zab.confirm_leadership() == token, "one round for the whole pass"
     driver.zab.receive(2, early, driver.now)
-    assert driver.zab.active.confirmed < token
+    assert driver.zab.confirmed < token
     (ping,) = (m for m in driver.sent(2) if isinstance(m, Ping))
     driver.tell(2, ping)
-    assert driver.zab.active.confirmed >= token
+    assert driver.zab.confirmed >= token
 
 
 def test_an_answer_to_an_unknown_round_ends_the_link():
@@ -791,7 +794,7 @@ def serving_with_failover(own_ms, learners_ms):
     ("own_ms", "learners_ms", "agreed_ms"), [(1200, 3000, 3000), (3000, 1200, 3000), (1200, 0, 0)]
 )
 def test_the_longest_failover_time_of_all_members_applies(own_ms, learners_ms, agreed_ms):
-    assert serving_with_failover(own_ms, learners_ms).zab.active.failover_ms == agreed_ms
+    assert serving_with_failover(own_ms, learners_ms).zab.failover_ms == agreed_ms
 
 
 def test_a_leader_that_was_held_up_for_the_failover_time_trusts_no_old_answer():

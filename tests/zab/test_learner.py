@@ -54,7 +54,7 @@ def propose(entries, committed=0):
 
 def linked(driver, leader=2):
     driver.zab.decide(leader, driver.now)
-    assert driver.zab.active.dial == leader
+    assert driver.zab.dial == leader
     driver.zab.link_up(leader, driver.now)
     return driver.sent(leader)
 
@@ -78,9 +78,7 @@ def following(driver=None):
 
 def gave_up(driver):
     driver.sent()
-    return (
-        driver.zab.role is Role.LOOKING and driver.zab.active.dial is None and driver.closed == [2]
-    )
+    return driver.zab.role is Role.LOOKING and driver.zab.dial is None and driver.closed == [2]
 
 
 # --- discovery
@@ -121,9 +119,9 @@ def test_a_learner_gives_up_without_a_link():
     driver = Driver(member(2), OLD)
     driver.zab.decide(2, driver.now)
     driver.pass_time(OPTIONS.tick_ms * OPTIONS.connect_ticks - 1)
-    assert driver.zab.active.dial == 2
+    assert driver.zab.dial == 2
     driver.pass_time(1)
-    assert driver.zab.active.dial is None
+    assert driver.zab.dial is None
 
 
 # --- DIFF and TRUNC
@@ -398,7 +396,7 @@ def test_an_adoption_under_way_is_awaited():
     driver.zab.link_down(2, driver.now)
     driver.zab.take_snap()
     driver.zab.decide(2, driver.now)
-    assert driver.zab.active.dial is None, "no new leader until it is known which log is in force"
+    assert driver.zab.dial is None, "no new leader until it is known which log is in force"
     driver.save()
     assert driver.events[-1] == SnapAdopted(SNAPSHOT[6].zxid)
     assert driver.zab.member.window.last == SNAPSHOT[9].zxid
@@ -528,7 +526,7 @@ def test_a_member_outside_the_configuration_serves_as_an_observer():
         driver.tell(2, Commit(last + 1, 0, 0))
         driver.tell(2, Ping(1, b""))
         assert driver.zab.serving and driver.zab.role is role
-        assert driver.zab.member.named is (role is Role.FOLLOWING)
+        assert (driver.zab.me in driver.zab.configured.everyone()) is (role is Role.FOLLOWING)
         assert driver.zab.member.window.applied == last + 1
 
 

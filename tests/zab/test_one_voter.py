@@ -141,7 +141,7 @@ def test_a_new_epoch_begins_when_the_zxids_run_out():
 def test_a_single_server_confirms_its_leadership_alone():
     zab, _, _ = founded()
     token = zab.confirm_leadership()
-    assert zab.active.confirmed >= token
+    assert zab.confirmed >= token
     assert zab.confirm_leadership() > token
 
 

@@ -17,7 +17,7 @@ def follow(voter, leader=3, epoch=1):
     while True:
         voter.hear(other, role=Role.FOLLOWING, leader=leader, epoch=epoch)
         voter.hear(leader, role=Role.LEADING, epoch=epoch)
-        if voter.zab.active.dial == leader:
+        if voter.zab.dial == leader:
             return voter.now
         voter.pass_time(STEP_MS)
 
@@ -47,9 +47,9 @@ def test_the_end_of_a_pause_needs_no_new_datagram():
     voter.hear(2, role=Role.FOLLOWING, leader=3, epoch=1)
     voter.hear(3, role=Role.LEADING, epoch=1)
     voter.pass_time(99)
-    assert voter.zab.active.dial is None
+    assert voter.zab.dial is None
     voter.pass_time(1)
-    assert voter.zab.active.dial == 3
+    assert voter.zab.dial == 3
 
 
 @pytest.mark.parametrize(("leader", "epoch"), [(2, 2), (3, 2)])
@@ -66,7 +66,7 @@ def test_a_member_that_pauses_elects_a_new_leader_at_once():
     voter.hear(3, role=Role.LEADING, epoch=1)
     voter.hear(2, round=voter.zab.election.round)
     voter.pass_time(ELECTING.finalize_ms)
-    assert voter.zab.active.dial == 2
+    assert voter.zab.dial == 2
 
 
 def test_a_link_that_has_lasted_ends_the_series():
@@ -85,7 +85,7 @@ def test_one_warning_a_minute_stands_for_all_attempts():
     end = voter.now + REMIND_MS + 2 * PAUSE_MS_MAX
     while voter.now < end:
         fail_attempts(voter, 1)
-        warnings += voter.zab.member.take_warnings()
+        warnings += voter.zab.take_warnings()
     assert len(warnings) == 2 and voter.zab.election.retries.is_repeating(voter.now)
     assert warnings[0].startswith("3 attempts in a row with server 3 as the leader have failed (")
     assert "the link to the leader was closed" in warnings[0]

@@ -134,7 +134,7 @@ def test_a_follower_reports_members_of_other_ensembles():
     voter = Voter()
     voter.hear(3, role=Role.LEADING, leader=3, epoch=4)
     voter.pass_time(voter.zab.options.resend_ms)
-    assert voter.zab.active.dial == 3
+    assert voter.zab.dial == 3
     told = hear_stranger(voter, 2)
     assert told is not None and told.startswith("server 2 belongs to another ensemble")
     assert voter.zab.election.strangers is None
@@ -159,7 +159,7 @@ def test_a_leader_ends_the_alarm():
     hear_all(voter)
     voter.hear(3, role=Role.LEADING, leader=3, epoch=4)
     voter.pass_time(voter.zab.options.resend_ms)
-    assert voter.zab.active.dial == 3
+    assert voter.zab.dial == 3
     assert not is_lost(voter)
 
 

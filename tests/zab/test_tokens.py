@@ -21,7 +21,7 @@ def hear_leader(own, token, identity=None):
 
 @pytest.mark.parametrize(("own", "token"), [(OURS, OURS), (OURS, NO_TOKEN), (NO_TOKEN, THEIRS)])
 def test_a_blank_member_joins_a_cluster_with_its_token_or_with_none(own, token):
-    assert hear_leader(own, token).zab.active.dial == 3
+    assert hear_leader(own, token).zab.dial == 3
 
 
 def test_a_blank_member_stays_out_of_a_cluster_with_another_token():
@@ -29,12 +29,12 @@ def test_a_blank_member_stays_out_of_a_cluster_with_another_token():
     driver.sent()
     assert "server 3 has another --initial-cluster-token" in driver.last.alarm
     driver.pass_time(5000)
-    assert driver.zab.active.dial is None and "server 2 has" in driver.zab.election.other_tokens
+    assert driver.zab.dial is None and "server 2 has" in driver.zab.election.other_tokens
     assert driver.zab.member.may_found, "the remains of an old cluster do not stop a new one"
 
 
 def test_the_token_does_not_part_the_members_of_one_cluster():
-    assert hear_leader(OURS, THEIRS, member(1)).zab.active.dial == 3
+    assert hear_leader(OURS, THEIRS, member(1)).zab.dial == 3
 
 
 @pytest.mark.parametrize(("token", "leader"), [(OURS, 3), (THEIRS, None)])
@@ -44,5 +44,5 @@ def test_blank_members_found_a_cluster_only_with_one_token(token, leader):
     for sid in 2, 3:
         driver.zab.receive_vote(sid, vote_from(driver.zab, sid, **blank), driver.now)
     driver.sent()
-    assert driver.zab.active.dial == leader
+    assert driver.zab.dial == leader
     assert {vote.token for _, vote in driver.votes} == {OURS}

@@ -20,7 +20,7 @@ import signal
 import socket
 import sys
 import time
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 import attrs
 
@@ -107,10 +107,8 @@ class Control:
         """Whether this server leads, and a linked one of these has not answered its last pings.
 
         On a busy machine, answers take longer than the next steps, and members count as silent."""
-        part: Any = self._server.core.zab.active  # type: ignore[attr-defined]
-        progress = getattr(part, "progress", {})  # only a leader has it
-        linked = [progress[each] for each in members if each in progress]
-        return any(each.answered < part.round - UNANSWERED_MAX for each in linked)
+        zab = self._server.core.zab  # type: ignore[attr-defined]
+        return any(zab.count_unanswered(each) > UNANSWERED_MAX for each in members)
 
     async def do_shut(self) -> None:
         self._server.clients.stop()

@@ -4,6 +4,8 @@ core.py              Replica: inputs with `now`, outputs as data
 options.py           its settings
 applying.py          the one loop that applies committed entries
 client_server.py     what Replica and the Reader of a reader process do alike for their clients
+serving.py           chooses the backend for the role, and passes the clients on
+digests.py           the digests that the state must have
 backend.py           the interface of the part that depends on the role
 learner.py           the backend of followers and observers, and of members without a leader
 read_only.py         the backend of a member that serves reads without a quorum

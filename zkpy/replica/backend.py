@@ -2,7 +2,7 @@
 
 A backend is created when zab's role, leader or epoch changes, and dropped at the next change with
 everything that was outstanding in it, so that no field can be forgotten in a reset.
-`replica.core` has the table of roles and backends.
+`replica.serving` chooses the backend for each role.
 
 `PassiveBackend` is the common base of the backends that do not lead.  `ReaderProcesses` is what
 the core knows of readers.

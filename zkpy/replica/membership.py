@@ -133,15 +133,10 @@ def describe_role(zab: Zab, serving: bool) -> str:
     """The role, for the operator."""
     if zab.role is Role.LOOKING:
         return f"looking for a leader: {zab.why_looking}"
-    verb = f"{zab.role.name.lower()}" + (
-        "" if zab.leader == zab.member.me else f" server {zab.leader}"
-    )
+    verb = f"{zab.role.name.lower()}" + ("" if zab.leader == zab.me else f" server {zab.leader}")
     if not serving:
         return f"{verb}: not serving yet"
-    version = version_of(zab.member.configured)
-    unnamed = (
-        ""
-        if zab.member.named or not version
-        else f", not in the configuration (version {version:x})"
-    )
+    version = version_of(zab.configured)
+    is_named = zab.me in zab.configured.everyone() or not version
+    unnamed = "" if is_named else f", not in the configuration (version {version:x})"
     return f"{verb}{unnamed}, epoch {zab.epoch}: serving"

@@ -13,6 +13,7 @@ from zkpy.base.errors import CorruptionError
 from zkpy.base.limits import Limits
 from zkpy.state.apply import ReplicatedState
 from zkpy.state.snapshot import SnapshotReader, SnapshotWriter, load
+from zkpy.zab.member import SnapData, SnapEvent, SnapFinished, SnapStarted
 from zkpy.zab.window import Window
 from zkpy.zab.zab import Zab
 
@@ -135,7 +136,7 @@ class SentSnapshots:
         return bool(self._writers) and any(map(self._could_go_on, self._writers))
 
     def _could_go_on(self, sid: int) -> bool:
-        return not self._writers[sid].copied or bool(self._zab.active.snapshot_room(sid))
+        return not self._writers[sid].copied or bool(self._zab.snapshot_room(sid))
 
     def begin(self, sid: int, state: ReplicatedState) -> None:
         """Send the learner the state as it is now."""
@@ -146,7 +147,7 @@ class SentSnapshots:
         if not self._writers:
             return
         for sid, writer in list(self._writers.items()):
-            room = self._zab.active.snapshot_room(sid)
+            room = self._zab.snapshot_room(sid)
             if room is None:
                 self._forget(sid)
             elif room > 0 and writer.copied:
@@ -177,6 +178,19 @@ class ReceivedSnapshot:
         self._state: ReplicatedState | None = None
         self.counting: Iterator[None] | None = None
         """The steps after `finish`: they check the state, and count the znodes below quotas."""
+
+    def follow(self, event: SnapEvent) -> bool:
+        """Take any event but the adoption; returns whether the state has become complete."""
+        if isinstance(event, SnapStarted):
+            self.begin()
+        elif isinstance(event, SnapData):
+            self.feed(event.data)
+        elif isinstance(event, SnapFinished):
+            self.finish(event.digest)
+            return self.count_more()
+        else:
+            self.abort()
+        return False
 
     def begin(self) -> None:
         self._reader, self._state, self.counting = SnapshotReader(), None, None

@@ -27,9 +27,9 @@ from zkpy.state.size import stored_bytes
 from zkpy.state.tree import DataTree
 from zkpy.wire.codes import EventType, Perm
 from zkpy.wire.forwarding import Identities
-from zkpy.wire.peer import Role, Standing
+from zkpy.wire.peer import Role
 from zkpy.zab.counts import Counts, Timings
-from zkpy.zab.zab import Lost, Zab
+from zkpy.zab.zab import Lost, Zab, ZabStatus
 
 ACLS_READ_MAX: Final = 10_000
 """Distinct ACLs among which a user is looked for: more would hold up clients."""
@@ -289,7 +289,7 @@ class Tables:
     def digests(self) -> list[tuple[int, int]]:
         """(zxid, digest of the state there), oldest first; the last is the current one."""
         state = self._replica.state
-        return [*self._replica.digests, (state.zxid, state.digest)]
+        return [*self._replica.digests.recent, (state.zxid, state.digest)]
 
 
 def _nothing(root: str) -> tuple[int, int]:
@@ -311,13 +311,14 @@ def status_of(replica: Replica) -> Status:
     table = replica.clients.links
     links = list(table.by_id.values())
     zab, backend = replica.zab, replica.backend
-    learners = zab.active.learners
-    observers = [sid for sid in learners if not zab.member.voters.is_voter(sid)]
+    facts = zab.status(backend.now)
+    learners = zab.learners
+    observers = [sid for sid in learners if not zab.voters.is_voter(sid)]
     leading = backend if isinstance(backend, LeaderBackend) else None
     # A standalone server is an ensemble of one inside, but reports no elections.
     others = not replica.options.standalone
     return Status(
-        mode=_mode_of(replica),
+        mode=_mode_of(replica, facts),
         zxid=state.zxid,
         znodes=len(state.tree.nodes),
         data_bytes=state.data_bytes,
@@ -335,32 +336,32 @@ def status_of(replica: Replica) -> Status:
         connections=len(links),
         server_id=replica.options.server_id,
         standalone=replica.options.standalone,
-        voters=len(zab.member.voters.weighty()),
+        voters=len(zab.voters.weighty()),
         learners=len(learners),
-        synced_followers=sum(map(zab.member.voters.is_voter, learners)),
+        synced_followers=sum(map(zab.voters.is_voter, learners)),
         synced_observers=len(observers),
         leading_since_ms=leading.since if leading else None,
         pending_syncs=leading.pending_syncs if leading else 0,
         epoch=zab.epoch,
-        lag=zab.active.lag,
-        votes=zab.member.voters.is_voter(zab.member.me),
+        lag=facts.lag,
+        votes=zab.voters.is_voter(zab.me),
         counts=zab.counts if others else Counts(),
-        timings=zab.member.timings if others else Timings(),
+        timings=facts.timings if others else Timings(),
         served=replica.clients.counts,
         sizes=table.sizes,
         told=replica.clients.watches.told,
         proposal_sizes=backend.proposal_sizes(),
         membership=_membership_of(replica),
-        low_space=replica.low_space,
-        slow_disk=zab.member.disk.is_slow,
-        why_idle=_why_idle(replica),
-        silent=tuple(zab.election.silent),
+        low_space=replica.role.low_space,
+        slow_disk=facts.has_slow_disk,
+        why_idle=_why_idle(zab, facts),
+        silent=tuple(facts.silent),
         local_sessions=replica.clients.local_sessions,
         leader=zab.leader,
         phase=_phase_of(zab),
         quotas=state.quota.by_namespace,
         observers=tuple(observers),
-        lags=zab.active.lags,
+        lags=zab.lags,
         lost=zab.lost,
         plan_delay=leading.plan_delay if leading else "",
     )
@@ -376,7 +377,7 @@ def _phase_of(zab: Zab) -> str:
 
 def _membership_of(replica: Replica) -> str:
     """The configuration in force: members from the log, and addresses also from the files."""
-    configured = replica.zab.member.configured
+    configured = replica.zab.configured
     if not configured.version:
         return ""
     static = replica.options.membership.static
@@ -384,26 +385,18 @@ def _membership_of(replica: Replica) -> str:
     return show(text, version_of(configured)) if text else ""
 
 
-def _mode_of(replica: Replica) -> str:
+def _mode_of(replica: Replica, facts: ZabStatus) -> str:
     if not replica.serving:
         return "read-only" if replica.clients.handshakes.read_only else ""
-    if not replica.zab.active.is_in_touch:
+    if not facts.is_in_touch:
         return ""
     return "standalone" if replica.options.standalone else _MODES[replica.zab.role]
 
 
-def _why_idle(replica: Replica) -> str | None:
+def _why_idle(zab: Zab, facts: ZabStatus) -> str | None:
     """Why no clients are served, if that may last."""
-    zab = replica.zab
-    blank = zab.role is Role.LOOKING and zab.member.standing is Standing.BLANK
-    waits = blank and not zab.options.autocreate
-    why = (
-        zab.election.other_tokens
-        or zab.election.why_stuck
-        or zab.election.why_waiting(replica.backend.now)
-        or zab.election.strangers
-    )
-    return why or (WAITS_FOR_DATA if waits else None)
+    waits = zab.role is Role.LOOKING and facts.is_blank and not zab.options.autocreate
+    return facts.why_waiting or (WAITS_FOR_DATA if waits else None)
 
 
 def _link_statuses(replica: Replica) -> Iterator[LinkStatus]:

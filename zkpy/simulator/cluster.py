@@ -2,7 +2,7 @@
 
 A `Member` does for one Replica what `zkpy.server` does, in the same order, but on the simulated
 network and disk: inputs at once, `ready()` once per pass, one disk batch at a time, snapshots by a
-second writer, a link to `zab.active.dial`, the newest link per server id. It can also crash at
+second writer, a link to `zab.dial`, the newest link per server id. It can also crash at
 every boundary, pause, be wiped, and have a clock that drifts.
 
 A crash decides what survives of unfinished work: a random number of the file-system calls of the
@@ -582,8 +582,8 @@ class Member:
     # --- peers
 
     def _keep_link(self) -> None:
-        """Keep a link to `zab.active.dial`, and dial again until it stands."""
-        target = self.replica.zab.active.dial
+        """Keep a link to `zab.dial`, and dial again until it stands."""
+        target = self.replica.zab.dial
         if self._dialling is not None and self._dialling.sid != target:
             self._drop(self._dialling)
         if target is None or target in self._links or self._dialling is not None:
@@ -641,7 +641,7 @@ class Member:
         if self._dialling is link:
             self._dialling = None
         dialled = link.wire.side is Side.LEARNER
-        if dialled != (self.replica.zab.active.dial == link.sid):
+        if dialled != (self.replica.zab.dial == link.sid):
             self._drop(link)
             return
         old = self._links.get(link.sid)

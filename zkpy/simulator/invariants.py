@@ -336,8 +336,8 @@ class Invariants(Watcher):
         if epoch != seen.epoch:
             seen.epoch, seen.serves_since = epoch, None
             seen.touched.clear()
-        if replica.zab.active.failover_ms != seen.failover[0] or not replica.zab.serving:
-            seen.failover = replica.zab.active.failover_ms, member.clock.now_ms()
+        if replica.zab.failover_ms != seen.failover[0] or not replica.zab.serving:
+            seen.failover = replica.zab.failover_ms, member.clock.now_ms()
         if replica.zab.serving:
             seen.served = member.clock.now_ms()
             if seen.serves_since is None and replica.serving:

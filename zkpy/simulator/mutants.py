@@ -27,12 +27,14 @@ from zkpy.wire.codes import ErrorCode, OpCode
 from zkpy.wire.peer import Ack
 from zkpy.wire.txn import LEADER, TxnHeader
 from zkpy.zab import leader as zab_leader
+from zkpy.zab import rounds
 from zkpy.zab.election import NOBODY, Election, Vote
 from zkpy.zab.leader import Leading, Phase
 from zkpy.zab.learner import Learning
 from zkpy.zab.member import Member
+from zkpy.zab.progress import Progress
 from zkpy.zab.quorum import Members, VoterSet
-from zkpy.zab.stream import Progress, Stream
+from zkpy.zab.stream import Stream
 from zkpy.zab.sync import Plan, Way, plan_sync
 from zkpy.zab.window import Window
 from zkpy.zab.zab import Zab
@@ -188,10 +190,10 @@ def _plant_4925() -> Changes:
     def after(self: Window, zxid: int, bytes_max: int) -> list[Entry]:
         return honest_after(self, max(zxid, self.base), bytes_max)
 
-    def send(self: Stream, learners: dict[int, Progress], *more: Any) -> list[int]:
-        for progress in learners.values():
+    def send(self: Stream, *more: Any) -> list[int]:
+        for progress in self._learners.values():
             progress.sent = max(progress.sent, self._window.base)
-        return honest_send(self, learners, *more)
+        return honest_send(self, *more)
 
     honest_after, honest_send = Window.after, Stream.send
     return [
@@ -205,15 +207,19 @@ def _plant_4925() -> Changes:
 def _plant_1113() -> Changes:
     """Every answer counts, also of observers and of blank members."""
 
-    def counted(self: Leading) -> list[tuple[int, Progress]]:
-        return list(self.progress.items())
+    def counted(learners: dict[int, Progress]) -> list[tuple[int, Progress]]:
+        return list(learners.items())
 
     def agreed(self: Members, values: Mapping[int, int]) -> int:
         reached = sorted(values.values(), reverse=True)
         quorum = len(self.voters) // 2
         return reached[quorum] if len(reached) > quorum else 0
 
-    return [(Leading, "counted", counted), (Members, "agreed", agreed)]
+    return [
+        (zab_leader, "counted", counted),
+        (rounds, "counted", counted),
+        (Members, "agreed", agreed),
+    ]
 
 
 @mutant("2959")

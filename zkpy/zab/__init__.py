@@ -1,6 +1,7 @@
 """The broadcast core: one log of opaque payloads, agreed by a quorum.
 
-The replica drives it. Each input carries `now` in monotonic milliseconds; all effects are data. One
+docs/explanations/zab.md explains the protocol.  `zab.Zab` is the only door to the package, and the
+replica drives it. Each input carries `now` in monotonic milliseconds; all effects are data. One
 pass of the driver is
 
     inputs    link_up, link_down, receive, receive_vote, saved, handle_timer; before the first one
@@ -9,10 +10,10 @@ pass of the driver is
     commits   for entry in zab.take_committed(): apply it (all kinds; TXN enters the tree,
               CONFIG is mirrored, EPOCH only advances the zxid)
     messages  for sid, data in zab.take_replica_messages(): what replicas sent by `send`
-    pings     for sid, ping in zab.take_pings(): replicas fill them in by `member.make_ping`
+    pings     for sid, ping in zab.take_pings(): replicas fill them in, see `fill_pings_by`
     proposals zab.propose(EntryKind.TXN, data) while zab.serving and zab.role is LEADING
     effects   ready = zab.ready(state.zxid, state.digest, now), after everything
-              committed was applied
+              committed was applied; `take_batch` hands out the disk's part earlier
 
 *Boot.* Read snapshot and log, load the state from the snapshot, make `Window(snapshot_zxid,
 snapshot_chain, entries, committed)` and `Zab(me, identity, window, options, rng, now,
@@ -25,8 +26,8 @@ date and may serve clients. When `(role, leader, epoch)` changes, throw away all
 `paused` says that another member may have taken over, because this process stood still, or its
 leader or quorum is silent: answer no client meanwhile (rule C13).
 
-*Links.* A learner's shell keeps a link to `zab.active.dial` (its leader, or None) and redials.
-Report a link that was dialed only if `zab.active.dial == sid` at that moment, and an accepted one
+*Links.* A learner's shell keeps a link to `zab.dial` (its leader, or None) and redials.
+Report a link that was dialed only if `zab.dial == sid` at that moment, and an accepted one
 only if not; otherwise close it silently. There is at most one link per server id, the newest wins,
 and each `link_up` is followed by exactly one `link_down`, also after a `peer_closes`.
 
@@ -34,16 +35,16 @@ and each `link_up` is followed by exactly one `link_down`, also after a `peer_cl
 the disk here may still lack them. No message that depends on a write is ever queued: messages are
 derived from the entries that are durable, so `saved` releases them.
 
-*Linearizable sync.* `token = zab.confirm_leadership()` is confirmed once `zab.active.confirmed >=
+*Linearizable sync.* `token = zab.confirm_leadership()` is confirmed once `zab.confirmed >=
 token`:  a quorum answered a round that began after the call. Tokens end with the leadership.
 
-*Digests.* Frames carry the leader's digest at a zxid. While applying, pop the zxid of each entry
-from `zab.digests`; if the digest differs, call `zab.on_digest_mismatch(now)`.
+*Digests.* Frames carry the leader's digest at a zxid. After each applied entry, compare
+`zab.take_digest(zxid)`; if the digest differs, call `zab.on_digest_mismatch(now)`.
 
 *SNAP, going out.* `ready.snapshots` names learners that need a snapshot of the state at
 `digest_zxid` (as passed to `ready`); begin it at once. Then, slice by slice: while
-`zab.active.snapshot_room(sid) > 0`, call `zab.snapshot_chunk(sid, data)`; at the end
-`zab.snapshot_end(sid, digest)`. When `zab.active.snapshot_room(sid)` is None, drop that snapshot.
+`zab.snapshot_room(sid) > 0`, call `zab.snapshot_chunk(sid, data)`; at the end
+`zab.snapshot_end(sid, digest)`. When `zab.snapshot_room(sid)` is None, drop that snapshot.
 
 *SNAP, coming in.* `take_snap()` yields SnapStarted, SnapData, SnapFinished: decode them into a
 state beside the old one, and once that is verified call `zab.snap_loaded(now)` (or
@@ -53,10 +54,13 @@ SnapAborted: drop it, the old state stays in force.
 *Voter sets.* CONFIG entries hold `VoterSet.encode()`; its `note` is for the upper layers.
 `zab.propose_voters(new)` starts a change; the joint set and the final one follow from it.
 
-Modules: window (the log in memory), quorum and standing (which members count), member (state that
-outlives a role), election, stuck_election (whether an election can succeed), silence and doubts
-(when a silent leader is left), role (what all roles have in common), bootstrap (who may begin an
-ensemble), origin (the backup of a restored one), retries (pauses between attempts with one leader),
-looker, leader, batches and stream (when and what a leader sends), learner, sync (plan_sync),
-disk_watch (a slow disk), counts (metrics), zab (the object above).
+The protocol   leader and learner (the three phases), looker and election, sync (DIFF, TRUNC or
+               SNAP), quorum and standing (which members count), role (what roles have in common)
+Lasting state  member (what outlives a role), window (the log in memory)
+Leader's parts progress (each learner), batches and stream (when and what it sends), rounds (pings),
+               founding, hand_over
+First start    bootstrap (who may begin an ensemble), origin (the backup of a restored one)
+Trouble        silence and doubts (when a silent leader is left), retries, stuck_election,
+               disk_watch
+Metrics        counts, leader_counts
 """

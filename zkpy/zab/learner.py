@@ -50,7 +50,7 @@ from zkpy.zab.member import Member, Staging
 from zkpy.zab.origin import origin_of
 from zkpy.zab.quorum import VoterSet
 from zkpy.zab.role import ActiveRole
-from zkpy.zab.silence import Silence
+from zkpy.zab.silence import Hearing
 from zkpy.zab.standing import FOUNDERS
 from zkpy.zab.window import Window
 
@@ -90,7 +90,7 @@ class Learning(ActiveRole):
     """One attempt to learn from one leader, from the decision until the link ends."""
 
     def __init__(self, member: Member, leader: int, now: int) -> None:
-        super().__init__(member)
+        super().__init__(member, Hearing())
         self.leader = leader
         self.phase = Phase.LINKING
         self.cluster_id = NO_CLUSTER
@@ -109,42 +109,13 @@ class Learning(ActiveRole):
         self._stalled_at = now
         self._is_stalled = False
         """This process stood still for longer than syncLimit, and waits for its leader's word."""
-        self._silence: Silence | None = None
-        """None unless the leader's terms have a failover time."""
-        self._is_leader_cut_off = False
         self._give_up_at = now + member.options.tick_ms * member.options.connect_ticks
 
     def _enter(self, phase: Phase) -> None:
         assert (self.phase, phase) in MOVES, f"from {self.phase} to {phase}"
         self.phase = phase
 
-    # --- facts
-
-    @property
-    def role(self) -> Role:
-        """A change of voters can turn an observer into a follower, and back."""
-        member = self.member
-        return Role.FOLLOWING if member.voters.is_voter(member.me) else Role.OBSERVING
-
-    @property
-    def dial(self) -> int | None:
-        return self.leader
-
-    def carries(self, sid: int) -> bool:
-        return self.phase is Phase.BROADCAST
-
-    def time_return(self, idle_ms: int, now: int) -> None:
-        timings, follows = self.member.timings, self.role is Role.FOLLOWING
-        (timings.follower_sync if follows else timings.observer_sync).add(now - self._sync_since)
-
-    def count(self, counts: Counts) -> None:
-        """Entries received from this leader since the synchronisation."""
-        if self.phase is Phase.BROADCAST:
-            window = self.member.window
-            counts.received += window.last - self._target
-            counts.told += max(0, window.committed - self._target)
-
-    # --- inputs
+    # --- discovery: promise the epoch of the leader
 
     def link_up(self, sid: int, now: int) -> None:
         """FollowerSendFOLLOWERINFO."""
@@ -156,112 +127,6 @@ class Learning(ActiveRole):
         self._give_up_at = now + member.options.init_ms
         info = FollowerInfo(member.accepted_epoch, self.standing, member.cluster_id)
         member.send(self.leader, info)
-
-    def receive(self, sid: int, message: object, now: int) -> None:
-        handler = LEGAL.get((self.phase, type(message)))
-        if sid != self.leader:
-            self.member.close(sid)
-        elif handler is None:
-            self.fail(f"unexpected {type(message).__name__} while {self.phase.value}")
-        else:
-            self._heard = now
-            if self._silence is not None and not self._is_leader_cut_off:
-                self._silence.hear(now)
-                if self.doubts:
-                    self._judge_leader()
-            try:
-                handler(self, message)
-            except RemoteProtocolError as error:
-                self.fail(str(error))
-
-    def link_down(self, sid: int) -> None:
-        self.refuse(sid, "the link to the leader was closed")
-
-    def refuse(self, sid: int, why: str) -> None:
-        if sid == self.leader:
-            self.fail(why)
-
-    def hear_looking(self, vote: Notification, again: bool) -> None:
-        """Without this, a follower whose leader changed its mind waits for the whole initLimit.
-
-        A leader that votes for another member in the same round has changed its mind, too. Losing
-        schedule: {1, 2} are about to become {3}, which 2 and 3 know and 1 does not; 1 counts 2's
-        first vote, for itself, and its own, and follows; by then 2 and 3 vote for 3, and wait for
-        1's vote.
-        """
-        changed = again or vote.leader != vote.sid
-        if changed and vote.sid == self.leader and self.phase in DISCOVERY:
-            self.fail("the leader is looking for a leader itself")
-
-    def saved(self, now: int) -> None:
-        """Send the messages that waited for the disk."""
-        if self.phase is Phase.PROMISING:
-            self.maybe_promise()
-        elif self.phase is Phase.TAIL and self.member.staging is None:
-            self._enter(Phase.BROADCAST)
-        self.maybe_ack()
-        if self._owes_joined and self.member.is_recorded:
-            self._owes_joined = False
-            self.member.send(self.leader, Joined())
-
-    @property
-    def keep_until(self) -> int | None:
-        return self._heard + self.member.options.sync_ms if self.keeps_clients else self._heard
-
-    def deadline(self) -> int:
-        due = self._link_deadline()
-        return due if self._silence is None else min(due, self._silence.deadline)
-
-    def _link_deadline(self) -> int:
-        silence = self._heard + self.member.options.sync_ms + 1
-        if self._is_stalled:
-            return self._stalled_at + self.member.options.beat_ms
-        if self.phase is Phase.LINKING:
-            return self._give_up_at
-        return min(silence, self._give_up_at) if self.phase in DISCOVERY else silence
-
-    def handle_timer(self, now: int) -> None:
-        self._maybe_resume(now)
-        if self._silence is not None:
-            self._silence.look(now)
-        self._judge_leader()
-        if self.phase in DISCOVERY and now >= self._give_up_at:
-            self.fail(f"the leader did not answer in time ({self.phase.value})")
-        elif self.phase is not Phase.LINKING and now - self._heard > self.member.options.sync_ms:
-            self.fail("no message from the leader within syncLimit")
-
-    def stood_still(self, now: int) -> None:
-        """For less than syncLimit, the leader has not given up this member, either."""
-        options = self.member.options
-        if now - self._heard <= options.sync_ms:
-            return
-        self._heard = max(self._heard, now - options.sync_ms + options.beat_ms)
-        self._stalled_at = now
-        self._is_stalled = self.paused = True
-
-    @property
-    def is_in_touch(self) -> bool:
-        return not (self.doubts or self._is_leader_cut_off)
-
-    def _judge_leader(self) -> None:
-        """Clients get no answer while another member may be taking over (C13)."""
-        doubts = self._silence is not None and self._silence.is_long
-        if doubts and not self.doubts:
-            self.member.warning = (
-                f"the leader, server {self.leader}, has been silent for failoverTimeout "
-                f"({self.failover_ms} ms): clients wait until a leader is heard"
-            )
-        self.doubts = doubts
-        self.paused = self._is_stalled or self.doubts or self._is_leader_cut_off
-
-    def _maybe_resume(self, now: int) -> None:
-        grace_over = now >= self._stalled_at + self.member.options.beat_ms
-        if self._is_stalled and grace_over:
-            self._is_stalled = False
-            if self._heard < self._stalled_at:
-                self.fail("no message from the leader since this process stood still")
-
-    # --- discovery
 
     def on_leader_info(self, info: LeaderInfo) -> None:
         """FollowerProcessLEADERINFO."""
@@ -319,7 +184,7 @@ class Learning(ActiveRole):
         marks = window.ends_of_epochs(window.committed)
         return marks[: MARKS_MAX - 1] + marks[MARKS_MAX - 1 :][-1:]
 
-    # --- synchronisation
+    # --- synchronisation: take the leader's history
 
     def on_diff(self, diff: Diff) -> None:
         """FollowerProcessDIFF."""
@@ -402,7 +267,7 @@ class Learning(ActiveRole):
         self._owes_joined = True
         self.saved(self._heard)
 
-    # --- broadcast
+    # --- broadcast: store, acknowledge and commit
 
     def on_propose(self, message: Propose) -> None:
         """FollowerProcessPROPOSAL, for a whole batch. It is acknowledged when it is durable."""
@@ -446,7 +311,35 @@ class Learning(ActiveRole):
             self._snap_acked = progress
             self.member.send(self.leader, SnapAck(*progress))
 
-    # --- at any time
+    # --- inputs in any phase
+
+    def receive(self, sid: int, message: object, now: int) -> None:
+        handler = LEGAL.get((self.phase, type(message)))
+        if sid != self.leader:
+            self.member.close(sid)
+        elif handler is None:
+            self.fail(f"unexpected {type(message).__name__} while {self.phase.value}")
+        else:
+            self._heard = now
+            if self.hearing.silence is not None and not self.hearing.is_cut_off:
+                self.hearing.silence.hear(now)
+                if self.hearing.doubts:
+                    self._judge_leader()
+            try:
+                handler(self, message)
+            except RemoteProtocolError as error:
+                self.fail(str(error))
+
+    def saved(self, now: int) -> None:
+        """Send the messages that waited for the disk."""
+        if self.phase is Phase.PROMISING:
+            self.maybe_promise()
+        elif self.phase is Phase.TAIL and self.member.staging is None:
+            self._enter(Phase.BROADCAST)
+        self.maybe_ack()
+        if self._owes_joined and self.member.is_recorded:
+            self._owes_joined = False
+            self.member.send(self.leader, Joined())
 
     def on_ping(self, ping: Ping) -> None:
         member = self.member
@@ -459,10 +352,9 @@ class Learning(ActiveRole):
     def on_terms(self, terms: Terms) -> None:
         """A leader that says that it is cut off counts as silent from then on.  It may only be
         unable to receive, and then its pings would keep its learners for the whole syncLimit."""
-        self.failover_ms = terms.failover_ms
+        self.hearing.set_limit(terms.failover_ms, self._heard)
         self.keeps_clients = terms.keeps_clients and self.member.options.keeps_clients
-        self._silence = Silence(terms.failover_ms, self._heard) if terms.failover_ms > 0 else None
-        self._is_leader_cut_off = terms.is_cut_off
+        self.hearing.is_cut_off = terms.is_cut_off
         self._judge_leader()
 
     def on_successor(self, successor: Successor) -> None:
@@ -474,6 +366,107 @@ class Learning(ActiveRole):
 
     def on_replica_message(self, message: ReplicaMessage) -> None:
         self.member.replica_messages.append((self.leader, message.data))
+
+    def hear_looking(self, vote: Notification, again: bool) -> None:
+        """Without this, a follower whose leader changed its mind waits for the whole initLimit.
+
+        A leader that votes for another member in the same round has changed its mind, too. Losing
+        schedule: {1, 2} are about to become {3}, which 2 and 3 know and 1 does not; 1 counts 2's
+        first vote, for itself, and its own, and follows; by then 2 and 3 vote for 3, and wait for
+        1's vote.
+        """
+        changed = again or vote.leader != vote.sid
+        if changed and vote.sid == self.leader and self.phase in DISCOVERY:
+            self.fail("the leader is looking for a leader itself")
+
+    def link_down(self, sid: int) -> None:
+        self.drop(sid, "the link to the leader was closed")
+
+    def drop(self, sid: int, why: str = "") -> None:
+        if sid == self.leader:
+            self.fail(why)
+
+    # --- timers
+
+    def deadline(self) -> int:
+        due, silence = self._link_deadline(), self.hearing.silence
+        return due if silence is None else min(due, silence.deadline)
+
+    def _link_deadline(self) -> int:
+        silence = self._heard + self.member.options.sync_ms + 1
+        if self._is_stalled:
+            return self._stalled_at + self.member.options.beat_ms
+        if self.phase is Phase.LINKING:
+            return self._give_up_at
+        return min(silence, self._give_up_at) if self.phase in DISCOVERY else silence
+
+    def handle_timer(self, now: int) -> None:
+        self._maybe_resume(now)
+        if self.hearing.silence is not None:
+            self.hearing.silence.look(now)
+        self._judge_leader()
+        if self.phase in DISCOVERY and now >= self._give_up_at:
+            self.fail(f"the leader did not answer in time ({self.phase.value})")
+        elif self.phase is not Phase.LINKING and now - self._heard > self.member.options.sync_ms:
+            self.fail("no message from the leader within syncLimit")
+
+    def stood_still(self, now: int) -> None:
+        """For less than syncLimit, the leader has not given up this member, either."""
+        options = self.member.options
+        if now - self._heard <= options.sync_ms:
+            return
+        self._heard = max(self._heard, now - options.sync_ms + options.beat_ms)
+        self._stalled_at = now
+        self._is_stalled = self.hearing.paused = True
+
+    def _judge_leader(self) -> None:
+        """Clients get no answer while another member may be taking over (C13)."""
+        hearing = self.hearing
+        doubts = hearing.silence is not None and hearing.silence.is_long
+        if doubts and not hearing.doubts:
+            self.member.warning = (
+                f"the leader, server {self.leader}, has been silent for failoverTimeout "
+                f"({hearing.failover_ms} ms): clients wait until a leader is heard"
+            )
+        hearing.doubts = doubts
+        hearing.paused = self._is_stalled or hearing.doubts or hearing.is_cut_off
+
+    def _maybe_resume(self, now: int) -> None:
+        grace_over = now >= self._stalled_at + self.member.options.beat_ms
+        if self._is_stalled and grace_over:
+            self._is_stalled = False
+            if self._heard < self._stalled_at:
+                self.fail("no message from the leader since this process stood still")
+
+    # --- facts
+
+    @property
+    def role(self) -> Role:
+        """A change of voters can turn an observer into a follower, and back."""
+        member = self.member
+        return Role.FOLLOWING if member.voters.is_voter(member.me) else Role.OBSERVING
+
+    @property
+    def dial(self) -> int | None:
+        return self.leader
+
+    def carries(self, sid: int) -> bool:
+        return self.phase is Phase.BROADCAST
+
+    @property
+    def keep_until(self) -> int | None:
+        return self._heard + self.member.options.sync_ms if self.keeps_clients else self._heard
+
+    def time_return(self, now: int) -> None:
+        timings, follows = self.member.timings, self.role is Role.FOLLOWING
+        (timings.follower_sync if follows else timings.observer_sync).add(now - self._sync_since)
+
+    def count(self, counts: Counts) -> None:
+        """Entries received from this leader since the synchronisation."""
+        if self.phase is Phase.BROADCAST:
+            window = self.member.window
+            counts.received += window.last - self._target
+            counts.told += max(0, window.committed - self._target)
 
 
 Handler = Callable[[Learning, Any], None]

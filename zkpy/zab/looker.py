@@ -4,6 +4,7 @@ from zkpy.wire.peer import FollowerInfo, Role
 from zkpy.zab.election import Election
 from zkpy.zab.member import Member
 from zkpy.zab.role import ActiveRole
+from zkpy.zab.silence import Hearing
 
 
 class Looking(ActiveRole):
@@ -12,7 +13,7 @@ class Looking(ActiveRole):
     def __init__(
         self, member: Member, election: Election, callers: dict[int, FollowerInfo]
     ) -> None:
-        super().__init__(member)
+        super().__init__(member, Hearing())
         self.callers = callers
         self._election = election
         self._window, self._able = member.window, member.is_able

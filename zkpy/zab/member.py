@@ -236,9 +236,6 @@ class Member:
         """The highest epoch that any member is known to have promised."""
         recovered = recovered_voters(identity, window.base, window.entries)
         self.history = VoterHistory(recovered or [options.voters])
-        self._judged: VoterSet | None = None
-        self._named = False
-        """Whether `_judged` names this member."""
         self._recorded = _versions_in(identity)
         """zxids of the two voter sets in the identity record."""
         self.suspect = suspect
@@ -272,9 +269,8 @@ class Member:
         self.digests: dict[int, int] = {}
         self.halt: str | None = None
         self.warning: str | None = None
-        """See `take_warnings`."""
+        """A line for the operator's log."""
         self.make_ping: Callable[[int], Ping] = Ping
-        """Returns the ping of that round, with the fields that the replica fills in."""
         self.staging: Staging | None = None
         self._steps: list[DiskStep] = []
         self._batch: _Batch | None = None
@@ -295,15 +291,6 @@ class Member:
     def configured(self) -> VoterSet:
         """The voter set in force at the last applied entry; version 0 before the log has one."""
         return self.history.at(self.window.applied)
-
-    @property
-    def named(self) -> bool:
-        """Whether the configuration in force names this member; false before there is one."""
-        configured = self.configured
-        if configured is not self._judged:
-            self._judged = configured
-            self._named = configured.version > 0 and self.me in configured.everyone()
-        return self._named
 
     @property
     def standing(self) -> Standing:
@@ -640,11 +627,6 @@ class Member:
         self.watch_disk(now)
         if self.back_at <= now:
             self.back_at = 0
-
-    def take_warnings(self) -> list[str]:
-        """Lines for the operator's log, each once."""
-        warning, self.warning = self.warning, None
-        return [each for each in (self.disk.take_warning(), warning) if each is not None]
 
     def watch_disk(self, now: int, stood_still: bool = False) -> None:
         number = self._batch.number if self._batch is not None else 0

@@ -38,3 +38,24 @@ class Silence:
         end = self._since + self.limit_ms
         self.is_long = now >= end
         self.deadline = now + self.pulse_ms if self.is_long else min(now + self.pulse_ms, end)
+
+
+class Hearing:
+    """What a role concludes from the silence of its leader, or of its quorum."""
+
+    def __init__(self) -> None:
+        self.failover_ms = 0
+        """As it holds under this leader; 0: only syncLimit counts."""
+        self.silence: Silence | None = None
+        """None without a failover time."""
+        self.paused = False
+        """No client may be answered: this process stood still, and its quorum or leader has not
+        answered since; or they have been silent for `failover_ms`."""
+        self.doubts = False
+        """A learner has not heard its leader for `failover_ms` (see `doubts`)."""
+        self.is_cut_off = False
+        """The leader has not heard a quorum for `failover_ms`."""
+
+    def set_limit(self, failover_ms: int, now: int) -> None:
+        self.failover_ms = failover_ms
+        self.silence = Silence(failover_ms, now) if failover_ms > 0 else None

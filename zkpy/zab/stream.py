@@ -1,4 +1,4 @@
-"""What a leader sends its learners behind their synchronisation: entries and commits.
+"""What a leader sends its learners: snapshots, entries and commits.
 
 Messages to a learner are derived from cursors (`Progress.sent`, `told`) once per pass, in one frame
 per learner. No message is queued per proposal, so a slow learner costs no memory beyond the window.
@@ -6,14 +6,11 @@ Synchronisation and broadcast are the same stream, so no proposal can fall into 
 (ZOOKEEPER-3023, -4394).
 """
 
-from collections import deque
-from dataclasses import dataclass, field
-from enum import StrEnum
 from typing import Final
 
-from zkpy.wire.peer import Commit, Mark, Propose, Terms
-from zkpy.zab.counts import Stopwatch
+from zkpy.wire.peer import Commit, Propose, SnapBegin, SnapChunk, SnapEnd
 from zkpy.zab.member import Member
+from zkpy.zab.progress import Progress, Stage
 from zkpy.zab.window import bytes_of
 
 PATIENCE: Final = 2
@@ -25,106 +22,51 @@ BYTES_PER_PASS: Final = 768 * 1024
 small entries, or one with a value of a megabyte.  Its ACK causes the next pass."""
 
 
-class Stage(StrEnum):
-    """How far one learner has come.  It is a key for each message, and `Enum` hashes slowly."""
-
-    CALLED = "called"
-    """FOLLOWERINFO is here; the epoch is not yet chosen, or not yet durable."""
-    OFFERED = "offered"
-    """LEADERINFO is sent."""
-    PROMISED = "promised"
-    """ACKEPOCH is here; synchronisation has not begun."""
-    SNAPSHOT = "snapshot"
-    """A SNAP is being sent."""
-    STREAMING = "streaming"
-    """Entries and commits follow the cursor `sent`."""
-
-
-STAGES: Final[dict[tuple[Stage, Stage], str]] = {
-    (Stage.CALLED, Stage.OFFERED): "the leader's promise is durable, LeaderInfo sent",
-    (Stage.OFFERED, Stage.PROMISED): "AckEpoch",
-    (Stage.PROMISED, Stage.STREAMING): "Diff or Trunc sent",
-    (Stage.PROMISED, Stage.SNAPSHOT): "a snapshot is due",
-    (Stage.SNAPSHOT, Stage.STREAMING): "SnapEnd sent",
-}
-"""(from, to) -> cause. A learner that is out of step loses its link instead."""
-
-
-def _no_terms() -> Terms:
-    return Terms(0, False, False)
-
-
-@dataclass(eq=False, slots=True)
-class Progress:
-    """What the leader knows of one learner."""
-
-    accepted_epoch: int
-    standing: int
-    cluster_id: bytes
-    heard: int
-    """When its last message came."""
-    counts: bool = False
-    """Whether its promises and acks count, if it is a voter (A13)."""
-    member: bool = False
-    """The record that makes it a full member is durable."""
-    stage: Stage = Stage.CALLED
-    marks: list[Mark] = field(default_factory=list)
-    target: int = 0
-    """The learner is up to date once it has acknowledged this entry."""
-    sent: int = 0
-    acked: int = 0
-    told: int = 0
-    """Commit watermark that it was told."""
-    since: int = 0
-    """The leader's last entry when the learner called."""
-    up_to_date: bool = False
-    caught_up: bool = False
-    """At some time it had been sent all entries."""
-    answered: int = 0
-    """The last ping round that it answered."""
-    inflight: deque[tuple[int, int]] = field(default_factory=deque)
-    """(last zxid, bytes) of frames not yet acknowledged."""
-    inflight_bytes: int = 0
-    snapshot_begun: bool = False
-    """SnapBegin is sent."""
-    chunks: int = 0
-    chunks_acked: int = 0
-    watch: Stopwatch | None = None
-    """Times its ACKs, once it is a member that is up to date."""
-    failover_ms: int | None = None
-    """The learner's own failover time; None until it has sent its Terms."""
-    terms: Terms = field(default_factory=_no_terms)
-    """The terms that it was told last."""
-
-    def enter(self, stage: Stage) -> None:
-        assert (self.stage, stage) in STAGES, f"from {self.stage} to {stage}"
-        self.stage = stage
-
-    def release(self, zxid: int) -> None:
-        """Frames up to there have arrived, which makes room for more."""
-        while self.inflight and self.inflight[0][0] <= zxid:
-            self.inflight_bytes -= self.inflight.popleft()[1]
-
-
 class Stream:
     """The frames to all learners of one leader."""
 
-    def __init__(self, member: Member) -> None:
+    def __init__(self, member: Member, learners: dict[int, Progress]) -> None:
         self._member = member
+        self._learners = learners
         self._window = member.window
         self._frames: dict[int, tuple[Propose, int]] = {}
         """In this pass: cursor -> frame with the entries behind it, size for the flow control."""
 
-    def send(
-        self, learners: dict[int, Progress], digest_zxid: int, digest: int, is_last: bool
-    ) -> list[int]:
-        """Send all what they lack.  Returns learners that are too slow: they need a SNAP.
+    def begin_snapshot(self, sid: int) -> None:
+        """At the end of a pass, when the state is exactly at `applied`."""
+        member, progress = self._member, self._learners[sid]
+        window = member.window
+        chain = window.chain_at(window.applied)
+        assert chain is not None
+        progress.snapshot_begun = True
+        progress.sent = window.applied
+        progress.target = window.last
+        voters = member.history.at(window.applied).encode()
+        member.send(sid, SnapBegin(window.applied, chain, window.last, voters))
+
+    def snapshot_room(self, sid: int) -> int | None:
+        progress = self._learners.get(sid)
+        if progress is None or progress.stage is not Stage.SNAPSHOT or not progress.snapshot_begun:
+            return None
+        unacked = progress.chunks - progress.chunks_acked
+        return max(0, self._member.options.snapshot_chunks_inflight - unacked)
+
+    def snapshot_chunk(self, sid: int, data: bytes) -> None:
+        self._learners[sid].chunks += 1
+        self._member.send(sid, SnapChunk(data))
+
+    def snapshot_end(self, sid: int, digest: int) -> None:
+        self._learners[sid].enter(Stage.STREAMING)
+        self._member.send(sid, SnapEnd(digest))
+
+    def send(self, digest_zxid: int, digest: int, is_last: bool) -> list[int]:
+        """Send the learners what they lack.  Returns those that are too slow: they need a SNAP.
 
         `is_last`: the leader is about to give up, so nothing is left for another pass."""
         self._frames.clear()
         share = self._member.options.inflight_bytes_max if is_last else BYTES_PER_PASS
         slow = []
-        for sid, progress in learners.items():
+        for sid, progress in self._learners.items():
             if progress.stage is not Stage.STREAMING:
                 continue
             if progress.sent < self._window.base:
@@ -170,7 +112,7 @@ class Stream:
         frame = Propose(committed, digest_zxid, digest, entries[-1].chain, rows)
         return frame, bytes_of(entries)
 
-    def trim(self, learners: dict[int, Progress]) -> None:
+    def trim(self) -> None:
         """Keep the entries that learners still need, up to `PATIENCE` windows; then they need a
         SNAP.
 
@@ -181,7 +123,7 @@ class Stream:
         way, so with three of them a learner would be dropped 8 MiB behind the commits.
         Only the hindmost learner is given up: the window is not full because of the others.
         """
-        window = self._window
+        window, learners = self._window, self._learners
         if window.held_bytes <= window.bytes_max:
             return
         if not learners:  # the rest would cost a single server 0.7 % of a write

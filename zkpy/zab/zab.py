@@ -5,19 +5,21 @@ object if the role is over, or the election has decided.
 """
 
 import random
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Final
 
 from zkpy.base.effects import DiskBatch, Entry, Identity
 from zkpy.base.zxid import COUNTER_MAX
-from zkpy.wire.peer import Notification, Ping, ReplicaMessage, Role
-from zkpy.zab.counts import Counts
+from zkpy.wire.peer import Notification, Ping, ReplicaMessage, Role, Standing
+from zkpy.zab.counts import Counts, Timings
 from zkpy.zab.election import Election
-from zkpy.zab.leader import Leading
+from zkpy.zab.leader import Leading, Phase
 from zkpy.zab.learner import Learning
 from zkpy.zab.looker import Looking
-from zkpy.zab.member import Member, SnapAdopted, SnapEvent, ZabOptions
-from zkpy.zab.quorum import Members
+from zkpy.zab.member import CONFIG, Member, SnapAdopted, SnapEvent, ZabOptions
+from zkpy.zab.progress import Progress, find_successors
+from zkpy.zab.quorum import Members, VoterSet
 from zkpy.zab.role import ActiveRole
 from zkpy.zab.window import ALL, Window
 
@@ -42,6 +44,23 @@ class Lost:
     at_ms: int
     """On the monotonic clock."""
     why: str
+
+
+@dataclass(frozen=True, slots=True)
+class ZabStatus:
+    """Facts for monitoring."""
+
+    is_in_touch: bool
+    """False once a member that serves knows that it has no quorum, or has not heard one for
+    `failover_ms`.  It keeps its role for a while, but does not report it."""
+    lag: int
+    """Committed entries that the local disk still lacks. On a leader: entries by which the
+    slowest learner that is up to date is behind."""
+    is_blank: bool
+    has_slow_disk: bool
+    silent: list[int]
+    why_waiting: str | None
+    timings: Timings
 
 
 @dataclass(init=False, slots=True)
@@ -101,6 +120,7 @@ class Zab:
     ) -> None:
         """`suspect`: recovery found damage (rule D5)."""
         log.bytes_max = options.window_bytes_max
+        self.me = me
         self.options = options
         self._entries_max = options.epoch_entries_max
         self.member = Member(me, recovered_identity, log, options, rng, suspect)
@@ -134,6 +154,98 @@ class Zab:
         self._look(now)
         self._settle(now)
 
+    # --- facts
+
+    @property
+    def log(self) -> Window:
+        """Only to be read.  A SNAP replaces it."""
+        return self.member.window
+
+    @property
+    def voters(self) -> VoterSet:
+        """The newest voter set in the log."""
+        return self.member.voters
+
+    @property
+    def configured(self) -> VoterSet:
+        """The voter set at the last applied entry; version 0 before the log has one."""
+        return self.member.configured
+
+    @property
+    def cluster_id(self) -> bytes:
+        return self.member.cluster_id
+
+    @property
+    def record(self) -> Identity | None:
+        """The identity record on disk."""
+        return self.member.durable
+
+    @property
+    def is_suspect(self) -> bool:
+        """Recovery found damage, and no leader has sent a SNAP since (D5)."""
+        return self.member.suspect
+
+    def is_retrying(self, now: int) -> bool:
+        """This member loses one leader after another, so its roles are not worth a log line."""
+        return self.election.retries.is_repeating(now)
+
+    @property
+    def dial(self) -> int | None:
+        """The member to which the shell has to keep a link."""
+        return self.active.dial
+
+    @property
+    def has_links(self) -> bool:
+        return bool(self.member.links)
+
+    @property
+    def keeps_clients(self) -> bool:
+        return self.active.keeps_clients
+
+    @property
+    def failover_ms(self) -> int:
+        return self.active.hearing.failover_ms
+
+    @property
+    def _progress(self) -> dict[int, Progress]:
+        return self.active.progress if isinstance(self.active, Leading) else {}
+
+    @property
+    def learners(self) -> list[int]:
+        """A leader's learners that receive its entries, ascending."""
+        return sorted(sid for sid in self._progress if self.active.carries(sid))
+
+    @property
+    def lags(self) -> dict[int, int]:
+        """A leader's learners that are up to date -> entries that each has not acknowledged."""
+        last = self.log.last
+        return {sid: last - each.acked for sid, each in self._progress.items() if each.up_to_date}
+
+    @property
+    def successors(self) -> list[int]:
+        return find_successors(self._progress, self.voters)
+
+    def count_unanswered(self, sid: int) -> int:
+        """A leader's rounds of pings that a linked learner has yet to answer."""
+        progress = self._progress.get(sid)
+        return 0 if progress is None else self._leading.rounds.round - progress.answered
+
+    def status(self, now: int) -> ZabStatus:
+        member, election, hearing, log = self.member, self.election, self.active.hearing, self.log
+        leads = self.role is Role.LEADING
+        has_links = not leads or member.voters.won([self.me, *self._progress])
+        unsaved = max(0, log.position(log.committed) - log.position(log.saved))
+        why = election.other_tokens or election.why_stuck or election.why_waiting(now)
+        return ZabStatus(
+            is_in_touch=has_links and not (hearing.doubts or hearing.is_cut_off),
+            lag=max(self.lags.values(), default=0) if leads else unsaved,
+            is_blank=member.standing is Standing.BLANK,
+            has_slow_disk=member.disk.is_slow,
+            silent=list(election.silent),
+            why_waiting=why or election.strangers,
+            timings=member.timings,
+        )
+
     # --- metrics
 
     @property
@@ -150,7 +262,9 @@ class Zab:
 
     def time_proposals(self, now: int) -> None:
         """At the end of a pass, before `ready`."""
-        self.active.time_proposals(now)
+        active = self.active
+        if isinstance(active, Leading) and active.phase is Phase.BROADCAST:
+            active.counts.time_proposals(now)
 
     # --- for the replica of a leader
 
@@ -194,7 +308,7 @@ class Zab:
     def may_change_voters(self, new: Members) -> bool:
         """Whether `propose_voters` may be called. If not, answer NEW_CONFIG_NO_QUORUM, or
         RECONFIG_IN_PROGRESS while `voters.joint`."""
-        return self.active.may_change_voters(new)
+        return isinstance(self.active, Leading) and self.active.may_change_voters(new)
 
     def propose_voters(self, new: Members, note: bytes = b"") -> int:
         """Change the voter set; returns the zxid of the joint set's entry.
@@ -206,7 +320,7 @@ class Zab:
         assert self.may_change_voters(new)
         leading = self._leading
         self.stirred = True
-        zxid = leading.propose_voters(new, note)
+        zxid = leading.propose(CONFIG, self.voters.join(new, note).encode())
         self.serving = leading.serving
         return zxid
 
@@ -215,16 +329,24 @@ class Zab:
         call."""
         assert self.serving
         self.stirred = True
-        return self._leading.confirm()
+        return self._leading.rounds.confirm()
+
+    @property
+    def confirmed(self) -> int:
+        return self.active.rounds.confirmed if isinstance(self.active, Leading) else 0
+
+    def snapshot_room(self, sid: int) -> int | None:
+        """Number of chunks that a learner's snapshot has room for; None: drop that snapshot."""
+        return self.active.stream.snapshot_room(sid) if isinstance(self.active, Leading) else None
 
     def snapshot_chunk(self, sid: int, data: bytes) -> None:
         self.stirred = True
-        self._leading.snapshot_chunk(sid, data)
+        self._leading.stream.snapshot_chunk(sid, data)
 
     def snapshot_end(self, sid: int, digest: int) -> None:
         """The snapshot is complete; `digest` is that of its state."""
         self.stirred = True
-        self._leading.snapshot_end(sid, digest)
+        self._leading.stream.snapshot_end(sid, digest)
 
     # --- inputs
 
@@ -256,21 +378,25 @@ class Zab:
 
     def drop_link(self, sid: int, why: str, now: int) -> None:
         """The replica cannot decode a message that came by `send`."""
-        self.active.refuse(sid, why)
+        self.active.drop(sid, why)
         self._settle(now)
 
     def resign(self, why: str, now: int) -> None:
         """Give up a leadership with the next `ready`, and give other members time to take over."""
-        self.active.resign(why, now)
+        if isinstance(self.active, Leading):
+            self.active.leaving.resign(why, now)
         self._settle(now)
 
     def hand_over(self, successor: int | None, why: str, now: int) -> bool:
-        """Give up a leadership as soon as that voter, or any with None, has all entries.
+        """Propose nothing more, and give up a leadership as soon as that voter, or any with None,
+        has all entries.
 
         Returns False, and changes nothing, if this member does not lead or has no such voter."""
-        is_begun = self.active.hand_over(successor, why, now)
+        active = self.active
+        if isinstance(active, Leading) and active.serving:
+            active.serving = not active.leaving.begin(successor, why, now)
         self._settle(now)
-        return is_begun
+        return isinstance(active, Leading) and active.leaving.until is not None
 
     def receive_vote(self, sid: int, notification: Notification, now: int) -> None:
         """An election datagram. `sid` is the sender as the transport identified it."""
@@ -385,7 +511,7 @@ class Zab:
         """After any input: carry out its consequences, and update the public attributes."""
         self.stirred = True
         active = self.active
-        if active.doubts or self._doubts.is_own:
+        if active.hearing.doubts or self._doubts.is_own:
             self._weigh_doubts(now)
         if active.is_over:
             if active.failed is not None:
@@ -402,7 +528,9 @@ class Zab:
         if self.serving and self._idle_since is not None:
             idle_ms, self._idle_since, self.keep_until = now - self._idle_since, None, None
             self.member.timings.unavailable.add(idle_ms)
-            self.active.time_return(idle_ms, now)
+            if self.role is Role.LEADING:
+                self.member.timings.leader_unavailable.add(idle_ms)
+            self.active.time_return(now)
             if 0 < self._served_epoch < self.epoch:
                 self._counts.leader_changes += 1
             self._served_epoch = self.epoch
@@ -413,14 +541,14 @@ class Zab:
         active = self.active
         if not self._doubts.is_own:
             self._counts.doubts += 1
-        if self.election.doubt(active.doubts, active.failover_ms, now):
+        if self.election.doubt(active.hearing.doubts, active.hearing.failover_ms, now):
             active.fail("a majority has not heard the leader within failoverTimeout")
 
     def _show(self) -> None:
         """Update the public attributes, and what the election answers."""
         active = self.active
         self.serving = active.serving
-        self.paused = active.paused
+        self.paused = active.hearing.paused
         old, new = self.role, active.role
         if new is not old or active.epoch != self.epoch:
             assert new is old or (old, new) in MOVES, f"from {old} to {new}"
@@ -470,10 +598,28 @@ class Zab:
         snaps, self.member.snaps = self.member.snaps, []
         return snaps
 
+    def take_digest(self, zxid: int) -> int | None:
+        """The leader's digest at this entry, if it has sent one."""
+        digests = self.member.digests
+        return digests.pop(zxid, None) if digests else None
+
+    def take_warnings(self) -> list[str]:
+        """Lines for the operator's log, each once."""
+        warning, self.member.warning = self.member.warning, None
+        return [each for each in (self.member.disk.take_warning(), warning) if each is not None]
+
+    def fill_pings_by(self, make_ping: Callable[[int], Ping]) -> None:
+        """The function returns the ping of a round, with the fields that the replica fills in."""
+        self.member.make_ping = make_ping
+
     def hurry(self, enough: int) -> bool:
-        """Let a leader's new proposals leave with the next batch if they are `enough`, instead of
-        waiting for more; returns whether they do."""
-        return isinstance(self.active, Leading) and self.active.hurry(enough)
+        """Let a leader's new proposals leave with the next batch if they are `enough` and the last
+        batch is committed; returns whether they do."""
+        active, log = self.active, self.member.window
+        if not isinstance(active, Leading) or log.gathered < enough or log.committed < log.due:
+            return False
+        active.batches.hurry()
+        return True
 
     def take_batch(self, digest_zxid: int, digest: int, now: int) -> DiskBatch | None:
         """The writes that are due, before the other effects of `ready`; None while a batch is

@@ -7,8 +7,8 @@ import pytest
 from tests.simulator.single_server import Solo
 from zkpy.base.effects import EntryKind
 from zkpy.base.membership import Configuration, parse_server
-from zkpy.replica.core import READ_ONLY_AFTER_MS
 from zkpy.replica.read_only import ReadOnlyBackend
+from zkpy.replica.serving import READ_ONLY_AFTER_MS
 from zkpy.replica.status import Tables
 from zkpy.replica.zookeeper.local import LocalSessionRules
 from zkpy.wire import forwarding, operations, records, txn
@@ -344,7 +344,7 @@ def peer_says(world, sid, epoch_behind, path):
     body = create(path)[1]
     write = forwarding.ForwardedWrite(-1, OpCode.CREATE, 99, 1, body, ())
     epoch = world.replica.zab.epoch - epoch_behind
-    world.replica._early.append((epoch, sid, forwarding.Forward(7, [write])))
+    world.replica.role._early.append((epoch, sid, forwarding.Forward(7, [write])))
 
 
 def test_messages_for_an_earlier_leadership_are_dropped(world):

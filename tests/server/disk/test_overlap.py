@@ -28,7 +28,7 @@ class Crowd:
         world = Solo()
         clients = [world.connect() for _ in range(count + 1)]
         clients[0].create("/a")
-        world.replica.zab.active._batches = Batches(Limits().batch_ms)
+        world.replica.zab.active.batches = Batches(Limits().batch_ms)
         self.window = world.replica.zab.member.window
         self.now = world.now * 1_000_000
         monkeypatch.setattr(driver, "monotonic_ns", lambda: self.now)

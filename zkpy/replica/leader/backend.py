@@ -102,11 +102,11 @@ class Membership:
 
     @property
     def version(self) -> int:
-        return version_of(self._zab.member.voters)
+        return version_of(self._zab.voters)
 
     @property
     def configuration(self) -> Configuration:
-        return configuration_of(self._zab.member.voters, self._rules.static)
+        return configuration_of(self._zab.voters, self._rules.static)
 
     @property
     def voters_min(self) -> int:
@@ -281,8 +281,8 @@ class LeaderBackend(Backend):
 
     def _others(self) -> list[int]:
         """All other members, connected or not."""
-        members = self._zab.member.voters.members
-        known = dict.fromkeys((*members.voters, *members.observers, *self._zab.active.lags))
+        members = self._zab.voters.members
+        known = dict.fromkeys((*members.voters, *members.observers, *self._zab.lags))
         return [sid for sid in known if sid != self._server_id]
 
     def _read_now(self) -> int:
@@ -341,7 +341,7 @@ class LeaderBackend(Backend):
 
     @property
     def _voters(self) -> list[int]:
-        return list(self._zab.member.voters.members.voters)
+        return list(self._zab.voters.members.voters)
 
     def _read_clock(self) -> int:
         """Read the wall clock, once per millisecond."""
@@ -407,7 +407,7 @@ class LeaderBackend(Backend):
             return None
         has_moved = not self._expiry.is_on(session, server)
         self._expiry.track(session, held.timeout_ms, server, self.now)
-        if has_moved and self._zab.active.keeps_clients:
+        if has_moved and self._zab.keeps_clients:
             self._moves.begin(server, claim)
             return None
         return held.timeout_ms
@@ -532,7 +532,7 @@ class LeaderBackend(Backend):
         if not self._zab.serving:
             return
         is_of_keys = number > FIRST_KEYS_NUMBER
-        log, token = self._zab.member.window, self._zab.confirm_leadership()
+        log, token = self._zab.log, self._zab.confirm_leadership()
         # A read of keys waits for no write under way, since no client has been told of its effect.
         barrier = log.committed if is_of_keys else log.last
         self._syncs.append((token, barrier, server, number))
@@ -549,7 +549,7 @@ class LeaderBackend(Backend):
             for server, claim in self._moves.take_recorded(self._state.zxid):
                 self._settle_claim(server, claim)
         syncs = self._syncs
-        while syncs and syncs[0][0] <= self._zab.active.confirmed:
+        while syncs and syncs[0][0] <= self._zab.confirmed:
             _, barrier, server, number = syncs.popleft()
             if server == self._server_id:
                 self._requests.synced(number, barrier)
@@ -625,9 +625,7 @@ class LeaderBackend(Backend):
         self._low_space = low
 
     def with_room(self) -> int | None:
-        return next(
-            (sid for sid in self._zab.active.successors if sid not in self._without_room), None
-        )
+        return next((sid for sid in self._zab.successors if sid not in self._without_room), None)
 
     def _on_room(self, sid: int, message: forwarding.Room) -> None:
         if message.low:

@@ -53,14 +53,14 @@ class OwnChanges:
     def explain(self) -> str:
         """Why the members differ from those in the files of some servers; empty if they do not."""
         zab = self._zab
-        return self.files.explain(zab.member.voters, zab.active.learners) if self.files else ""
+        return self.files.explain(zab.voters, zab.learners) if self.files else ""
 
     def _follow_files(self, now: int) -> tuple[Configuration, str] | None:
         zab, files = self._zab, self.files
         if files is None:
             return None
-        voters = zab.member.voters
-        if files.is_due(voters, zab.active.learners, zab.active.lags, now):
+        voters = zab.voters
+        if files.is_due(voters, zab.learners, zab.lags, now):
             same = files.wanted == voters.members
             what = "their addresses" if same else f"voters {list(voters.members.voters)}"
             return files.files, f"all files name {describe_members(files.wanted)}: changing {what}"
@@ -70,16 +70,16 @@ class OwnChanges:
         return None
 
     def _invite(self) -> tuple[Configuration, str] | None:
-        member, static = self._zab.member, self._rules.static
-        is_alone = not member.voters.decided and member.voters.everyone() == [member.me]
+        voters, me, static = self._zab.voters, self._zab.me, self._rules.static
+        is_alone = not voters.decided and voters.everyone() == [me]
         if not (self._rules.by_etcd and is_alone and len(static.servers) > 1):
             return None
-        weights = {sid: 0 for sid in static.voters if sid != member.me}
+        weights = {sid: 0 for sid in static.voters if sid != me}
         return Configuration(static.servers, {}, weights), f"inviting servers {list(weights)}"
 
     def _promote(self) -> tuple[Configuration, str] | None:
-        voters = self._zab.member.voters
-        able = [self._zab.member.me, *self._zab.active.successors]
+        voters = self._zab.voters
+        able = [self._zab.me, *self._zab.successors]
         ready = [sid for sid in able if voters.is_voter(sid) and sid not in voters.weighty()]
         if not (self._rules.by_etcd and ready):
             return None
@@ -90,7 +90,7 @@ class OwnChanges:
     def _add_addresses(self) -> tuple[Configuration, str] | None:
         """A standalone server leaves a voter set without addresses.  Clients would see an empty
         configuration, and a reconfig would start from one."""
-        voters = self._zab.member.voters
+        voters = self._zab.voters
         if not self._rules.enabled or voters.note:
             return None
         members = configuration_of(voters, self._rules.static)

@@ -56,16 +56,16 @@ def open_relay(replica: Replica) -> "Relay":
 def find_alive(replica: Replica, now: int) -> int:
     """The value of ALIVE after a pass.  Readers answer until it is one tick old.  If the other
     members would replace a frozen leader earlier, it is dated back by the difference (C13)."""
-    if replica.withheld:
+    if replica.role.withheld:
         return SILENCED
-    tick_ms, failover_ms = replica.options.limits.tick_ms, replica.zab.active.failover_ms
+    tick_ms, failover_ms = replica.options.limits.tick_ms, replica.zab.failover_ms
     return now - (tick_ms - failover_ms) if 0 < failover_ms < tick_ms else now
 
 
 def find_contact(replica: Replica) -> int:
     """The value of CONTACT after a pass."""
     contact = replica.clients.contact
-    return contact.confirmed if contact is not None and replica.needs_contact else NEVER
+    return contact.confirmed if contact is not None and replica.role.needs_contact else NEVER
 
 
 class Relay(ReaderProcesses):

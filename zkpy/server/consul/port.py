@@ -211,11 +211,11 @@ class CatalogSite:
 
     def _describe(self) -> Servers:
         zab = self._replica.zab
-        known = zab.member.configured.version, zab.leader
+        known = zab.configured.version, zab.leader
         if self._ensemble is None or self._ensemble[0] != known:
             static = self._replica.options.membership.static
-            members = configuration_of(zab.member.configured, static).servers
-            described = describe_ensemble(members, zab.member.me, zab.leader, self._config)
+            members = configuration_of(zab.configured, static).servers
+            described = describe_ensemble(members, zab.me, zab.leader, self._config)
             self._ensemble = known, described
         return self._ensemble[1]
 

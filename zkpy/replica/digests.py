@@ -1,0 +1,33 @@
+"""The digests that a member's state must have, by its own log and by its leader (A12)."""
+
+from collections import deque
+from typing import Final
+
+DIGEST_INTERVAL: Final = 128
+DIGESTS_KEPT: Final = 1024
+
+
+class Digests:
+    def __init__(self, recorded: dict[int, int]) -> None:
+        self.recent: deque[tuple[int, int]] = deque(maxlen=DIGESTS_KEPT)
+        """(zxid, digest) at each multiple of `DIGEST_INTERVAL`, for comparing members."""
+        self._recorded = recorded
+        """zxid -> digest in the log's batch headers, which the replay must reproduce."""
+        self.diverged = False
+        """The state's digest is wrong: serve no client until a leader has sent the state again."""
+
+    def compare(self, zxid: int, digest: int, told: int | None) -> int | None:
+        """An entry is applied.  Returns the expected digest, if the state has another."""
+        if not zxid % DIGEST_INTERVAL:
+            self.recent.append((zxid, digest))
+        expected = self._recorded.pop(zxid, digest) if self._recorded else digest
+        if expected == digest and told is not None:
+            expected = told
+        self.diverged = expected != digest
+        return expected if self.diverged else None
+
+    def clear(self) -> None:
+        """A SNAP has replaced the state."""
+        self.diverged = False
+        self._recorded.clear()
+        self.recent.clear()

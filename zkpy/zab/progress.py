@@ -1,0 +1,101 @@
+"""What a leader knows of each learner.  The leader and its parts share one table of `Progress`."""
+
+from collections import deque
+from dataclasses import dataclass, field
+from enum import StrEnum
+from typing import Final
+
+from zkpy.wire.peer import Mark, Terms
+from zkpy.zab.counts import Stopwatch
+from zkpy.zab.quorum import VoterSet
+
+
+class Stage(StrEnum):
+    """How far one learner has come.  It is a key for each message, and `Enum` hashes slowly."""
+
+    CALLED = "called"
+    """FOLLOWERINFO is here; the epoch is not yet chosen, or not yet durable."""
+    OFFERED = "offered"
+    """LEADERINFO is sent."""
+    PROMISED = "promised"
+    """ACKEPOCH is here; synchronisation has not begun."""
+    SNAPSHOT = "snapshot"
+    """A SNAP is being sent."""
+    STREAMING = "streaming"
+    """Entries and commits follow the cursor `sent`."""
+
+
+STAGES: Final[dict[tuple[Stage, Stage], str]] = {
+    (Stage.CALLED, Stage.OFFERED): "the leader's promise is durable, LeaderInfo sent",
+    (Stage.OFFERED, Stage.PROMISED): "AckEpoch",
+    (Stage.PROMISED, Stage.STREAMING): "Diff or Trunc sent",
+    (Stage.PROMISED, Stage.SNAPSHOT): "a snapshot is due",
+    (Stage.SNAPSHOT, Stage.STREAMING): "SnapEnd sent",
+}
+"""(from, to) -> cause. A learner that is out of step loses its link instead."""
+
+
+def _no_terms() -> Terms:
+    return Terms(0, False, False)
+
+
+@dataclass(eq=False, slots=True)
+class Progress:
+    """What the leader knows of one learner."""
+
+    accepted_epoch: int
+    standing: int
+    cluster_id: bytes
+    heard: int
+    """When its last message came."""
+    counts: bool = False
+    """Whether its promises and acks count, if it is a voter (A13)."""
+    member: bool = False
+    """The record that makes it a full member is durable."""
+    stage: Stage = Stage.CALLED
+    marks: list[Mark] = field(default_factory=list)
+    target: int = 0
+    """The learner is up to date once it has acknowledged this entry."""
+    sent: int = 0
+    acked: int = 0
+    told: int = 0
+    """Commit watermark that it was told."""
+    since: int = 0
+    """The leader's last entry when the learner called."""
+    up_to_date: bool = False
+    caught_up: bool = False
+    """At some time it had been sent all entries."""
+    answered: int = 0
+    """The last ping round that it answered."""
+    inflight: deque[tuple[int, int]] = field(default_factory=deque)
+    """(last zxid, bytes) of frames not yet acknowledged."""
+    inflight_bytes: int = 0
+    snapshot_begun: bool = False
+    """SnapBegin is sent."""
+    chunks: int = 0
+    chunks_acked: int = 0
+    watch: Stopwatch | None = None
+    """Times its ACKs, once it is a member that is up to date."""
+    failover_ms: int | None = None
+    """The learner's own failover time; None until it has sent its Terms."""
+    terms: Terms = field(default_factory=_no_terms)
+    """The terms that it was told last."""
+
+    def enter(self, stage: Stage) -> None:
+        assert (self.stage, stage) in STAGES, f"from {self.stage} to {stage}"
+        self.stage = stage
+
+    def release(self, zxid: int) -> None:
+        """Frames up to there have arrived, which makes room for more."""
+        while self.inflight and self.inflight[0][0] <= zxid:
+            self.inflight_bytes -= self.inflight.popleft()[1]
+
+
+def counted(learners: dict[int, Progress]) -> list[tuple[int, Progress]]:
+    return [(sid, progress) for sid, progress in learners.items() if progress.counts]
+
+
+def find_successors(learners: dict[int, Progress], voters: VoterSet) -> list[int]:
+    """The voters that could lead in the leader's place, since they count and are up to date."""
+    ready = [sid for sid, progress in counted(learners) if progress.up_to_date]
+    return sorted(filter(voters.is_voter, ready))

@@ -1,0 +1,115 @@
+"""A leader's rounds of pings: they confirm its leadership, and show when its quorum is silent.
+
+The leader agrees on a failover time with its learners (`wire.peer.Terms`): the longest of their
+settings, or none while one of them has none.  Such a learner would go on answering its clients for
+syncLimit, while an early successor lets their sessions expire.  A leader that hears no quorum for
+the failover time answers no client, and tells its learners to answer none.  It keeps its office
+until syncLimit, so followers that are merely slow cause no election.
+"""
+
+from zkpy.wire.peer import Ping, Terms
+from zkpy.zab.member import Member
+from zkpy.zab.progress import Progress, counted
+from zkpy.zab.silence import Hearing
+
+
+class Rounds(Hearing):
+    def __init__(self, member: Member, learners: dict[int, Progress], now: int) -> None:
+        super().__init__()
+        self._member = member
+        self._learners = learners
+        self.round = 0
+        self.wanted = 0
+        """The round that a sync waits for."""
+        self.confirmed = 0
+        """The last round that a quorum has answered."""
+        self._resumed_round = 0
+        self.pulse_at = now
+        """When the learners are pinged next, if there is a failover time."""
+
+    def begin(self) -> None:
+        self.round += 1
+        if self._learners:
+            ping = self._member.make_ping(self.round)
+            for sid in self._learners:
+                self._member.send(sid, ping)
+        self._confirm()
+
+    def take_answer(self, sid: int, ping: Ping) -> bool:
+        """Returns False for the answer to a round that cannot be next."""
+        progress = self._learners[sid]
+        if not progress.answered <= ping.round <= self.round:
+            return False
+        progress.answered = ping.round
+        self._member.pings.append((sid, ping))
+        self._confirm()
+        return True
+
+    def _confirm(self) -> None:
+        """Find the last round that a quorum answered: it had promised no later epoch before."""
+        answers = {sid: progress.answered for sid, progress in counted(self._learners)}
+        self.confirmed = self._member.voters.agreed(answers | {self._member.me: self.round})
+        if self.paused and self.confirmed >= self._resumed_round:
+            self.paused = False
+
+    def confirm(self) -> int:
+        """A round that begins after this call; all callers in a pass share it."""
+        self.wanted = self.round + 1
+        if self._member.voters.alone(self._member.me):
+            self.begin()
+        return self.wanted
+
+    def pause(self) -> None:
+        """Answer no client until a quorum has answered the round that has just begun."""
+        self.paused = self.confirmed < self.round
+        self._resumed_round = self.round
+
+    def heard_by_quorum(self, now: int) -> int:
+        """When a quorum, this member included, was last heard from."""
+        heard = {sid: progress.heard for sid, progress in counted(self._learners)}
+        return self._member.voters.agreed(heard | {self._member.me: now})
+
+    def watch_quorum(self, is_established: bool, now: int) -> None:
+        """Ping the learners, and answer no client while they may be electing another leader."""
+        silence = self.silence
+        if silence is None or (now < self.pulse_at and now < silence.deadline):
+            return
+        silence.hear(self.heard_by_quorum(now) if is_established else now)
+        silence.look(now)
+        # After a standstill, the messages that were read first may be old ones.
+        stood_still = now - self.pulse_at > silence.limit_ms // 2
+        self.pulse_at = now + silence.pulse_ms
+        self.begin()
+        if is_established and (stood_still or silence.is_long):
+            self.pause()
+        if silence.is_long != self.is_cut_off:
+            self.is_cut_off = silence.is_long
+            if silence.is_long:
+                self._member.warning = (
+                    f"no quorum has answered for failoverTimeout ({self.failover_ms} ms): clients "
+                    "wait until one does"
+                )
+            self.agree_on_terms(now)
+
+    def agree_on_terms(self, now: int) -> None:
+        """Find the failover time, and tell the learners whose terms have changed.
+
+        A learner that has been silent for half of syncLimit may keep no clients.  It may still hear
+        this leader, and cannot know otherwise that their sessions are running out."""
+        said = [
+            each.failover_ms for each in self._learners.values() if each.failover_ms is not None
+        ]
+        if not said:
+            return
+        settings = [self._member.options.failover_ms, *said]
+        failover_ms = max(settings) if min(settings) > 0 else 0
+        if failover_ms != self.failover_ms:
+            self.set_limit(failover_ms, now)
+            self.pulse_at, self.is_cut_off = now, False
+        lately = now - self._member.options.sync_ms // 2
+        for sid, progress in self._learners.items():
+            keeps_clients = self._member.options.keeps_clients and progress.heard >= lately
+            terms = Terms(failover_ms, keeps_clients, self.is_cut_off)
+            if progress.failover_ms is not None and progress.terms != terms:
+                progress.terms = terms
+                self._member.send(sid, terms)
