@@ -18,9 +18,10 @@ from kazoo.protocol.states import KeeperState, ZnodeStat
 from kazoo.security import ACL
 
 from zkpy.recipes.shared.aio import NOTHING, Signal, run, start
+from zkpy.recipes.shared.once import create_once
 from zkpy.recipes.shared.session import Session
 from zkpy.recipes.shared.transaction import Transaction
-from zkpy.recipes.shared.wait import TimeUp, Wait, is_closed
+from zkpy.recipes.shared.wait import TimeUp, UnknownOutcomeError, Wait, is_closed
 from zkpy.recipes.shared.watches import Change
 
 T = TypeVar("T")
@@ -141,8 +142,10 @@ class AsyncClient:
         return str(await self._send(self.client.create_async, path, value, *options))
 
     async def ensure_path(self, path: str) -> None:
-        """Create a znode and its parents, unless they exist."""
-        await self._repeat(self.client.ensure_path_async, path)
+        """Create a znode and its parents, unless they exist.  Raises UnknownOutcomeError if the
+        answer was lost, and another client may have deleted the znode since."""
+        with Wait(self.client) as wait:
+            await run(create_once, wait, path)
 
     async def set(self, path: str, value: bytes, version: int = -1) -> ZnodeStat:
         """Write `value`, and return the new stat."""
@@ -195,4 +198,4 @@ class AsyncClient:
                 await run(wait.until, lambda: change.has_come() or is_closed(self.client))  # noqa: B023
 
 
-__all__ = ["AsyncClient", "TimeUp", "Transaction", "run"]
+__all__ = ["AsyncClient", "TimeUp", "Transaction", "UnknownOutcomeError", "run"]

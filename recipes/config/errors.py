@@ -2,6 +2,8 @@
 
 from collections.abc import Iterable
 
+from zkpy.recipes.shared.wait import UnknownOutcomeError
+
 
 class ConfigError(Exception):
     """The base class of the errors of publishers and subscribers."""
@@ -42,5 +44,5 @@ class NotPublishedError(ConfigError):
     """There is no revision, or the revision is not in the history."""
 
 
-class OutcomeUnknownError(ConfigError):
+class OutcomeUnknownError(ConfigError, UnknownOutcomeError):
     """The answer to a publish was lost, and its revision is no longer in the history."""

@@ -13,6 +13,7 @@ import logging
 import time
 import uuid
 from collections.abc import Awaitable, Callable
+from contextlib import nullcontext
 from typing import Any, Generic, TypeVar
 
 import attrs
@@ -38,7 +39,7 @@ from zkpy.recipes.config.errors import (
 )
 from zkpy.recipes.config.schema import Schema
 from zkpy.recipes.shared.aio import awaitable
-from zkpy.recipes.shared.callbacks import awaited
+from zkpy.recipes.shared.callbacks import Callbacks, awaited
 from zkpy.recipes.shared.listeners import CALLBACK_ERRORS
 from zkpy.recipes.shared.wait import Wait
 
@@ -59,6 +60,8 @@ class Draft:
     by: str
     note: str
     expected: int | None
+    born: int | None = None
+    """The czxid of the configuration that this publish has seen."""
     id: str = attrs.field(factory=lambda: uuid.uuid4().hex)
     sent: int = 0
     """The revision that was sent, while it may have been carried out."""
@@ -91,7 +94,7 @@ class ConfigPublisher(Generic[T]):
         if keep < 1:
             raise ValueError("keep must be at least 1")
         self.client, self.path, self.schema = client, path.rstrip("/"), Schema(kind)
-        self._check = None if check is None else awaited(check)
+        self._check = None if check is None else Callbacks().awaited(check)
         self._keep, self._by, self._timeout = keep, by, timeout
         self._history = f"{self.path}/{HISTORY}"
 
@@ -101,13 +104,13 @@ class ConfigPublisher(Generic[T]):
         """Return the revision in force, or None before the first publish.  Raises FormatError if no
         publisher wrote the znode, and InvalidConfigError if the revision does not fit the
         schema."""
-        data = self._read(self.path)
+        data, _ = self._read(self.path)
         return published(decode(data), self.schema) if data else None
 
     def at(self, revision: int) -> Published[T]:
         """Return a revision from the history.  Raises NotPublishedError if it is not there, and the
         errors of `current`."""
-        data = self._read(f"{self._history}/{history_name(revision)}")
+        data, _ = self._read(f"{self._history}/{history_name(revision)}")
         if not data:
             raise NotPublishedError(f"{self.path} has no revision {revision} in its history")
         return published(decode(data), self.schema)
@@ -125,21 +128,23 @@ class ConfigPublisher(Generic[T]):
         call raises ConflictError.  `expected=0` means that nothing has been published yet.  The
         call also raises InvalidConfigError, TooLargeError and OutcomeUnknownError.  After an
         unknown outcome, read the configuration before you publish again."""
-        draft = Draft(self._accept(value), self._by, note, expected)
-        return self._call(lambda wait: self._attempt(wait, draft))
+        return self._publish(Draft(self._accept(value), self._by, note, expected))
 
     def change(self, edit: Callable[[T], T | Awaitable[T]], *, note: str = "") -> int:
         """Call `edit` with the value in force, and publish the value that it returns.  If another
         client publishes in the meantime, `edit` is called again with the newer value.  Raises the
         errors of `publish`, and NotPublishedError."""
-        while True:
-            now = self.current()
-            if now is None:
-                raise NotPublishedError(f"{self.path} has no value to change: publish one first")
-            try:
-                return self.publish(awaited(edit)(now.value), expected=now.revision, note=note)
-            except ConflictError as why:
-                log.debug("%s: edit is repeated: %s", self.path, why)
+        with Wait(self.client, self._timeout) as wait:
+            while True:
+                data, born = self._read(self.path, wait)
+                if not data:
+                    raise NotPublishedError(f"{self.path} has no value to change: publish one")
+                now = published(decode(data), self.schema)
+                values = self._accept(awaited(edit)(now.value))
+                try:
+                    return self._publish(Draft(values, self._by, note, now.revision, born), wait)
+                except ConflictError as why:
+                    log.debug("%s: edit is repeated: %s", self.path, why)
 
     def rollback(self, revision: int, *, note: str = "") -> int:
         """Publish the values of an earlier revision again, as a new revision.  They must pass this
@@ -161,14 +166,24 @@ class ConfigPublisher(Generic[T]):
 
     # --- the loop ---------------------------------------------------------------------------
 
-    def _call(self, step: Callable[[Wait], R]) -> R:
-        with Wait(self.client, self._timeout) as wait:
+    def _call(self, step: Callable[[Wait], R], outer: Wait | None = None) -> R:
+        """Take a step, within the timeout of `outer` if the step is part of a longer call."""
+        with nullcontext(outer) if outer else Wait(self.client, self._timeout) as wait:
             return wait.persist(lambda: step(wait))
+
+    def _publish(self, draft: Draft, outer: Wait | None = None) -> int:
+        return self._call(lambda wait: self._attempt(wait, draft), outer)
 
     def _attempt(self, wait: Wait, draft: Draft) -> int:
         """Publish; start again if the answer was lost, or another client was faster."""
         while True:
-            in_force = self._in_force(wait)
+            in_force, born = self._in_force(wait)
+            if draft.born not in (None, born):
+                if draft.sent:
+                    raise OutcomeUnknownError(f"{self.path} was deleted during the publish")
+                if draft.expected:
+                    raise ConflictError(draft.expected, in_force)
+            draft.born, was_sent = born, draft.sent
             if draft.sent and self._has_landed(wait, draft, in_force):
                 return draft.sent
             if draft.expected not in (None, in_force):
@@ -177,16 +192,15 @@ class ConfigPublisher(Generic[T]):
                 return self._commit(wait, draft, in_force)
             except (BadVersionError, NoNodeError, NodeExistsError) as why:
                 log.debug("%s: tried again after %r", self.path, why)
+                draft.sent = was_sent and draft.sent
 
-    def _in_force(self, wait: Wait) -> int:
-        """The version in force, after a sync: a server that lags behind may not show our own
-        publish."""
+    def _in_force(self, wait: Wait) -> tuple[int, int]:
+        """The version in force and the czxid, after a sync: a server that lags behind may not show
+        our own publish."""
         wait.sync(self.path)
-        stat = wait.result(self.client.exists_async(self.path))
-        if stat is None:
+        while (stat := wait.result(self.client.exists_async(self.path))) is None:
             wait.ensure(self._history)
-            return 0
-        return int(stat.version)
+        return stat.version, stat.czxid
 
     def _has_landed(self, wait: Wait, draft: Draft, in_force: int) -> bool:
         """Whether the revision that was sent is this draft's. If it is not there yet, it is sent
@@ -221,13 +235,15 @@ class ConfigPublisher(Generic[T]):
             wait.ensure(self._history)
         return names or []
 
-    def _read(self, path: str) -> bytes | None:
-        def read(wait: Wait) -> bytes | None:
+    def _read(self, path: str, outer: Wait | None = None) -> tuple[bytes, int | None]:
+        """The data and the czxid."""
+
+        def read(wait: Wait) -> tuple[bytes, int | None]:
             wait.sync(path)
             found = wait.read(path)
-            return found and found[0]
+            return (found[0], found[1].czxid) if found else (b"", None)
 
-        return self._call(read)
+        return self._call(read, outer)
 
 
 def check_value(check: Callable[[T], object], value: T) -> None:

@@ -1,18 +1,20 @@
 """Functions for administrators and for partition leaders: topics, requests, the ISR.
 
 They write znodes on which a controller acts, Kafka's or that of `recipes.kafka.controller`.  Each
-function takes `Znodes`, and after a lost answer finds out whether its write was carried out.
+function takes `Znodes`, and writes at most once.  It raises UnknownOutcomeError if its session
+ended before the answer came, and the znodes do not show the write.
 """
 
 import logging
 import random
 import re
 import uuid
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Final
 
 import attrs
+from kazoo.client import TransactionRequest
 from kazoo.exceptions import BadVersionError, NodeExistsError, NoNodeError
 
 from zkpy.recipes.kafka import paths
@@ -34,8 +36,8 @@ from zkpy.recipes.kafka.formats import (
 )
 from zkpy.recipes.kafka.paths import TopicPartition
 from zkpy.recipes.kafka.placement import check_manual, draw_start, place_replicas
-from zkpy.recipes.kafka.znodes import UNKNOWN_OUTCOME, Znode, Znodes
-from zkpy.recipes.shared.wait import first_error, raise_first
+from zkpy.recipes.kafka.znodes import Znode, Znodes
+from zkpy.recipes.shared.wait import is_too_large, raise_first
 
 log = logging.getLogger(__name__)
 
@@ -94,17 +96,12 @@ def create_topic(
     topic = Topic.of(placed, new_uuid(uuid.uuid4()))
     data, values = encode_topic(topic), encode_config(config or {})
     check_size(name, data + values)
-    for path in (paths.TOPICS, paths.config("topics", "")[:-1]):
-        zk.ensure(path)
     _write_topic(zk, name, data, values)
     return topic
 
 
 def check_size(name: str, data: bytes) -> None:
-    """Refuse data that is too large for a request.
-
-    A server refuses it by closing the connection, which a client takes for one more lost answer:
-    the request would be sent again for ever."""
+    """Refuse a topic that is too large for a request."""
     if len(data) > MOST_BYTES:
         raise TopicError(f"topic {name} is too large: {len(data)} bytes, at most {MOST_BYTES} fit")
 
@@ -142,33 +139,30 @@ def _place(
 
 
 def _write_topic(zk: Znodes, name: str, data: bytes, config: bytes) -> None:
-    """Write a new topic.  Its id is unique, so it is recognised if the answer was lost."""
+    path, config_path = paths.topic(name), paths.config("topics", name)
+
+    def fill(transaction: TransactionRequest) -> None:
+        if has_config:
+            transaction.set_data(config_path, config)
+        else:
+            transaction.create(config_path, config)
+        transaction.create(path, data)
+
     while True:
-        transaction = zk.transaction()
-        if zk.read(paths.config("topics", name)) is None:
-            transaction.create(paths.config("topics", name), config)
-        else:
-            transaction.set_data(paths.config("topics", name), config)
-        transaction.create(paths.topic(name), data)
-        try:
-            why = first_error(zk.commit(transaction))
-        except UNKNOWN_OUTCOME:
-            zk.sync(paths.TOPICS)
-        else:
-            if why is None:
-                return
-            if not isinstance(why, NodeExistsError | NoNodeError):
-                raise why
-        found = zk.read(paths.topic(name))
-        if found is not None:
-            if found.data == data:
-                return
+        for each in (path, config_path):
+            zk.ensure(each.rpartition("/")[0])
+        has_config = zk.read(config_path) is not None
+        why = zk.write(fill, (path, data))
+        if why is None:
+            return
+        raise_first([why], but=(NodeExistsError, NoNodeError))
+        if zk.read(path) is not None:
             raise TopicExists(f"topic {name} exists")
 
 
 def add_partitions(zk: Znodes, name: str, partitions: int) -> Topic:
     """Let a topic grow to a total of `partitions` partitions.  The new ones are placed as if the
-    topic had been created with them."""
+    topic had been created with them.  During a move, its target sets their number of replicas."""
     racks = {each.broker_id: each.rack for each in list_brokers(zk).values()}
 
     def grow(topic: Topic) -> Topic:
@@ -180,7 +174,7 @@ def add_partitions(zk: Znodes, name: str, partitions: int) -> Topic:
             )
         if partitions < count:
             raise TopicError(f"{name} has {count} partitions, and cannot get fewer: {partitions}")
-        first = topic.partitions[0].brokers
+        first = topic.partitions[0].target
         start = next((i for i, each in enumerate(sorted(racks)) if each >= first[0]), 0)
         more = (
             place_replicas(
@@ -198,61 +192,75 @@ def add_partitions(zk: Znodes, name: str, partitions: int) -> Topic:
 def update_topic(zk: Znodes, name: str, change: Callable[[Topic], Topic]) -> Topic:
     """Change a topic.  `change` is called again if another client has changed it meanwhile."""
     path = paths.topic(name)
-    while True:
-        found = zk.read(path)
-        if found is None:
-            raise TopicError(f"there is no topic {name}")
+    for found in _versions(zk, path):
         topic = decode_topic(name, found.data)
         wanted = change(topic)
         data = encode_topic(wanted)
         check_size(name, data)
-        if wanted == topic or _set(zk, path, data, found.version):
+        if wanted == topic or _set(zk, path, data, found):
             return wanted
+    raise TopicError(f"there is no topic {name}, or it was deleted during the call")
 
 
-def _set(zk: Znodes, path: str, data: bytes, version: int) -> bool:
-    """Whether the data is certainly written."""
-    try:
-        zk.call(zk.client.set_async, path, data, version)
-    except BadVersionError:
-        return False
-    except UNKNOWN_OUTCOME:
-        zk.sync(path)
-        return False
-    return True
+def _versions(zk: Znodes, path: str) -> Iterator[Znode]:
+    """Read a znode again and again, until the one that was read first has been deleted."""
+    first = found = zk.read(path)
+    while first is not None and found is not None and found.czxid == first.czxid:
+        yield found
+        found = zk.read(path)
+
+
+def _set(zk: Znodes, path: str, data: bytes, found: Znode, notice: bytes = b"") -> bool:
+    """Write the data, and any notice of a changed ISR.  False if the znode has changed."""
+
+    def fill(transaction: TransactionRequest) -> None:
+        transaction.set_data(path, data, found.version)
+        if notice:
+            transaction.create(paths.isr_change(), notice, sequence=True)
+
+    why = zk.write(fill, (path, data), {path: found.czxid})
+    raise_first([why], but=(BadVersionError, NoNodeError))
+    return why is None
 
 
 # --- requests to the controller ------------------------------------------------------------
 
 
 def delete_topic(zk: Znodes, name: str) -> None:
-    """Request a topic's deletion.  It is deleted once every broker has deleted its replicas."""
-    if zk.read(paths.topic(name)) is None:
+    """Request a topic's deletion.  It is deleted once every broker has deleted its replicas.  The
+    request never concerns a later topic of the same name."""
+    path, request = paths.topic(name), paths.delete_topic(name)
+    found = zk.read(path)
+    if found is None:
         raise TopicError(f"there is no topic {name}")
-    zk.ensure(paths.delete_topic(name))
+
+    def fill(transaction: TransactionRequest) -> None:
+        transaction.check(path, -1)
+        transaction.create(request)
+
+    zk.ensure(paths.DELETE_TOPICS)
+    # After these errors, another client has requested the deletion, or the topic has gone.
+    why = zk.write(fill, (request, b""), {path: found.czxid})
+    raise_first([why], but=(NodeExistsError, NoNodeError))
 
 
 def request_moves(zk: Znodes, moves: Moves) -> None:
     """Request other replicas for partitions.  Raises NodeExistsError while an earlier request is
-    open."""
+    open, and ValueError for more than a million bytes, which are about 12,000 partitions."""
     _request(zk, paths.REASSIGN_PARTITIONS, encode_reassignment(moves))
 
 
 def request_preferred(zk: Znodes, partitions: Iterable[TopicPartition]) -> None:
-    """Request that the first replica of each partition leads.  Raises NodeExistsError while an
-    earlier request is open."""
+    """Request that the first replica of each partition leads.  Raises the errors of
+    `request_moves`."""
     _request(zk, paths.PREFERRED_ELECTION, encode_partitions(partitions))
 
 
 def _request(zk: Znodes, path: str, data: bytes) -> None:
+    if is_too_large(data):
+        raise ValueError(f"a request of {len(data)} bytes is too large: name fewer partitions")
     zk.ensure(path.rpartition("/")[0])
-    try:
-        zk.call(zk.client.create_async, path, data)
-    except UNKNOWN_OUTCOME:
-        zk.sync(path)
-        found = zk.read(path)
-        if found is None or found.data != data:
-            _request(zk, path, data)
+    raise_first([zk.write(lambda transaction: transaction.create(path, data), (path, data))])
 
 
 # --- writes of a partition's leader ---------------------------------------------------------------
@@ -267,37 +275,25 @@ def change_isr(
     broker leads, or if the leader's epoch has changed.
     """
     path = paths.state(where)
-    while True:
-        found = zk.read(path)
-        current = _check_leader(where, found, leader, leader_epoch)
-        assert found is not None
+    for found in _versions(zk, path):
+        current = decode_leadership(found.data)
+        if (current.leader, current.leader_epoch) != (leader, leader_epoch):
+            raise StaleLeader(
+                f"{where}: broker {leader} does not lead it with epoch {leader_epoch}; its state is"
+                f" {current}"
+            )
         wanted = attrs.evolve(current, isr=tuple(isr), recovering=False)
-        if wanted == current or _set(zk, path, encode_leadership(wanted), found.version):
+        if wanted == current:
             notify_isr(zk, [where])
             return wanted
-
-
-def _check_leader(
-    where: TopicPartition, found: Znode | None, leader: int, leader_epoch: int
-) -> Leadership:
-    current = None if found is None else decode_leadership(found.data)
-    if current is None or (current.leader, current.leader_epoch) != (leader, leader_epoch):
-        raise StaleLeader(
-            f"{where}: broker {leader} does not lead it with epoch {leader_epoch}; its state is"
-            f" {current}"
-        )
-    return current
+        zk.ensure(paths.ISR_CHANGES)
+        if _set(zk, path, encode_leadership(wanted), found, encode_partitions([where])):
+            return wanted
+    raise StaleLeader(f"{where} has no state, or its topic was deleted during the call")
 
 
 def notify_isr(zk: Znodes, partitions: Iterable[TopicPartition]) -> None:
-    """Notify the controller that the partitions' ISR has changed.  A second notice does no harm."""
+    """Notify the controller that the partitions' ISR has changed."""
+    path, data = paths.isr_change(), encode_partitions(partitions)
     zk.ensure(paths.ISR_CHANGES)
-    transaction = zk.transaction()
-    transaction.create(paths.isr_change(), encode_partitions(partitions), sequence=True)
-    while True:
-        try:
-            raise_first(zk.commit(transaction))
-            return
-        except UNKNOWN_OUTCOME:
-            zk.sync(paths.ISR_CHANGES)
-            transaction.committed = False
+    raise_first([zk.write(lambda multi: multi.create(path, data, sequence=True), (path, data))])

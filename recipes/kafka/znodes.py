@@ -1,8 +1,8 @@
 """`Znodes`: reads in batches, and transactions, over one KazooClient.
 
-It repeats reads when their connection breaks.  It does not repeat writes, since they may have been
-carried out; the caller has to find out.  After an expired session each call raises
-SessionExpiredError, and the caller has to start again.
+It repeats reads when their connection breaks.  `write` carries out a transaction at most once;
+after a lost answer of another write, the caller has to find out whether it happened.  After
+an expired session each call raises SessionExpiredError, and the caller has to start again.
 """
 
 import logging
@@ -12,15 +12,26 @@ from typing import Any, Final
 
 import attrs
 from kazoo.client import KazooClient, TransactionRequest
-from kazoo.exceptions import ConnectionLoss, NodeExistsError, OperationTimeoutError
+from kazoo.exceptions import (
+    ConnectionLoss,
+    NoAuthError,
+    NodeExistsError,
+    OperationTimeoutError,
+    SessionExpiredError,
+)
 from kazoo.retry import InterruptedError
 
+from zkpy.recipes.kafka.paths import DELETE_TOPICS
 from zkpy.recipes.shared.callbacks import refuse_async
 from zkpy.recipes.shared.children import Followed, K, T
+from zkpy.recipes.shared.once import Fill, Once, Seen
 from zkpy.recipes.shared.wait import (
     CheckedWait,
     Found,
+    UnknownOutcomeError,
     Wait,
+    check_size,
+    first_error,
     raise_first,
     refuse_forked,
     session_of,
@@ -29,6 +40,8 @@ from zkpy.recipes.shared.wait import (
 log = logging.getLogger(__name__)
 
 Watch = Callable[..., None]
+NOTES: Final = DELETE_TOPICS.rpartition("/")[0]
+"""The parent of the notes of `Once`.  Kafka never lists its children."""
 MOST_IN_FLIGHT: Final = 500
 """The number of writes that a controller sends before it awaits the first answer."""
 MOST_OPERATIONS: Final = 200
@@ -43,6 +56,10 @@ class SomebodyElse(Exception):
     def __init__(self, path: str, session: int) -> None:
         super().__init__(f"{path} belongs to session 0x{session & (1 << 64) - 1:x}")
         self.path, self.session = path, session
+
+
+class LostWrite(UnknownOutcomeError, SessionExpiredError):  # type: ignore[misc]
+    """An unknown outcome.  Programs written for 0.2.0 catch it as the end of their session."""
 
 
 @attrs.frozen
@@ -146,12 +163,41 @@ class Znodes:
     def commit(self, transaction: TransactionRequest) -> list[Any]:
         """Send a transaction and return its results, which include exceptions if it was refused.
         After ConnectionLoss it may have been carried out or not."""
+        check_size(transaction)
         return list(self.call(transaction.commit_async))
+
+    def write(
+        self, fill: Fill, shows: tuple[str, bytes], seen: Seen | None = None
+    ) -> Exception | None:
+        """Carry out a transaction at most once, as `Once.commit` does, and return the error that
+        refused it, if any.  If `Once` cannot tell the outcome, this raises UnknownOutcomeError,
+        unless the znode that `shows` names has the data that it names."""
+
+        def send(wait: Wait) -> list[Any]:
+            # The caller has read `seen` in another Wait, and perhaps before a lost connection.
+            wait.was_away = True
+            try:
+                return Once(self.client, NOTES).commit(wait, fill, seen)
+            except NoAuthError:
+                # A client that may not create a note sends the transaction only once.
+                transaction = self.transaction()
+                fill(transaction)
+                return self.commit(transaction)
+
+        try:
+            return first_error(self._once(send))
+        except (UnknownOutcomeError, ConnectionLoss, OperationTimeoutError) as why:
+            path, data = shows
+            found = self._once(lambda wait: wait.persist(lambda: _read_synced(wait, path)))
+            if found is None or found[0] != data:
+                raise LostWrite(f"{path} may have been written or not: read it") from why
+        return None
 
     def ensure(self, path: str) -> None:
         """Create a persistent znode and its parents, unless they exist.
 
-        Its data is null, not empty: Kafka parses all data that is not null."""
+        Its data is null, not empty: Kafka parses all data that is not null.  The request is
+        repeated, so this is only for directories, whose creation makes no other client act."""
         self._again(lambda wait: self._create_missing(wait, path))
 
     def _create_missing(self, wait: Wait, path: str) -> None:
@@ -217,6 +263,11 @@ class Znodes:
             self._once(lambda wait: wait.delete(path))
         except UNKNOWN_OUTCOME:
             self.sync(path)
+
+
+def _read_synced(wait: Wait, path: str) -> Found | None:
+    wait.sync(path)
+    return wait.read(path)
 
 
 def znode_of(data: bytes, stat: Any) -> Znode:

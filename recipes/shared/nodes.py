@@ -22,7 +22,7 @@ from kazoo.exceptions import (
 
 from zkpy.formats.contenders import NUMBER
 from zkpy.recipes.shared.session import Session, State
-from zkpy.recipes.shared.wait import UNKNOWN_OUTCOME, Wait, session_of
+from zkpy.recipes.shared.wait import UNKNOWN_OUTCOME, Wait, check_size, session_of
 
 log = logging.getLogger(__name__)
 
@@ -41,6 +41,7 @@ class SequentialNode:
         data: bytes,
         ensure: Callable[[Wait, str], None] = Wait.ensure,
     ) -> None:
+        check_size(data)
         self._ensure = ensure
         self.client, self.parent, self.data = client, parent, data
         self.prefix = prefix(uuid.uuid4())
@@ -103,6 +104,7 @@ class SessionNode:
     def __init__(
         self, client: KazooClient, parent: str, prefix: str = "", data: bytes = b""
     ) -> None:
+        check_size(data)
         self.client, self.parent, self.prefix, self.data = client, parent, prefix, data
         self.name = ""
         """Empty if the node cannot exist."""

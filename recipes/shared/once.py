@@ -8,6 +8,7 @@ unknown.
 
 A version does not tell a znode from a later one at the same path.  So the caller names the czxids
 that it has read, and a multi is not sent again once one of these znodes has been replaced.
+`create_once` and `delete_once` are for a single znode that has no place for a note.
 
     PARENT/<32 hex>   ephemeral; its version counts the multis of one object in one session
 
@@ -17,16 +18,16 @@ garbage therefore becomes a spare, which the client's next object with that PARE
 
 import collections
 import contextlib
-import threading
 import weakref
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final
 
 import attrs
 from kazoo.client import KazooClient, TransactionRequest
-from kazoo.exceptions import BadVersionError, NoNodeError, SessionExpiredError
+from kazoo.exceptions import BadVersionError, NodeExistsError, NoNodeError, SessionExpiredError
 
 from zkpy.recipes.shared.gate import ThreadGate
+from zkpy.recipes.shared.hooks import module_lock
 from zkpy.recipes.shared.nodes import Removal, SessionNode
 from zkpy.recipes.shared.wait import LARGEST as LARGEST
 from zkpy.recipes.shared.wait import UnknownOutcomeError, Wait, check_size, session_of
@@ -51,7 +52,7 @@ class Spare:
 
 
 _SPARES: Final = weakref.WeakKeyDictionary[KazooClient, collections.deque[Spare]]()
-_MUTEX: Final = threading.Lock()
+_MUTEX: Final = module_lock()
 
 
 class Once:
@@ -83,11 +84,10 @@ class Once:
         `commit`."""
         with self._alone(wait):
             self._use_spares()
-            losses = wait.losses
             try:
                 results: list[Any] | None = None
                 while results is None:
-                    results = wait.persist(lambda: self._attempt(wait, fill, seen or {}, losses))
+                    results = wait.persist(lambda: self._attempt(wait, fill, seen or {}))
             finally:
                 if self._sent:
                     self._discard()
@@ -126,7 +126,7 @@ class Once:
         self._note.delete()
         self._sent = False
 
-    def _attempt(self, wait: Wait, fill: Fill, seen: Seen, losses: int) -> list[Any] | None:
+    def _attempt(self, wait: Wait, fill: Fill, seen: Seen) -> list[Any] | None:
         """The results; None if the note did not exist and so nothing was written."""
         if self._sent and session_of(self.client) not in (None, self._note.session):
             raise UnknownOutcomeError(self.parent)
@@ -134,7 +134,7 @@ class Once:
             self._version = 0
         request = TransactionRequest(self.client)
         request.set_data(self._note.path, b"", self._version)
-        gone = [each for each in seen if wait.losses > losses and wait.czxid(each) != seen[each]]
+        gone = [each for each in seen if wait.was_away and wait.czxid(each) != seen[each]]
         if not gone:
             # Otherwise the note's write goes alone, and tells whether the multi was carried out.
             fill(request)
@@ -147,6 +147,8 @@ class Once:
             self._sent = again
             raise
         self._sent = False
+        # If the note was deleted, its parent may have been replaced.
+        wait.was_away |= isinstance(noted, NoNodeError)
         return self._judge(noted, [NoNodeError(gone[0])] if gone else results, again)
 
     def _judge(self, noted: Any, results: list[Any], again: bool) -> list[Any] | None:
@@ -161,3 +163,36 @@ class Once:
             return None
         self._version += not isinstance(noted, Exception)
         return results
+
+
+def create_once(wait: Wait, path: str) -> None:
+    """Create a persistent znode and its parents, unless it exists.  Raises UnknownOutcomeError if
+    the answer was lost, and another client may have deleted the znode since."""
+    parent, sent = path.rstrip("/").rpartition("/")[0] or "/", list[Any]()
+
+    def attempt() -> None:
+        if wait.czxid(path) is not None:
+            return
+        while (now := wait.result(wait.client.exists_async(parent))) is None:
+            wait.ensure(parent)
+        for then in sent:
+            # `cversion` counts creations and deletions, so it shows whether there were both.
+            changes = now.cversion - then.cversion
+            if now.czxid != then.czxid or changes > abs(now.numChildren - then.numChildren):
+                raise UnknownOutcomeError(f"{path} may have been created, and deleted since")
+        sent[:] = [now]
+        with contextlib.suppress(NodeExistsError):
+            wait.result(wait.client.create_async(path, makepath=True))
+
+    wait.persist(attempt)
+
+
+def delete_once(wait: Wait, path: str) -> None:
+    """Delete the znode that is at the path now, if any, and never a later one."""
+    first = wait.persist(lambda: wait.czxid(path))
+
+    def attempt() -> None:
+        if first is not None and (not wait.was_away or wait.czxid(path) == first):
+            wait.delete(path)
+
+    wait.persist(attempt)

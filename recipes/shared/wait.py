@@ -89,8 +89,8 @@ class Wait:
         self._deadline = None if timeout is None or self.is_try else time.monotonic() + timeout
         self._event = Signal(client.handler.event_object)
         self._cancelled = False
-        self.losses = 0
-        """How often `persist` has repeated a step: other clients may have written meanwhile."""
+        self.was_away = False
+        """Whether `persist` has repeated a step: other clients may have done much meanwhile."""
         self.endings: dict[object, Callable[[], object]] = {}
         """Functions to call when this wait is over."""
 
@@ -197,7 +197,7 @@ class Wait:
                 log.debug("retrying after %r", why)
             except NotReadOnlyCallError:
                 self.until(lambda: not self.session.is_read_only)
-            self.losses += 1
+            self.was_away = True
 
     # --- requests -----------------------------------------------------------------------------
 

@@ -5,6 +5,7 @@ import random
 
 import pytest
 from kazoo.exceptions import NodeExistsError, SessionExpiredError
+from kazoo.security import READ_ACL_UNSAFE
 
 from tests.recipes.kafka.conftest import (
     sweep,
@@ -14,6 +15,8 @@ from zkpy.recipes.kafka import paths
 from zkpy.recipes.kafka.formats import (
     Broker,
     Leadership,
+    Replicas,
+    Topic,
     decode_config,
     decode_leadership,
     decode_partitions,
@@ -21,6 +24,7 @@ from zkpy.recipes.kafka.formats import (
     decode_topic,
     encode_broker,
     encode_leadership,
+    encode_topic,
 )
 from zkpy.recipes.kafka.paths import TopicPartition
 from zkpy.recipes.kafka.placement import PlacementError
@@ -205,3 +209,17 @@ def test_topic_writes_survive_a_fault_at_each_request(fault_at, place, make_prox
             request_moves(zk, {P0: (2,)})
 
     assert sweep(place, make_proxy, fault_at, scenario) >= 10
+
+
+def test_topic_that_grows_during_a_move_gets_the_replicas_of_the_target(witness):
+    with_brokers(witness, 1, 2, 3, 4)
+    moving = Topic({0: Replicas((1, 2)).moved_to((3, 4))})
+    witness.client.create(paths.topic("t"), encode_topic(moving), makepath=True)
+    grown = add_partitions(witness.zk, "t", 2)
+    assert grown.partitions[0] == moving.partitions[0]
+    assert len(grown.partitions[1].brokers) == 2
+
+
+def test_client_that_may_not_write_below_admin_creates_topics(witness):
+    witness.client.create("/admin", acl=READ_ACL_UNSAFE)
+    assert create_topic(witness.zk, "t", assignment={0: [1]}) == read_topic(witness, "t")
