@@ -8,11 +8,21 @@ connection breaks and the watch with it; its `DoubleBarrier.enter` treats errors
 from contextlib import suppress
 
 from kazoo.client import KazooClient
-from kazoo.exceptions import NodeExistsError
+from kazoo.exceptions import NodeExistsError, NoNodeError
 
 from zkpy.recipes.shared.aio import awaitable
 from zkpy.recipes.shared.nodes import Removal, SessionNode
-from zkpy.recipes.shared.wait import TimeUp, Wait
+from zkpy.recipes.shared.once import create_once, delete_once
+from zkpy.recipes.shared.wait import (
+    TRY_S,
+    UNKNOWN_OUTCOME,
+    Found,
+    TimeUp,
+    UnknownOutcomeError,
+    Wait,
+    first_error,
+    is_connected,
+)
 from zkpy.recipes.shared.watches import Change
 
 READY = "ready"
@@ -26,21 +36,23 @@ class Barrier:
         self._client, self._path = client, path
 
     def put(self) -> None:
-        """Close the barrier, unless it is closed already."""
+        """Close the barrier, unless it is closed already.  Raises UnknownOutcomeError if the answer
+        was lost, and another client may have lifted the barrier since."""
         with Wait(self._client) as wait:
-            wait.persist(lambda: wait.ensure(self._path))
+            create_once(wait, self._path)
 
     def lift(self) -> None:
         """Open the barrier, unless it is open already."""
         with Wait(self._client) as wait:
-            wait.persist(lambda: wait.delete(self._path))
+            delete_once(wait, self._path)
 
     def wait(self, timeout: float | None = None) -> bool:
-        """Wait until the barrier is open.  Returns False if it is still closed after `timeout`
-        seconds."""
+        """Wait until the barrier is lifted, even if it is closed again at once.  Returns False if
+        it has stayed closed for `timeout` seconds."""
+        czxids: set[int] = set()
         with Wait(self._client, timeout) as wait:
             try:
-                wait.persist(lambda: self._await(wait))
+                wait.persist(lambda: self._await(wait, czxids))
             except TimeUp:
                 return False
         return True
@@ -49,16 +61,21 @@ class Barrier:
     lift_async = awaitable(lift)
     wait_async = awaitable(wait)
 
-    def _await(self, wait: Wait) -> None:
+    def _await(self, wait: Wait, czxids: set[int]) -> None:
         # A server that lags behind may not know yet that the barrier was closed.
         wait.sync(self._path)
-        while wait_for_change(wait, self._path):
-            continue
+        while True:
+            change = Change(wait)
+            found = wait.read(self._path, change.of(self._path))
+            if found is None or czxids - {found[1].czxid}:
+                return
+            czxids.add(found[1].czxid)
+            wait.until(change.has_come)
 
 
-def wait_for_change(wait: Wait, path: str) -> bool:
-    """Wait until a node changes or goes; False at once if it does not exist."""
-    change = Change(wait)
+def wait_for_change(wait: Wait, path: str, change: Change | None = None) -> bool:
+    """Wait until a node changes or goes, or `change` comes; False at once if it does not exist."""
+    change = change or Change(wait)
     if wait.read(path, change.of(path)) is None:
         return False
     wait.until(change.has_come)
@@ -74,56 +91,105 @@ class DoubleBarrier:
     last round still has members inside waits for them to leave, and enters with the next round.
     """
 
-    # PATH/<uuid>   one for each member, ephemeral
+    # PATH/<uuid>   one for each member, ephemeral, with its identifier as data
     # PATH/ready    created by the member that completes the number, deleted by the last to leave;
-    #               if that member's session has ended, by the next to come
+    #               if that member's session has ended, by the next to come.  Its data names the
+    #               nodes of the round.  Up to 0.2.0 it was empty, which admits every node.
 
     def __init__(self, client: KazooClient, path: str, size: int, identifier: str = "") -> None:
+        """Members with the same `identifier` count once, such as a restarted program and its old
+        session.  Each member without an identifier counts."""
         if size < 1:
             raise ValueError("a barrier has at least one member")
         self._client, self._path, self._size = client, path.rstrip("/"), size
+        self._ready = f"{self._path}/{READY}"
         self._node = SessionNode(client, self._path, data=identifier.encode())
+        self._names: set[str] = set()
+        """The names that this member's node has had in this round, one for each session."""
+        self._round: int | None = None
+        """The czxid of `ready` in the round that this member has entered."""
 
     def enter(self, timeout: float | None = None) -> bool:
         """Wait until all members have entered.  Returns False if they have not within `timeout`
-        seconds.
+        seconds.  The call then takes up to a second more to withdraw, and returns True if the last
+        member came first.
 
-        After a timeout or a cancellation, this member has left the barrier, or leaves it as soon as
-        it has a connection."""
-        with Wait(self._client, timeout) as wait:
-            try:
+        After False or a cancellation, this member has left the barrier, or leaves it as soon as it
+        has a connection."""
+        self._round = None
+        try:
+            with Wait(self._client, timeout) as wait:
                 wait.persist(lambda: self._enter(wait))
-            except TimeUp:
-                self._withdraw()
-                return False
-            except BaseException:
-                self._node.delete()
-                raise
-        return True
+        except TimeUp:
+            self._withdraw()
+        finally:
+            if self._round is None:
+                self._delete_node()
+        return self._round is not None
 
     def _enter(self, wait: Wait) -> None:
-        if not self._node.name:
-            # A server that lags behind may not show the nodes that the last round has left.
-            wait.sync(self._path)
-            self._await_end(wait)
-        ready = f"{self._path}/{READY}"
         while True:
-            self._node.create(wait)
+            if not self._node.name:
+                # A server that lags behind may not show the nodes that the last round has left.
+                wait.sync(self._path)
+                self._await_end(wait)
+            try:
+                self._node.create(wait)
+            finally:
+                self._names.add(self._node.name)
             change = Change(wait)
-            if wait.result(self._client.exists_async(ready, watch=change.of(ready))):
+            ready = wait.follow(wait.read, self._ready, change.of(self._ready))
+            if ready is None:
+                if not self._open(wait):
+                    wait.until(change.has_come)
+            elif self._join(ready):
                 return
-            members = members_of(wait.children(self._path) or [])
-            if self._node.name in members and len(members) >= self._size:
-                create(wait, self._client.create_async(ready))
-                return
-            wait.until(change.has_come)
+            else:
+                self._delete_node()
 
-    def _withdraw(self) -> Removal:
+    def _join(self, ready: Found | None) -> bool:
+        """Enter the round, unless it has begun without this member."""
+        if ready is not None and (not ready[0] or self._names & set(ready[0].decode().split("/"))):
+            self._round = ready[1].czxid
+        return self._round is not None
+
+    def _open(self, wait: Wait) -> bool:
+        """Create `ready`, unless a member has withdrawn by then.  False if members are missing."""
+        names = members_of(wait.children(self._path) or [])
+        if self._node.name not in names:
+            self._node.forget()
+            return True
+        if len(names) < self._size:
+            return False
+        asked = {name: self._client.get_async(f"{self._path}/{name}") for name in names}
+        there = {name: found[0] for name in names if (found := wait.found(asked[name]))}
+        if len({identifier or name for name, identifier in there.items()}) < self._size:
+            return False
+        request = self._client.transaction()
+        for name in there:
+            request.check(f"{self._path}/{name}", -1)
+        request.create(self._ready, "/".join(there).encode())
+        with suppress(NodeExistsError, NoNodeError):
+            wait.commit(request)
+        return True
+
+    def _withdraw(self) -> None:
+        """Delete this member's node, unless `ready` exists: the others may count on it then."""
+        if not self._node.name or not is_connected(self._client):
+            return
+        request = self._client.transaction()
+        request.create(self._ready)
+        request.delete(self._ready)
+        request.delete(self._node.path)
+        sent, ready = request.commit_async(), self._client.get_async(self._ready)
+        with Wait(self._client, TRY_S) as wait, suppress(TimeUp, *UNKNOWN_OUTCOME):
+            if isinstance(first_error(wait.result(sent)), NodeExistsError):
+                self._join(wait.found(ready))
+
+    def _delete_node(self) -> Removal:
         """Delete this member's node: at once, with the next connection, or with the session."""
-        removal = self._node.delete()
-        with Wait(self._client) as wait:
-            wait.done(removal)
-        return removal
+        self._names.clear()
+        return self._node.delete()
 
     def leave(self, timeout: float | None = None) -> bool:
         """Leave, and wait until all members have left.  Returns False if they have not within
@@ -131,7 +197,7 @@ class DoubleBarrier:
 
         This member has left in either case, or leaves as soon as there is a connection.  It may
         enter again only after `leave` has returned True."""
-        removal = self._withdraw()
+        removal = self._delete_node()
         with Wait(self._client, timeout) as wait:
             removal.link(wait.wake)
             try:
@@ -145,14 +211,18 @@ class DoubleBarrier:
     leave_async = awaitable(leave)
 
     def _await_end(self, wait: Wait) -> None:
-        """Wait until all members of the last round have left."""
-        while READY in (children := wait.children(self._path) or []):
-            members = members_of(children)
-            if not members:
-                wait.delete(f"{self._path}/{READY}")
+        """Wait until all members have left this member's round, or else the present one."""
+        while True:
+            change = Change(wait)
+            ready = wait.read(self._ready, change.of(self._ready))
+            if ready is None or self._round not in (None, ready[1].czxid):
                 return
-            wait_for_change(wait, f"{self._path}/{members[0]}")
-        # Nodes that are there now belong to members that wait for the next round.
+            members = members_of(wait.children(self._path) or [])
+            if not members:
+                wait.delete(self._ready)
+                return
+            # If `ready` has just gone, the node belongs to the next round, and `change` comes.
+            wait_for_change(wait, f"{self._path}/{members[0]}", change)
 
 
 def members_of(children: list[str]) -> list[str]:
@@ -160,7 +230,7 @@ def members_of(children: list[str]) -> list[str]:
 
 
 def create(wait: Wait, asked: object) -> None:
-    """Wait for the answer of a request to create a node, which may exist already."""
+    """Kept for programs that import it from here."""
     with suppress(NodeExistsError):
         wait.result(asked)
 
@@ -168,3 +238,6 @@ def create(wait: Wait, asked: object) -> None:
 def delete(wait: Wait, path: str) -> None:
     """Kept for programs that import it from here."""
     wait.delete(path)
+
+
+__all__ = ["Barrier", "DoubleBarrier", "UnknownOutcomeError"]

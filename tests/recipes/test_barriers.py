@@ -202,3 +202,70 @@ def test_member_without_a_znode_creates_it_with_the_next_connection(connect, pro
     assert tried.wait(LIMIT_S)
     assert DoubleBarrier(other, root, 2).enter(LIMIT_S)
     assert entered.result(LIMIT_S)
+
+
+def test_waiting_client_does_not_miss_a_short_release(connect, proxy, root, spawn):
+    barrier = Barrier(connect(), root)
+    barrier.put()
+    waited = spawn(Barrier(connect(proxy.hosts), root).wait)
+    until(lambda: proxy.answered == 2)
+    proxy.stall()
+    barrier.lift()
+    barrier.put()
+    proxy.flow()
+    assert waited.result(LIMIT_S)
+
+
+def test_restarted_member_counts_once(connect, root, spawn):
+    client = connect()
+    client.create(f"{root}/killed", b"a", ephemeral=True, makepath=True)
+    assert not DoubleBarrier(connect(), root, 2, "a").enter(0)
+    entered = spawn(DoubleBarrier(connect(), root, 3, "a").enter)
+    until(lambda: len(client.get_children(root)) == 2)
+    assert not DoubleBarrier(client, root, 3, "b").enter(0)
+    client.create(f"{root}/third", b"c", ephemeral=True)
+    assert DoubleBarrier(client, root, 3, "b").enter(LIMIT_S)
+    assert entered.result(LIMIT_S)
+
+
+def before_the_next_multi(proxy, act):
+    """Call `act` when the proxy's client sends a transaction, before the server gets it."""
+
+    def look(link):
+        if proxy.seen[-1].operation == "multi":
+            act()
+        else:
+            proxy.arm(Fault(1, do=look, cut=False))
+
+    proxy.arm(Fault(1, do=look, cut=False))
+
+
+def test_round_does_not_begin_with_a_member_that_has_just_withdrawn(connect, proxy, root):
+    other = connect()
+    other.create(f"{root}/other", ephemeral=True, makepath=True)
+    before_the_next_multi(proxy, lambda: other.delete(f"{root}/other"))
+    assert not DoubleBarrier(connect(proxy.hosts), root, 2).enter(0)
+    assert other.get_children(root) == []
+
+
+def test_member_does_not_withdraw_from_a_round_that_has_just_begun(
+    connect, proxy, root, monkeypatch
+):
+    monkeypatch.setattr("zkpy.recipes.barriers.TRY_S", LIMIT_S)
+    other, entered = DoubleBarrier(connect(), root, 2), []
+    before_the_next_multi(proxy, lambda: entered.append(other.enter(LIMIT_S)))
+    assert DoubleBarrier(connect(proxy.hosts), root, 2).enter(0)
+    assert entered == [True]
+    assert not other.leave(0)
+
+
+def test_member_that_just_misses_a_round_waits_for_the_next(connect, proxy, root, spawn):
+    inside, client = DoubleBarrier(connect(), root, 1), connect(proxy.hosts)
+    client.create(root)
+    # After the sync and the look at `ready`.
+    proxy.arm(Fault(3, do=lambda link: inside.enter(LIMIT_S), cut=False))
+    late = DoubleBarrier(client, root, 1)
+    assert not late.enter(0)
+    entered = spawn(late.enter)
+    assert inside.leave(LIMIT_S)
+    assert entered.result(LIMIT_S)

@@ -1,5 +1,6 @@
 """Counter: each addition counts once, whatever answer is lost."""
 
+import contextlib
 import gc
 import threading
 
@@ -7,7 +8,7 @@ import pytest
 from kazoo.exceptions import ConnectionLoss
 
 from tests.recipes.faults import until
-from zkpy.recipes.counter import Counter, UnknownOutcomeError
+from zkpy.recipes.counter import ROUNDS, Counter, TimeUp, UnknownOutcomeError
 from zkpy.recipes.shared.once import MOST_SPARES, Once
 from zkpy.recipes.shared.wait import Wait
 from zkpy.testing.proxy import LIMIT_S, Fault, Link, When
@@ -54,7 +55,7 @@ def test_expired_session_adds_once_or_not_at_all(when, connect, make_proxy, root
     client = connect()
     unknown = 0
     for at in range(1, 9):
-        proxy, path = make_proxy(), f"{root}-{at}"
+        proxy, path = make_proxy(), client.create(f"{root}-{at}")
         counter, sure, unsure = Counter(connect(proxy.hosts), path), 0, 0
         fault = proxy.arm(Fault(at, when, do=Link.expire))
         for _ in range(3):
@@ -148,3 +149,26 @@ def test_objects_that_are_garbage_leave_few_znodes(connect, root):
     gc.collect()
     Counter(client, f"{root}/same").add(1)
     assert sum(len(client.get_children(f"{root}/{each}")) for each in range(30)) <= MOST_SPARES + 2
+
+
+def test_slow_client_gets_its_turn(connect, proxy, root):
+    """Another client adds before each of its requests, unless that client has to stand in line."""
+    fast, slow = Counter(connect(), root), Counter(connect(proxy.hosts), root)
+    wins = [fast.add(1)]
+
+    def overtake(link):
+        proxy.arm(Fault(1, do=overtake, cut=False))
+        with contextlib.suppress(TimeUp):
+            wins.append(fast.add(1, timeout=0))
+
+    proxy.arm(Fault(1, do=overtake, cut=False))
+    assert slow.add(1000, timeout=LIMIT_S) > 1000
+    assert fast.value() % 1000 >= ROUNDS
+    assert fast.add(1, timeout=LIMIT_S) == 1001 + len(wins)
+
+
+def test_dead_client_in_line_is_removed(client, root, monkeypatch):
+    monkeypatch.setattr("zkpy.recipes.counter.TURN_S", 0.05)
+    dead = client.create(f"{root}/turn-dead-", ephemeral=True, sequence=True, makepath=True)
+    assert Counter(client, root).add(1, timeout=LIMIT_S) == 1
+    assert client.exists(dead) is None
