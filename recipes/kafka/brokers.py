@@ -19,6 +19,7 @@ from collections.abc import Callable
 
 import attrs
 from kazoo.client import KazooClient
+from kazoo.exceptions import NoAuthError
 
 from zkpy.recipes.kafka import paths
 from zkpy.recipes.kafka.fields import FormatError, is_number
@@ -26,7 +27,6 @@ from zkpy.recipes.kafka.formats import Broker, decode_broker, encode_broker
 from zkpy.recipes.kafka.worker import LOSSES, Worker
 from zkpy.recipes.kafka.znodes import SomebodyElse, Znode, Znodes
 from zkpy.recipes.shared.aio import awaitable, nothing
-from zkpy.recipes.shared.callbacks import scheduled
 from zkpy.recipes.shared.running import LEAVE_S
 from zkpy.recipes.shared.session import State
 
@@ -45,7 +45,7 @@ class BrokerRegistration(Worker):
     ) -> None:
         """`on_epoch` is called with each new epoch, and with None when the epoch ends.  `on_rival`
         is called with the session of another broker that has the same id, and with None when that
-        broker has left.  Neither function may block."""
+        broker has left.  Neither function may block, and their errors are logged."""
         super().__init__(client, f"broker {broker.broker_id}")
         now_ms = int(time.time() * 1000)
         self.broker = attrs.evolve(broker, timestamp_ms=broker.timestamp_ms or now_ms)
@@ -53,10 +53,8 @@ class BrokerRegistration(Worker):
         """The epoch of the registration, or None while the broker is not registered."""
         self.rival: int | None = None
         """The session of another broker that is registered with this id."""
-        self._on_epoch, self._on_rival = (
-            scheduled(on_epoch or nothing),
-            scheduled(on_rival or nothing),
-        )
+        self._on_epoch = self._loop.callbacks.scheduled(on_epoch or nothing)
+        self._on_rival = self._loop.callbacks.scheduled(on_rival or nothing)
         self._sessions: dict[int, None] = {}
         """This broker's sessions, the present one last."""
 
@@ -75,7 +73,6 @@ class BrokerRegistration(Worker):
             rival = self.rival
             return self.epoch is not None or rival is not None
 
-        self._set_rival(None)
         super().start()
         try:
             self.wait_until(is_decided)
@@ -85,6 +82,10 @@ class BrokerRegistration(Worker):
         if rival is not None:
             super().stop()
             raise SomebodyElse(self.path, rival)
+
+    def _begin(self) -> None:
+        super()._begin()
+        self._set_rival(None)
 
     def stop(self, timeout_s: float | None = LEAVE_S) -> None:
         """Stop, and delete the registration.
@@ -151,7 +152,7 @@ class BrokerRegistration(Worker):
             if session == self.rival:
                 return
             self.rival = session
-            self._on_rival(session)
+            self._tell_at_once(self._on_rival, session)
 
     def _set_epoch(self, epoch: int | None, losses: int) -> None:
         """Set the epoch, unless its session has ended meanwhile, or this is stopping."""
@@ -160,11 +161,11 @@ class BrokerRegistration(Worker):
             if late or epoch == self.epoch:
                 return
             self.epoch = epoch
-            self._on_epoch(epoch)
+            self._tell_at_once(self._on_epoch, epoch)
 
 
 def list_brokers(zk: Znodes, watch: Callable[..., None] | None = None) -> dict[int, Broker]:
-    """Return the live brokers by id, without those whose registration cannot be decoded."""
+    """Return the live brokers by id, without those whose registration cannot be read."""
     found = {each: broker_at(each, node.data) for each, node in read_brokers(zk, watch).items()}
     return {broker_id: its for broker_id, its in found.items() if its is not None}
 
@@ -181,18 +182,26 @@ def is_kafkas(broker_id: int, data: bytes, stat: object = None) -> bool:
     """Whether one of Kafka's own brokers wrote the registration.
 
     Kafka's JSON has the same fields in the order of a hash table, so encoding them again gives
-    other bytes."""
+    other bytes.  Kafka writes nothing that cannot be decoded."""
     try:
         return encode_broker(decode_broker(broker_id, data)) != data
     except FormatError:
-        return True
+        return False
 
 
 def read_brokers(zk: Znodes, watch: Callable[..., None] | None = None) -> dict[int, Znode]:
-    """The registrations of all live brokers, by id."""
+    """The registrations of all live brokers by id, without those that an ACL hides."""
     ids = broker_ids(zk, watch)
-    found = zk.read_all(map(paths.broker, ids))
-    read = {each: found[paths.broker(each)] for each in ids}
+    try:
+        found = zk.read_all(map(paths.broker, ids))
+    except NoAuthError:
+        found = {}
+        for path in map(paths.broker, ids):
+            try:
+                found[path] = zk.read(path)
+            except NoAuthError as why:
+                log.warning("%s cannot be read, and is left out: %r", path, why)
+    read = {each: found.get(paths.broker(each)) for each in ids}
     return {broker_id: node for broker_id, node in read.items() if node is not None}
 
 

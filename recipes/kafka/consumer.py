@@ -21,17 +21,20 @@ stop consuming then.  When the session has ended or timed out, the consumer owns
 claims up again, or deletes them.
 """
 
+import logging
+import os
 import socket
 import threading
 import time
 import uuid
 from collections import deque
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from typing import Any, Final
 
 import attrs
 from kazoo.client import KazooClient
-from kazoo.exceptions import NodeExistsError, NoNodeError, SessionExpiredError
+from kazoo.exceptions import NoAuthError, NodeExistsError, NoNodeError, SessionExpiredError
 
 from zkpy.recipes.kafka import paths
 from zkpy.recipes.kafka.assign import STRATEGIES, Owners
@@ -42,11 +45,13 @@ from zkpy.recipes.kafka.paths import TopicPartition
 from zkpy.recipes.kafka.worker import LOSSES, Worker
 from zkpy.recipes.kafka.znodes import MOST_OPERATIONS, UNKNOWN_OUTCOME, Znodes, chunks
 from zkpy.recipes.shared.aio import awaitable, nothing
-from zkpy.recipes.shared.callbacks import POLL_S, awaited, scheduled
+from zkpy.recipes.shared.callbacks import POLL_S
 from zkpy.recipes.shared.listeners import tell
 from zkpy.recipes.shared.running import LEAVE_S
 from zkpy.recipes.shared.session import State
 from zkpy.recipes.shared.wait import Wait, first_error, is_closed, raise_first
+
+log = logging.getLogger(__name__)
 
 Told = Callable[[Sequence[TopicPartition]], object]
 KEPT: Final = 100
@@ -104,6 +109,8 @@ class Consumer(Worker):
             raise ValueError("each subscribed topic needs at least one stream")
         self.group = group
         self.consumer_id = consumer_id or make_id(group)
+        self._named_in = None if consumer_id else os.getpid()
+        """The process that made the id; None if the program gave it."""
         super().__init__(client, f"consumer {self.consumer_id}")
         now_ms = int(time.time() * 1000)
         stamp = subscription.timestamp_ms or now_ms
@@ -111,18 +118,25 @@ class Consumer(Worker):
         self.rebalances: deque[Rebalance] = deque(maxlen=KEPT)
         self.calm_s = calm_s
         self._strategy = STRATEGIES[strategy]
-        self._assigned, self._revoked = (
-            awaited(on_assigned or nothing),
-            awaited(on_revoked or nothing),
-        )
-        self._lost = scheduled(on_lost or nothing)
+        self._assigned = self._loop.callbacks.awaited(on_assigned or nothing)
+        self._revoked = self._loop.callbacks.awaited(on_revoked or nothing)
+        self._lost = self._loop.callbacks.scheduled(on_lost or nothing)
         self._lock = threading.Lock()
         self._owned: Owners = {}
         self._reader = GroupReader(client, group, self.wake)
         self._sent: dict[TopicPartition, None] = {}
         """Partitions whose owner znode may be ours: claimed, and not certainly released."""
+        self._denied: dict[str, bool] = {}
+        """The topics whose owner znodes an ACL protects, each with whether this step met it."""
         self._version: int = 0
         """The version of our own ids znode."""
+
+    def _begin(self) -> None:
+        """Several forked processes may start their copies of this object, so each gets an id."""
+        super()._begin()
+        if self._named_in not in (None, os.getpid()):
+            self.consumer_id, self._named_in = make_id(self.group), os.getpid()
+            self.name = self._loop.name = f"consumer {self.consumer_id}"
 
     @property
     def path(self) -> str:
@@ -248,11 +262,12 @@ class Consumer(Worker):
             lost, self._owned = list(self._owned), {}
             if state is State.ENDED:
                 self._sent = {}
-        self._tell(self._lost, lost)
+        if lost:
+            self._tell_at_once(self._lost, lost)
 
-    def step(self) -> None:
+    def step(self) -> float | None:
         if self.zk.session is None:
-            return
+            return None
         self.zk.ensure(paths.group_ids(self.group))
         found = self.zk.read(self.path)
         if found is None or found.owner != self.zk.session:
@@ -260,7 +275,21 @@ class Consumer(Worker):
             found = self.zk.create_ephemeral(self.path, data)
         self._version = found.version
         view = self._reader.read(self.zk)
+        self._denied = dict.fromkeys(self._denied, False)
         self._rebalance(wanted_by(self.consumer_id, view, self._strategy))
+        self._denied = {name: True for name, is_met in self._denied.items() if is_met}
+        # No watch reports a changed ACL.
+        return self.PAUSE_S if self._denied or self._reader.has_skipped else None
+
+    @contextmanager
+    def _unless_denied(self, topic: str) -> Iterator[None]:
+        """Leave a block on a topic's owner znodes if an ACL refuses it; other topics go on."""
+        try:
+            yield
+        except NoAuthError as why:
+            if topic not in self._denied:
+                log.warning("%s: cannot use the owners of topic %s: %r", self.name, topic, why)
+            self._denied[topic] = True
 
     def _rebalance(self, wanted: Owners | None) -> None:
         self._clear_up(self.zk, wanted or {})
@@ -280,8 +309,9 @@ class Consumer(Worker):
         owned = self.owned
         stray = [where for where in self._sent if where not in owned and where not in wanted]
         for where in stray:
-            self._remove_claim(zk, paths.owner(self.group, where))
-            self._sent.pop(where, None)
+            with self._unless_denied(where.topic):
+                self._remove_claim(zk, paths.owner(self.group, where))
+                self._sent.pop(where, None)
 
     def _remove_claim(self, zk: Znodes, path: str) -> None:
         """Delete an owner znode, unless another member has claimed the partition since.  That
@@ -312,11 +342,9 @@ class Consumer(Worker):
             for where in release:
                 self._owned.pop(where, None)
         for part in chunks(release, MOST_OPERATIONS):
-            self._delete([paths.owner(self.group, each) for each in part])
-            for each in part:
-                self._sent.pop(each, None)
+            self._delete(part)
 
-    def _delete(self, names: Sequence[str]) -> None:
+    def _delete(self, part: Sequence[TopicPartition]) -> None:
         """Delete owner znodes in one transaction; if that fails, one by one, if they are still
         ours.
 
@@ -325,31 +353,45 @@ class Consumer(Worker):
         """
         transaction = self.zk.transaction()
         transaction.check(self.path, self._version)
-        for name in names:
-            transaction.delete(name)
+        for where in part:
+            transaction.delete(paths.owner(self.group, where))
         try:
             why = first_error(self.zk.commit(transaction))
         except UNKNOWN_OUTCOME as lost:
             self.zk.sync(paths.CONSUMERS)
             why = lost
-        if why is not None:
-            for name in names:
-                self._remove_claim(self.zk, name)
+        for where in part:
+            with self._unless_denied(where.topic):
+                if why is not None:
+                    self._remove_claim(self.zk, paths.owner(self.group, where))
+                self._sent.pop(where, None)
 
     # Claiming.
 
     def _claim(self, claim: Mapping[TopicPartition, ThreadId]) -> list[TopicPartition]:
         """Claim partitions.  Returns those that other members hold, whose znodes are watched."""
         losses = self.losses
+        try:
+            self._take(claim, losses)
+        except NoAuthError:
+            owned, by_topic = self.owned, dict[str, dict[TopicPartition, ThreadId]]()
+            for where in (each for each in claim if each not in owned):
+                by_topic.setdefault(where.topic, {})[where] = claim[where]
+            for topic, its in by_topic.items():
+                with self._unless_denied(topic):
+                    self._take(its, losses)
+        finally:
+            owned = self.owned
+            self._tell(self._assigned, [where for where in claim if where in owned])
+        return [where for where in claim if where not in owned]
+
+    def _take(self, claim: Mapping[TopicPartition, ThreadId], losses: int) -> None:
         free = self._free(claim)
         for part in chunks(free, MOST_OPERATIONS):
             self._claim_part({where: claim[where] for where in part}, losses)
         if not self._loop.is_woken:  # Otherwise the next step does this, with a new assignment.
             owned = self.owned
             self._look_at({w: thread for w, thread in claim.items() if w not in owned}, losses)
-        owned = self.owned
-        self._tell(self._assigned, [where for where in claim if where in owned])
-        return [where for where in claim if where not in owned]
 
     def _free(self, claim: Iterable[TopicPartition]) -> list[TopicPartition]:
         topics = dict.fromkeys(where.topic for where in claim)

@@ -10,6 +10,7 @@ from functools import partial
 
 import attrs
 from kazoo.client import KazooClient
+from kazoo.exceptions import NoAuthError
 
 from zkpy.recipes.kafka import paths
 from zkpy.recipes.kafka.assign import Owners, Strategy
@@ -69,9 +70,15 @@ class GroupReader:
 
     def __init__(self, client: KazooClient, group: str, wake: Callable[..., None]) -> None:
         self._group, self._wake = group, wake
-        self._members = Followed(client, wake, partial(paths.group_id, group), decode)
+        hidden = (NoAuthError,)
+        self._members = Followed(client, wake, partial(paths.group_id, group), decode, skips=hidden)
         """A member's znode never changes, but the member may return with other topics."""
-        self._topics = Followed(client, wake, paths.topic, partitions_of, awaits=True)
+        self._topics = Followed(client, wake, paths.topic, partitions_of, awaits=True, skips=hidden)
+
+    @property
+    def has_skipped(self) -> bool:
+        """Whether an ACL hid a member or a topic at the last read."""
+        return bool(self._members.skipped or self._topics.skipped)
 
     def read(self, zk: Znodes) -> GroupView:
         found = zk.follow(self._members, zk.children(paths.group_ids(self._group), self._wake))

@@ -19,6 +19,7 @@ from typing import Final
 
 import attrs
 from kazoo.client import KazooClient
+from kazoo.exceptions import NoAuthError
 
 from zkpy.recipes.kafka import paths
 from zkpy.recipes.kafka.brokers import broker_at, broker_ids
@@ -47,9 +48,6 @@ class Metadata:
     brokers: Mapping[int, Broker] = attrs.field(factory=dict)
     leaders: Mapping[str, Mapping[int, int | None]] = attrs.field(factory=dict)
     """The leaders by topic and partition; None if there is no live leader."""
-
-
-_UNREAD: Final = Metadata()
 
 
 @attrs.frozen
@@ -99,11 +97,22 @@ class ClusterView(Worker):
     def __init__(self, client: KazooClient, topics: Iterable[str]) -> None:
         super().__init__(client, "producer's view")
         self.topics = tuple(dict.fromkeys(topics))
-        self.metadata = _UNREAD
+        self.metadata = Metadata()
         """The live brokers and the leader of each partition, which `choose` takes."""
-        self._brokers = Followed(client, self.wake, paths.broker, broker_at)
-        self._topics = Followed(client, self.wake, paths.topic, places_of, awaits=True)
-        self._leaders = Followed(client, self.wake, paths.state, leader_of, awaits=True)
+        self._is_read = False
+        """Whether `metadata` was read since the last start."""
+        hidden = (NoAuthError,)
+        self._brokers = Followed(client, self.wake, paths.broker, broker_at, skips=hidden)
+        self._topics = Followed(
+            client, self.wake, paths.topic, places_of, awaits=True, skips=hidden
+        )
+        self._leaders = Followed(
+            client, self.wake, paths.state, leader_of, awaits=True, skips=hidden
+        )
+
+    def _begin(self) -> None:
+        super()._begin()
+        self._is_read = False
 
     def wait_until_led(self, topic: str, partitions: int, timeout_s: float | None = None) -> bool:
         """Wait until the given number of a topic's partitions have a leader.  Returns False after
@@ -111,17 +120,19 @@ class ClusterView(Worker):
 
         def is_led() -> bool:
             leaders = self.metadata.leaders.get(topic, {})
-            return sum(each is not None for each in leaders.values()) >= partitions
+            led = sum(each is not None for each in leaders.values())
+            return self._is_read and led >= partitions
 
         return self.wait_until(is_led, timeout_s)
 
     wait_until_led_async = awaitable(wait_until_led)
 
     def __aiter__(self) -> AsyncIterator[Metadata]:
-        return self._loop.changes(lambda: NOTHING if self.metadata is _UNREAD else self.metadata)
+        return self._loop.changes(lambda: self.metadata if self._is_read else NOTHING)
 
-    def step(self) -> None:
-        """Read the brokers, topics and partitions that have changed."""
+    def step(self) -> float | None:
+        """Read the brokers, topics and partitions that have changed.  No watch reports a changed
+        ACL, so hidden znodes are tried again after a pause."""
         found = self.zk.follow(self._brokers, broker_ids(self.zk, self.wake))
         brokers = {broker_id: its for broker_id, its in found.items() if its is not None}
         places = [
@@ -133,7 +144,9 @@ class ClusterView(Worker):
             leader = known.get(where)
             leaders[where.topic][where.partition] = leader if leader in brokers else None
         with self._loop.change():
-            self.metadata = Metadata(brokers, leaders)
+            self.metadata, self._is_read = Metadata(brokers, leaders), True
+        skipped = self._brokers.skipped or self._topics.skipped or self._leaders.skipped
+        return self.PAUSE_S if skipped else None
 
     def _forget(self) -> None:
         self._brokers.forget()

@@ -12,7 +12,8 @@ from abc import abstractmethod
 from collections.abc import Callable
 from concurrent.futures import Future
 from concurrent.futures import wait as wait_for_futures
-from typing import Final, Self
+from contextlib import suppress
+from typing import Final, Self, TypeVar
 
 from kazoo.client import KazooClient
 from kazoo.exceptions import CancelledError, ConnectionClosedError, KazooException
@@ -20,12 +21,15 @@ from kazoo.exceptions import CancelledError, ConnectionClosedError, KazooExcepti
 from zkpy.recipes.kafka.znodes import Znodes
 from zkpy.recipes.shared.aio import awaitable, start
 from zkpy.recipes.shared.callbacks import POLL_S, waits_for_caller
-from zkpy.recipes.shared.loop import RETRY_S, Loop
+from zkpy.recipes.shared.hooks import is_forked
+from zkpy.recipes.shared.listeners import tell
+from zkpy.recipes.shared.loop import END_S, RETRY_S, Loop
 from zkpy.recipes.shared.running import LEAVE_S, Running, patience
 from zkpy.recipes.shared.session import State
-from zkpy.recipes.shared.wait import TimeUp, Wait
+from zkpy.recipes.shared.wait import TimeUp, Wait, no_try, refuse_forked
 
 log = logging.getLogger(__name__)
+T = TypeVar("T")
 
 LOSSES: Final = (State.TIMED_OUT, State.ENDED)
 """The states in which a worker owns nothing.  A session that has timed out may yet be alive."""
@@ -52,16 +56,24 @@ class Worker(Running):
         self._leaving: Future[None] | None = None
         """The removal of the worker's own znodes, after the end of its thread."""
         self._leaver: threading.Thread | None = None
-        self._begin_anew()
+        self._hurried = threading.local()
+        """Its `depth` counts the callbacks in progress in this thread that must not block."""
+        self._stepping = threading.Lock()
+        """Held during each step of the present run."""
+        self._loop = Loop(client, name, self._step, self._forget, begin=self._begin)
+        self.zk = Znodes(client, self.is_stopping)
 
-    def _begin_anew(self) -> None:
-        self._loop = Loop(self.client, self.name, self._step, self._forget)
+    def _begin(self) -> None:
+        """Prepare a run.  Each `start` calls this before the thread exists."""
+        self._stepping = threading.Lock()
         self.zk = Znodes(self.client, self.is_stopping)
+        self._loop.session.add_listener(self._listen)
 
     # --- for subclasses -----------------------------------------------------------------------
 
     @abstractmethod
-    def step(self) -> None: ...
+    def step(self) -> float | None:
+        """Returns the longest time until the next step, in seconds; None if there is no limit."""
 
     def own(self) -> dict[str, bytes]:
         """The worker's ephemeral znodes, with their data."""
@@ -86,6 +98,16 @@ class Worker(Running):
     def on_stop(self) -> None:
         """Called when the worker is stopped, in the thread that stops it."""
 
+    def _tell_at_once(self, told: Callable[[T], object], news: T) -> None:
+        """Call a callback that must not block, since other threads of the worker may wait for it.
+        Its errors are logged."""
+        depth = getattr(self._hurried, "depth", 0)
+        self._hurried.depth = depth + 1
+        try:
+            tell(told, news, self.name)
+        finally:
+            self._hurried.depth = depth
+
     def wait_until(self, holds: Callable[[], object], timeout_s: float | None = None) -> bool:
         """Wait until `holds()` is true.  Returns False after the timeout or a stop."""
         try:
@@ -104,15 +126,18 @@ class Worker(Running):
     def start(self) -> None:
         """Start the background thread.  You may start it again after a stop.  Raises RuntimeError
         if it is running."""
-        if self._loop.is_running or (self._leaving and not self._leaving.done()):
-            raise RuntimeError(f"{self.name} runs already, or has not ended yet")
-        if self._loop.stopping:
-            self._begin_anew()
-        self._loop.session.add_listener(self._listen)
+        refuse_forked(self.client)
+        with suppress(TimeUp), Wait(self.client, END_S) as wait:
+            self._await_leaver(wait)
+        if self._leaving and not self._leaving.done():
+            raise RuntimeError(f"{self.name} cannot start again before its callback returns")
         self._loop.start()
 
     def stop(self, timeout_s: float | None = LEAVE_S) -> None:
         """Stop, and wait for the thread's end for at most `timeout_s` seconds."""
+        if is_forked(self.client):
+            self._loop.stop()
+            return
         self._loop.session.remove_listener(self._listen)
         self._end(timeout_s)
 
@@ -143,6 +168,12 @@ class Worker(Running):
 
         `give_back` runs in its own thread, since it may call a callback that blocks.  It sends no
         request after the timeout."""
+        if is_forked(self.client):
+            self._loop.stop()
+            return  # The znodes belong to the parent process.
+        if self._leaving and not self._leaving.done() and self._leaver_waits_for_caller():
+            return  # A callback of an earlier stop calls this, and that stop does all the work.
+        is_hurried = getattr(self._hurried, "depth", 0)
         zk, its_wait = Znodes(self.client), Wait(self.client)
 
         def run() -> None:
@@ -151,14 +182,12 @@ class Worker(Running):
                 its_wait.persist(lambda: give_back(zk))
 
         try:
-            with Wait(self.client, timeout_s) as wait:
-                if not self._end(timeout_s):
+            with Wait(self.client, no_try(timeout_s)) as wait:
+                if not self._end(0 if is_hurried else timeout_s) or is_hurried:
                     raise TimeUp
                 self._await_leaver(wait)
-                # A thread of the worker that has not ended by now waits for the caller.
-                is_callback = self._loop.is_running or self._leaver_waits_for_caller()
                 if (sweep := self._find_sweep()) is not None:
-                    if is_callback:
+                    if self._loop.is_running:
                         return  # The sweep waits for this callback, and then deletes the znodes.
                     wait.until(sweep.done, POLL_S)
                 self._leaving = given = start(run)
@@ -182,14 +211,13 @@ class Worker(Running):
     def _start_sweep(self) -> None:
         """Delete the znodes with the next connection.  The sweep first waits for all other threads
         that write them: the later of two deletes could hit a znode of the next owner."""
-        sweeps, loop = _SWEEPS.setdefault(self.client, {}), self._loop
+        sweeps, stepping = _SWEEPS.setdefault(self.client, {}), self._stepping
         earlier = [each for each in (self._leaving, sweeps.get(self.name)) if each is not None]
 
         def run() -> None:
-            loop.stop()
             wait_for_futures(earlier)
             try:
-                with Wait(self.client) as wait:
+                with stepping, Wait(self.client) as wait:
                     wait.persist(lambda: self._sweep(Znodes(self.client)))
             except ConnectionClosedError as why:
                 log.debug("%s: its znodes end with its session: %r", self.name, why)
@@ -225,9 +253,10 @@ class Worker(Running):
 
     # --- the thread ---------------------------------------------------------------------------
 
-    def _step(self, wait: Wait) -> None:
+    def _step(self, wait: Wait) -> float | None:
         if self.calm_s:
             self._loop.settle(self.calm_s)
         if (sweep := self._find_sweep()) is not None:
             wait.until(sweep.done, POLL_S)
-        self.step()
+        with self._stepping:
+            return None if self.is_stopping() else self.step()

@@ -23,6 +23,7 @@ import aiozk
 import attrs
 
 from tests.recipes.figures import QUEUES, make
+from tests.recipes.kafka.costs import delete_partitions, move_partitions
 from tests.recipes.servers import NAMES, measured_server, started
 from zkpy.recipes.aio import AsyncClient
 from zkpy.recipes.config import ConfigPublisher, ConfigSubscriber
@@ -185,6 +186,9 @@ SIZED_JOBS = {
     "drain a queue": (500, drain_queue),
     # From 100,000 items, a take may cost 5 ms.
     "take from a long queue, on average of 200": (10_000, take_from_long_queue),
+    # A topic of 1,000 partitions may cost 2 s.
+    "delete a Kafka topic": (100, delete_partitions),
+    "move a Kafka topic's partitions": (100, move_partitions),
 }
 
 

@@ -5,6 +5,10 @@ active       the work of the elected controller: it reads, writes, and answers r
 cluster      its view of the cluster, and the decisions that follow from it (pure)
 partition    the states of one partition and its replicas (pure)
 steps        its writes, and its orders to brokers
+writer       the fenced transactions for the writes
+orders       what the brokers were told, and the orders that they lack (pure)
+courier      passes the orders to the program
+setbacks     the pauses of znodes and orders that have failed
 """
 
 from zkpy.recipes.kafka.controller.active import ControllerMoved, NotController

@@ -1,31 +1,40 @@
 """The work of an elected controller: it reads znodes, lets a `Cluster` decide, and writes.
 
-Watches report the znodes to read again.  Their data goes into the `Cluster`, which plans writes;
-the znodes of a refused write are read again.  Every write is fenced with the controller's epoch,
-and raises ControllerMoved once there is another controller.
+Watches report the znodes to read again.  Their data goes into the `Cluster`, which plans writes and
+orders; the znodes of a write that failed are read again.
+
+An error stays with the znode or the order that it concerns, and `Setbacks` says when to try that
+one again.  An error that concerns all work, as when the brokers cannot be listed, is raised.
 """
 
 import logging
+import time
+import weakref
+from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import Future
+from functools import partial
 from typing import Any, Final
 
 import attrs
-from kazoo.client import TransactionRequest
-from kazoo.exceptions import BadVersionError, NodeExistsError, NoNodeError, NotEmptyError
+from kazoo.exceptions import NoAuthError, NoNodeError
 
 from zkpy.recipes.kafka import paths
-from zkpy.recipes.kafka.brokers import is_kafkas, read_brokers
-from zkpy.recipes.kafka.controller.cluster import Cluster, Known
+from zkpy.recipes.kafka.brokers import broker_ids, is_kafkas
+from zkpy.recipes.kafka.controller.cluster import Cluster, Known, KnownConfig
+from zkpy.recipes.kafka.controller.courier import Courier, Tell
+from zkpy.recipes.kafka.controller.orders import Replica
+from zkpy.recipes.kafka.controller.setbacks import Setbacks
 from zkpy.recipes.kafka.controller.steps import (
-    DropTopic,
     Order,
     PutState,
+    PutTopic,
     StopReplica,
     Writes,
-    add_write,
     touched,
 )
+from zkpy.recipes.kafka.controller.writer import RACES, Writer
+from zkpy.recipes.kafka.controller.writer import ControllerMoved as ControllerMoved
 from zkpy.recipes.kafka.fields import FormatError
 from zkpy.recipes.kafka.formats import (
     Topic,
@@ -43,27 +52,23 @@ from zkpy.recipes.kafka.znodes import (
     Znode,
     Znodes,
     chunks,
+    znode_of,
 )
-from zkpy.recipes.shared.wait import first_error
 
 log = logging.getLogger(__name__)
 
-Tell = Callable[[Sequence[Order]], object]
-CHECKS: Final = 2
-"""The number of checks at the head of each transaction."""
 UNCLEAN: Final = "unclean.leader.election.enable"
-ANY_VERSION: Final = -1
-REFUSALS: Final = (BadVersionError, NoNodeError, NodeExistsError, NotEmptyError)
-"""Errors after which another client has written first: read again, and decide again."""
+MOST_RACES: Final = 5
+"""How often a write is refused or unanswered before its znode gets a pause."""
 Asked = Sequence[tuple["Callable[[ActiveController], Any]", Future[Any]]]
-
-
-class ControllerMoved(Exception):
-    """Another broker is the controller, or will be."""
 
 
 class NotController(Exception):
     """The request needs the controller, and this broker is not the controller."""
+
+
+class NotElected(ValueError):
+    """A requested election could not be written."""
 
 
 @attrs.frozen
@@ -84,14 +89,16 @@ class ActiveController:
         self, zk: Znodes, term: Term, note: Callable[[str], None], tell: Tell | None, unclean: bool
     ) -> None:
         self.zk, self.term = zk, term
-        self.cluster = Cluster(term.epoch, unclean=unclean)
-        self._tell = tell
+        self.setbacks = Setbacks()
+        self.cluster = Cluster(term.epoch, unclean=unclean, held=self.setbacks.held)
+        self._writer = Writer(zk, term.epoch_version)
+        self._courier = None if tell is None else Courier(tell)
         self._note = note
-        self._watches: dict[str, Callable[..., None]] = {}
-        self._readers: dict[str, Callable[[], None]] = {
-            paths.CONTROLLER: self._read_controller,
-            paths.BROKER_IDS: self._read_brokers,
-            paths.TOPICS: self._read_topics,
+        self._watches = weakref.WeakValueDictionary[str, Callable[..., None]]()
+        self._stuck_since: float | None = None
+        self.rewritten = 0
+        """The number of partitions in the topics whose znodes the last `work` wrote."""
+        self._requests: dict[str, Callable[[], None]] = {
             paths.DELETE_TOPICS: self._read_deletions,
             paths.REASSIGN_PARTITIONS: self._read_moves,
             paths.PREFERRED_ELECTION: self._read_preferred,
@@ -102,14 +109,22 @@ class ActiveController:
 
     def take(self) -> None:
         """Read everything; brokers last, so that the first decision knows all the rest."""
-        for path in self._readers:
-            if path != paths.BROKER_IDS:
-                self._read(path)
-        self._read(paths.BROKER_IDS)
+        self._read([paths.CONTROLLER, paths.TOPICS, *self._requests])
+        self.cluster.inherit_moves(broker_ids(self.zk, None))
+        self._read_brokers()
 
     def work(self, noted: Iterable[str], asked: "Asked") -> None:
-        for path in noted:
-            self._read(path)
+        changed, self.rewritten = list(noted), 0
+        for key in self.setbacks.take_due(changed):
+            if isinstance(key, Replica):
+                self.cluster.tell_again(key.where, key.broker)
+                continue
+            changed.append(str(key))
+            for name in names_below(paths.TOPICS, [str(key)]):
+                self.cluster.touch(self.cluster.partitions_of(name))
+        self._read(changed)
+        if any(each.startswith(paths.BROKER_IDS) for each in changed):
+            self._read_brokers()
         self._settle()
         for what, answer in asked:
             try:
@@ -120,17 +135,47 @@ class ActiveController:
             except ValueError as why:
                 answer.set_exception(why)
 
+    def is_stuck(self, seconds: float) -> bool:
+        """Whether for this time no order has got through, or no partition could be written."""
+        if not self._fails_everywhere():
+            self._stuck_since = None
+            return False
+        self._stuck_since = self._stuck_since or time.monotonic()
+        if time.monotonic() - self._stuck_since < seconds:
+            return False
+        if self._courier is not None and self._courier.is_failing:
+            # The orders that fail may be the only ones to give, so repeat some that have worked.
+            for broker, where in self._courier.delivered.items():
+                self.cluster.tell_again(where, broker)
+            self._settle()
+        self._stuck_since = None
+        return self._fails_everywhere()
+
+    def _fails_everywhere(self) -> bool:
+        is_mute = self._courier is not None and self._courier.is_failing
+        return bool(self.setbacks.held) and (is_mute or self.cluster.is_stuck())
+
     def shut_down(self, broker: int, broker_epoch: int | None) -> list[TopicPartition]:
         self.cluster.start_shutdown(broker, broker_epoch)
         self._settle()
         return self.cluster.led_by(broker)
 
-    def elect_unclean(self, partitions: Iterable[TopicPartition]) -> None:
-        self.cluster.unclean_once |= dict.fromkeys(partitions)
+    def elect_unclean(self, partitions: Sequence[TopicPartition]) -> None:
+        """The permission ends with this call, so the call reads the brokers first: the operator
+        may just have started the one to elect."""
+        self.zk.sync(paths.BROKER_IDS)
+        self._read_brokers()
+        self._read_states(partitions)
+        self.cluster.unclean_once.update(partitions)
         self._settle()
+        self.cluster.unclean_once.clear()
+        for where in partitions:
+            if setback := self.setbacks.held.get(paths.state(where)):
+                raise NotElected(f"{where} has no election: {setback.why!r}") from setback.why
 
     def replica_deleted(self, where: TopicPartition, broker: int, failed: bool) -> None:
-        self.cluster.replica_deleted(where, broker, failed=failed)
+        if self.cluster.replica_deleted(where, broker, failed=failed) and failed:
+            self.setbacks.fail(Replica(where, broker), OSError("the broker cannot delete it"))
         self._settle()
 
     def give_up(self) -> None:
@@ -139,32 +184,61 @@ class ActiveController:
         If the request was lost, it has to be sent again: otherwise /controller would still exist
         and be mistaken for a new term of ours.  If only the answer was lost, the next try is
         refused by the fence."""
-        resigned = False
-        while not resigned:
-            transaction = self._fenced()
-            transaction.delete(paths.CONTROLLER)
-            resigned = self._commit(transaction)
+        while failure := self._writer.delete([paths.CONTROLLER], paths.CONTROLLER):
+            if not isinstance(failure.why, UNKNOWN_OUTCOME):
+                raise failure.why
         raise ControllerMoved("the controller resigned")
 
     # Reading.
 
-    def _read(self, path: str) -> None:
-        asked = len(self.cluster.deletions)
-        reader = self._readers.get(path)
-        if reader is not None:
-            reader()
-        elif path.endswith("/state"):
-            self._read_states([where_of(path)])
-        else:
-            self._load_topics([path.rpartition("/")[2]])
-        if len(self.cluster.deletions) < asked and path != paths.DELETE_TOPICS:
-            # A request to delete was forgotten with its topic.  Its znode may still exist, or there
-            # may be one for a new topic of that name, whose watch has fired already.
-            self._read_deletions()
+    def _read(self, changed: Iterable[str]) -> None:
+        """Read znodes again: topics before their states, and both before the requests."""
+        wanted = dict.fromkeys(changed)
+        deletions = len(self.cluster.deletions)
+        if paths.CONTROLLER in wanted:
+            self._read_controller()
+        topics = names_below(paths.TOPICS, wanted)
+        if paths.TOPICS in wanted:
+            names = self.zk.children(paths.TOPICS, self._watch(paths.TOPICS))
+            topics += self.cluster.set_topics(names)
+        self._read_topics(topics)
+        self._read_configs(names_below(paths.config("topics", "")[:-1], wanted))
+        self._read_states(filter(None, map(where_of, wanted)))
+        # A request to delete that was forgotten with its topic may still exist, or there may be
+        # one for a new topic of that name, whose watch has fired already.
+        if len(self.cluster.deletions) < deletions or names_below(paths.DELETE_TOPICS, wanted):
+            wanted[paths.DELETE_TOPICS] = None
+        for path, read in self._requests.items():
+            try:
+                if path in wanted:
+                    read()
+            except NoAuthError as why:
+                self.setbacks.fail(path, why)
 
     def _watch(self, path: str) -> Callable[..., None]:
         """The watch for a path: always the same function, so that kazoo keeps it only once."""
         return self._watches.setdefault(path, lambda *_: self._note(path))
+
+    def _fetch(self, names: Iterable[str], *, watched: bool) -> dict[str, Znode | None]:
+        """Read many znodes at once.  Those that an ACL hides are left out, and read again later."""
+        watches = {path: self._watch(path) if watched else None for path in names}
+        asked = {path: self.zk.client.get_async(path, watch) for path, watch in watches.items()}
+        found = {}
+        for path, answer in asked.items():
+            try:
+                found[path] = self._await(path, answer, watches[path])
+            except NoAuthError as why:
+                self.setbacks.fail(path, why)
+        return found
+
+    def _await(self, path: str, answer: Any, watch: Callable[..., None] | None) -> Znode | None:
+        try:
+            data, stat = self.zk.call(lambda: answer)
+        except NoNodeError:
+            return watch and self.zk.read(path, watch)
+        except UNKNOWN_OUTCOME:
+            return self.zk.read(path, watch)
+        return znode_of(data or b"", stat)
 
     def _read_controller(self) -> None:
         found = self.zk.read(paths.CONTROLLER, self._watch(paths.CONTROLLER))
@@ -174,240 +248,167 @@ class ActiveController:
     def _read_brokers(self) -> None:
         """Read the live brokers.  Without `tell`, the first of Kafka's own brokers ends the term:
         it needs a controller that can send it orders."""
-        found = read_brokers(self.zk, self._watch(paths.BROKER_IDS))
-        if self._tell is None and any(is_kafkas(each, node.data) for each, node in found.items()):
-            self.give_up()
-        alive = {broker_id: node.czxid for broker_id, node in found.items()}
+        ids = broker_ids(self.zk, self._watch(paths.BROKER_IDS))
+        found = self._fetch(map(paths.broker, ids), watched=False)
+        alive = {}
+        for each in ids:
+            if paths.broker(each) not in found:  # An ACL hides its epoch, but it is alive.
+                alive[each] = self.cluster.brokers.get(each, 0)
+            elif node := found[paths.broker(each)]:
+                alive[each] = node.czxid
+                if self._courier is None and is_kafkas(each, node.data):
+                    self.give_up()
         for brokers in self.cluster.changed_brokers(alive):
-            self._send(self.cluster.set_brokers(brokers))
+            self.cluster.set_brokers(brokers)
             self._settle()
 
-    def _read_topics(self) -> None:
-        names = self.zk.children(paths.TOPICS, self._watch(paths.TOPICS))
-        self._load_topics(self.cluster.set_topics(names))
+    def _read_topics(self, names: Iterable[str]) -> None:
+        """As in Kafka, a topic that cannot be decoded counts as having no partitions."""
+        changed: list[TopicPartition] = []
+        loaded = []
+        for path, node in self._fetch(map(paths.topic, names), watched=True).items():
+            name = path.rpartition("/")[2]
+            known = self.cluster.topics.get(name)
+            if node is None:
+                self.cluster.forget(name)
+            elif known is None or (known.version, known.czxid) != (node.version, node.czxid):
+                topic = read_request(node, partial(decode_topic, name), Topic({}))
+                changed += self.cluster.set_topic(name, topic, node.version, node.czxid)
+                loaded.append(name)
+        self._read_configs(loaded)
+        self._read_states(changed)
 
-    def _load_topics(self, names: Sequence[str]) -> None:
-        found = {n: self.zk.read(paths.topic(n), self._watch(paths.topic(n))) for n in names}
-        configs = self.zk.read_all(paths.config("topics", name) for name in names)
-        wanted: list[TopicPartition] = []
-        for name, node in found.items():
-            if node is not None:
-                wanted += self._load_topic(name, node, configs[paths.config("topics", name)])
-        self._read_states([each for each in wanted if each not in self.cluster.states])
+    def _read_configs(self, names: Iterable[str]) -> None:
+        """A configuration that cannot be read allows no unclean election."""
+        wanted = {paths.config("topics", n): n for n in names if n in self.cluster.topics}
+        found = self._fetch(wanted, watched=True)
+        for path, name in wanted.items():
+            config = KnownConfig() if path in found else KnownConfig(unclean=False)
+            if node := found.get(path):
+                value = read_request(node, decode_config, {UNCLEAN: "false"}).get(UNCLEAN)
+                config = KnownConfig(None if value is None else value == "true", node.version)
+            self.cluster.set_config(name, config)
 
-    def _load_topic(self, name: str, node: Znode, config: Znode | None) -> list[TopicPartition]:
-        """Load a topic.  As in Kafka, one that cannot be decoded counts as having no partitions."""
-        topic = read_request(node, lambda data: decode_topic(name, data), Topic({}))
-        values = read_request(config, decode_config, {})
-        self.cluster.set_topic(name, topic, node.version, node.czxid)
-        self.cluster.set_unclean(name, values[UNCLEAN] == "true" if UNCLEAN in values else None)
-        return [TopicPartition(name, number) for number in topic.partitions]
-
-    def _read_states(self, wanted: Sequence[TopicPartition]) -> None:
-        moving = [each for each in wanted if self._is_moving(each)]
-        still = [each for each in wanted if each not in moving]
-        found = self.zk.read_all(map(paths.state, still))
-        for each in moving:
-            # A move waits for the ISR, and Kafka's brokers before 0.9 send no notification of it.
-            found[paths.state(each)] = self.zk.read(
-                paths.state(each), self._watch(paths.state(each))
-            )
-        for where in wanted:
-            self._load_state(where, found[paths.state(where)])
+    def _read_states(self, partitions: Iterable[TopicPartition]) -> None:
+        wanted = {paths.state(w): w for w in partitions if self.cluster.replicas_of(w)}
+        # A move waits for the ISR, and Kafka's brokers before 0.9 send no notification of it.
+        moving = {path: None for path, where in wanted.items() if self._is_moving(where)}
+        found = self._fetch(moving, watched=True)
+        found |= self._fetch((each for each in wanted if each not in moving), watched=False)
+        for path, where in wanted.items():
+            try:
+                if path in found:
+                    self.cluster.set_state(where, self._decode_state(found[path]))
+                    continue
+            except FormatError as why:
+                self.setbacks.fail(path, why)
+            self.cluster.set_broken(where)
 
     def _is_moving(self, where: TopicPartition) -> bool:
         replicas = self.cluster.replicas_of(where)
         return replicas is not None and replicas.moving
 
-    def _load_state(self, where: TopicPartition, node: Znode | None) -> None:
-        """Load a partition's state.  A state that cannot be decoded, or that a later controller has
-        written, is not overwritten."""
-        leadership = read_request(node, decode_leadership, None)
-        late = leadership is not None and leadership.controller_epoch > self.term.epoch
+    def _decode_state(self, node: Znode | None) -> Known | None:
         if node is None:
-            self.cluster.set_state(where, None)
-        elif leadership is None or late:
-            log.error(
-                "partition %s is left alone: cannot use its state %r, written by a later controller"
-                " or not in Kafka's format",
-                where,
-                node.data,
-            )
-            self.cluster.set_broken(where)
-        else:
-            self.cluster.set_state(where, Known(leadership, node.version))
+            return None
+        leadership = decode_leadership(node.data)
+        if leadership.controller_epoch > self.term.epoch:
+            raise FormatError(f"a later controller has written the state {node.data!r}")
+        return Known(leadership, node.version)
 
     def _read_deletions(self) -> None:
         names = self.zk.children(paths.DELETE_TOPICS, self._watch(paths.DELETE_TOPICS))
-        called_off = self.cluster.set_deletions(names)
-        self._read_states(list(called_off))
-        self._send(self.cluster.restore(called_off))
+        # The request may be newer than the list of topics.
+        self._read_topics(each for each in names if each not in self.cluster.topics)
+        self._read_states(self.cluster.set_deletions(names))
+
+    def _read_request(self, path: str, decode: Callable[[bytes], Any]) -> tuple[Any, int]:
+        """A request for partitions, and its version.  The partitions may be new as well."""
+        node = self.zk.read(path, self._watch(path))
+        wanted = read_request(node, decode, {})
+        self._read_topics(each.topic for each in wanted if not self.cluster.replicas_of(each))
+        return wanted, -1 if node is None else node.version
 
     def _read_moves(self) -> None:
-        node = self.zk.read(paths.REASSIGN_PARTITIONS, self._watch(paths.REASSIGN_PARTITIONS))
-        moves = read_request(node, decode_reassignment, {})
-        self.cluster.set_moves(moves, -1 if node is None else node.version)
+        self.cluster.set_moves(*self._read_request(paths.REASSIGN_PARTITIONS, decode_reassignment))
 
     def _read_preferred(self) -> None:
-        node = self.zk.read(paths.PREFERRED_ELECTION, self._watch(paths.PREFERRED_ELECTION))
-        wanted = read_request(node, decode_partitions, ())
-        self.cluster.set_preferred(wanted, asked=node is not None)
+        wanted, version = self._read_request(paths.PREFERRED_ELECTION, decode_partitions)
+        self._read_states(wanted)
+        self.cluster.set_preferred(wanted, asked=version >= 0)
 
     def _read_isr_changes(self) -> None:
         """Read the changed states, then delete the notifications: if this controller dies in
         between, the next one still finds them."""
         names = self.zk.children(paths.ISR_CHANGES, self._watch(paths.ISR_CHANGES))
-        found = self.zk.read_all(f"{paths.ISR_CHANGES}/{name}" for name in names)
-        changed: dict[TopicPartition, None] = {}
-        for node in found.values():
-            changed |= dict.fromkeys(read_request(node, decode_partitions, ()))
-        known = [each for each in changed if self.cluster.replicas_of(each) is not None]
-        self._read_states(known)
-        for part in chunks(list(found), MOST_OPERATIONS):
-            if not self._delete_all(part):
+        notices = [f"{paths.ISR_CHANGES}/{name}" for name in names]
+        found = self._fetch(notices, watched=False).values()
+        self._read_states(w for node in found for w in read_request(node, decode_partitions, ()))
+        for part in chunks(notices, MOST_OPERATIONS):
+            failure = self._writer.delete(part, paths.ISR_CHANGES)
+            if failure is not None and isinstance(failure.why, UNKNOWN_OUTCOME):
                 self._note(paths.ISR_CHANGES)
+            elif failure is not None:
+                self.setbacks.fail(failure.path, failure.why)
 
     # Writing.
 
     def _settle(self) -> None:
-        """Write the planned steps, until there are none."""
-        while steps := self.cluster.plan():
+        """Write the planned steps and give the orders, until there are none."""
+        races = Counter[str]()
+        while True:
+            steps, orders = self.cluster.plan(), self.cluster.orders()
+            if not steps and not orders:
+                return
+            self._send(orders)
+            doubtful: dict[str, None] = {}
             for part in chunks(steps, MOST_IN_FLIGHT):
-                self._write_all(part)
-        self._send(self.cluster.orders())
-        if self.cluster.plan():
-            self._settle()
+                doubtful |= self._write_all(part, races)
+            if doubtful:
+                self.zk.sync(paths.TOPICS)  # so that the reads see a write whose answer was lost
+                self._read(doubtful)
 
     def _send(self, orders: Sequence[Order]) -> None:
-        if self._tell is not None and orders:
-            self._tell(orders)
-        elif self._tell is None:
+        if self._courier is None:
             for each in orders:
                 if isinstance(each, StopReplica) and each.delete:
                     self.cluster.replica_deleted(each.where, each.broker)
+        elif orders:
+            for replica, why in self._courier.deliver(orders).items():
+                self.cluster.told.fail(replica.where, replica.broker)
+                self.setbacks.fail(replica, why)
 
-    def _write_all(self, steps: Sequence[Writes]) -> None:
-        """Write all steps at once.  Those that may not be written are read again."""
-        self._make_room(steps)
-        asked = [self._write(step) for step in steps]
-        orders: list[Order] = []
+    def _write_all(self, steps: Sequence[Writes], races: Counter[str]) -> dict[str, None]:
+        """Write all steps at once.  Returns the paths to read again."""
         doubtful: dict[str, None] = {}
-        for step, answer in zip(steps, asked, strict=True):
-            if answer is not None and self._is_written(answer):
-                orders += self.cluster.apply(step)
+        for step, failure in zip(steps, self._writer.write_all(steps), strict=True):
+            if failure is None:
+                self.cluster.apply(step)
+                if isinstance(step[-1], PutTopic):
+                    self.rewritten += len(step[-1].topic.partitions)
                 # Watch the ISR of partitions whose move has begun.
                 for write in step:
                     if isinstance(write, PutState) and self._is_moving(write.where):
                         self._note(paths.state(write.where))
-            else:
-                doubtful |= touched(step)
-        self._send(orders)
-        for path in doubtful:
-            # Read a path again, after a sync, so that all earlier requests are visible. For a
-            # topic, also check whether it still exists.
-            self.zk.sync(path)
-            if path.startswith(f"{paths.TOPICS}/") and not path.endswith("/state"):
-                self._read(paths.TOPICS)
-            self._read(path)
-
-    def _make_room(self, steps: Sequence[Writes]) -> None:
-        """Create the parent znodes of new partition states."""
-        new = [w.where for step in steps for w in step if isinstance(w, PutState) and w.is_new]
-        for topic in dict.fromkeys(each.topic for each in new):
-            self._create_if_missing([paths.partitions(topic)])
-        self._create_if_missing([paths.partition(each) for each in new])
-
-    def _create_if_missing(self, names: Sequence[str]) -> None:
-        asked = []
-        for name in names:
-            transaction = self._fenced()
-            transaction.create(name, b"")
-            asked.append(transaction.commit_async())
-        for answer in asked:
-            try:
-                self._is_written(answer)
-            except UNKNOWN_OUTCOME:  # If it is missing, the state is refused, and planned again.
                 continue
-
-    def _write(self, step: Writes) -> Any:
-        """Send a step.  None if one of several transactions failed before the last."""
-        drop = next((each for each in step if isinstance(each, DropTopic)), None)
-        if drop is not None:
-            return self._drop_topic(drop)
-        transaction = self._fenced()
-        for write in step:
-            add_write(transaction, write)
-        return transaction.commit_async()
-
-    def _fenced(self) -> TransactionRequest:
-        transaction = self.zk.transaction()
-        transaction.check(paths.CONTROLLER_EPOCH, self.term.epoch_version)
-        transaction.check(paths.CONTROLLER, 0)
-        return transaction
-
-    def _commit(self, transaction: TransactionRequest) -> bool:
-        return self._is_written(transaction.commit_async())
-
-    def _is_written(self, answer: Any) -> bool:
-        """Whether the transaction was committed.  ControllerMoved if the fence refused it."""
-        try:
-            results = list(self.zk.call(lambda: answer))
-        except UNKNOWN_OUTCOME:
-            return False
-        if any(isinstance(each, BadVersionError | NoNodeError) for each in results[:CHECKS]):
-            raise ControllerMoved("the server refused a write: there is another controller")
-        why = first_error(results)
-        if why is not None and not isinstance(why, REFUSALS):
-            raise why
-        return why is None
-
-    def _drop_topic(self, drop: DropTopic) -> Any:
-        """Delete a topic: first the znodes below it; at last, in one transaction, the topic itself,
-        its configuration and the request.
-
-        If the controller dies on the way, the request remains for the next one.  If the answer to
-        the last transaction is lost, a client may create the topic again before the controller
-        knows of the deletion: so each transaction checks that the request still exists.
-        """
-        found = self.zk.read(paths.topic(drop.name))
-        if found is None or found.czxid != drop.czxid:
-            return None
-        for part in chunks(self._below(paths.topic(drop.name)), MOST_OPERATIONS):
-            transaction = self._fenced()
-            transaction.check(paths.topic(drop.name), drop.version)
-            transaction.check(paths.delete_topic(drop.name), ANY_VERSION)
-            for path in part:
-                transaction.delete(path)
-            if not self._commit(transaction):
-                return None
-        return self._end_topic(drop)
-
-    def _end_topic(self, drop: DropTopic) -> Any:
-        transaction = self._fenced()
-        transaction.delete(paths.topic(drop.name), drop.version)
-        if self.zk.read(paths.config("topics", drop.name)) is not None:
-            transaction.delete(paths.config("topics", drop.name))
-        transaction.delete(paths.delete_topic(drop.name))
-        return transaction.commit_async()
-
-    def _below(self, path: str) -> list[str]:
-        """All descendants, children before their parents."""
-        children = [f"{path}/{name}" for name in self.zk.children(path)]
-        return [each for child in children for each in (*self._below(child), child)]
-
-    def _delete_all(self, names: Sequence[str]) -> bool:
-        if not names:
-            return True
-        transaction = self._fenced()
-        for name in names:
-            transaction.delete(name)
-        return self._commit(transaction)
+            doubtful |= touched(step)
+            races[failure.path] += 1
+            if races[failure.path] >= MOST_RACES or not isinstance(failure.why, RACES):
+                self.setbacks.fail(failure.path, failure.why)
+        return doubtful
 
 
-def where_of(path: str) -> TopicPartition:
-    """The partition of a state's path."""
-    *_, topic, _, number, _ = path.split("/")
-    return TopicPartition(topic, int(number))
+def names_below(parent: str, among: Iterable[str]) -> list[str]:
+    """The names of the paths that are children of `parent`."""
+    return [name for above, _, name in (each.rpartition("/") for each in among) if above == parent]
+
+
+def where_of(path: str) -> TopicPartition | None:
+    """The partition of a state's path; None for another path."""
+    match path.removeprefix(f"{paths.TOPICS}/").split("/"):
+        case [topic, "partitions", number, "state"]:
+            return TopicPartition(topic, int(number))
+    return None
 
 
 def read_request(node: Znode | None, decode: Callable[[bytes], Any], empty: Any) -> Any:

@@ -1,44 +1,39 @@
 """A controller's view of the cluster, and the decisions that follow from it.
 
-Pure: it takes the state, and returns writes.  `Cluster` holds the data that a controller has read.
-The loop (`active.py`) reports changes to it, gets steps from `plan`, writes each step in
-one fenced transaction, and passes it to `apply` once it is committed.  A step that was refused, or
-whose answer was lost, is not applied: the loop reads those znodes again, and `plan` decides again.
-So nothing here depends on which writes were carried out.
+Pure: it takes the state, and returns writes and orders.  The loop (`active.py`) reports what it
+has read, gets steps from `plan`, writes each step in one fenced transaction, and passes it to
+`apply` once it is committed.  After a refusal or a lost answer, it reads those znodes again.
+`apply` only saves that read: it calls the same setters, so both ways have the same effects.
+
+Each setter notes the partitions that its change concerns; `plan` and `orders` look at no others.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
+from typing import Final
 
 import attrs
 
-from zkpy.recipes.kafka.controller.partition import (
-    Partition,
-    ReplicaState,
-    Step,
-    next_step,
-    start_move,
-)
+from zkpy.recipes.kafka import paths
+from zkpy.recipes.kafka.controller.orders import Told
+from zkpy.recipes.kafka.controller.partition import Partition, Step, next_step, start_move
 from zkpy.recipes.kafka.controller.steps import (
+    CheckConfig,
     DropDeletion,
     DropPreferred,
     DropTopic,
-    LeaderAndIsr,
     Order,
     PutMoves,
     PutState,
     PutTopic,
-    StopReplica,
     Write,
     Writes,
 )
 from zkpy.recipes.kafka.formats import Leadership, Moves, Replicas, Topic
 from zkpy.recipes.kafka.paths import TopicPartition
 
-
-@attrs.frozen(order=True)
-class Replica:
-    where: TopicPartition
-    broker: int
+MOST_TOGETHER: Final = 100
+"""The number of partitions whose replicas change in one transaction.  Their states fit into a
+request beside the largest topic."""
 
 
 @attrs.frozen
@@ -57,13 +52,21 @@ class KnownTopic:
     """The znode's czxid, which differs from that of a later topic with the same name."""
 
 
+@attrs.frozen
+class KnownConfig:
+    unclean: bool | None = None
+    """Whether the topic allows unclean elections; None if it has no such setting."""
+    version: int | None = None
+    """None if the znode does not exist."""
+
+
 class StaleBroker(ValueError):
     """A controlled shutdown was refused: the broker is dead, or has registered again since."""
 
 
 @attrs.define
 class Cluster:
-    """Everything that a controller knows; all of it can be read again at any time."""
+    """Everything that a controller knows."""
 
     epoch: int
     """The controller's epoch."""
@@ -71,13 +74,10 @@ class Cluster:
     """The live brokers and their epochs."""
     leaving: set[int] = attrs.field(factory=set)
     topics: dict[str, KnownTopic] = attrs.field(factory=dict)
+    configs: dict[str, KnownConfig] = attrs.field(factory=dict)
     states: dict[TopicPartition, Known] = attrs.field(factory=dict)
     deletions: dict[str, None] = attrs.field(factory=dict)
-    """Topics to delete, in the order in which the requests were seen."""
-    deleted: dict[Replica, ReplicaState] = attrs.field(factory=dict)
-    """The progress of the deletion, for each replica of these topics."""
-    owed: dict[Replica, int] = attrs.field(factory=dict)
-    """The number of answers that are still expected for orders of a cancelled deletion."""
+    """The topics to delete."""
     last_epochs: dict[TopicPartition, int] = attrs.field(factory=dict)
     """The leader epochs of states that a cancelled deletion may have deleted."""
     moves: dict[TopicPartition, tuple[int, ...]] = attrs.field(factory=dict)
@@ -86,60 +86,72 @@ class Cluster:
     preferred: dict[TopicPartition, None] = attrs.field(factory=dict)
     preferred_asked: bool = False
     """Whether the znode with requests for preferred leaders exists."""
-    broken: dict[TopicPartition, None] = attrs.field(factory=dict)
-    """Partitions whose state cannot be decoded: they are left alone until it can."""
+    broken: set[TopicPartition] = attrs.field(factory=set)
+    """Partitions whose state cannot be read: they are left alone until it can."""
+    held: Collection[object] = ()
+    """The paths that pause after an error.  No step writes them, or relies on them."""
     unclean: bool = False
     """Whether unclean elections are allowed for topics without a setting of their own."""
-    unclean_topics: dict[str, bool] = attrs.field(factory=dict)
-    unclean_once: dict[TopicPartition, None] = attrs.field(factory=dict)
-    """Partitions for which an operator accepts the loss of records, once."""
+    unclean_once: set[TopicPartition] = attrs.field(factory=set)
+    """The partitions of the operator's request for an unclean election that is being handled."""
+    told: Told = attrs.field(factory=Told)
+    _unsettled: dict[TopicPartition, None] = attrs.field(factory=dict)
+    """The partitions that may need a write."""
+    _untold: dict[TopicPartition, None] = attrs.field(factory=dict)
+    """The partitions that need no write, and may need orders."""
+    _droppable: dict[str, None] = attrs.field(factory=dict)
+    """The deletions that may be complete."""
+    _moved: set[TopicPartition] = attrs.field(factory=set)
+    """The requested moves that are done, or impossible."""
 
-    # --- queries ---
+    # Queries.
 
-    def partitions(self) -> Iterable[TopicPartition]:
-        for name, known in self.topics.items():
-            for number in known.topic.partitions:
-                if TopicPartition(name, number) not in self.broken:
-                    yield TopicPartition(name, number)
+    def partitions_of(self, name: str) -> list[TopicPartition]:
+        known = self.topics.get(name)
+        return [TopicPartition(name, each) for each in known.topic.partitions] if known else []
 
     def replicas_of(self, where: TopicPartition) -> Replicas | None:
         known = self.topics.get(where.topic)
         return known.topic.partitions.get(where.partition) if known else None
 
-    def partition(self, where: TopicPartition) -> Partition:
-        """The partition's data for `partition.py`.  KeyError if it does not exist."""
-        known = self.states.get(where)
+    def partition(self, where: TopicPartition) -> Partition | None:
+        """The partition's data for `partition.py`.  None if it is missing or broken."""
+        replicas, known = self.replicas_of(where), self.states.get(where)
+        if replicas is None or where in self.broken:
+            return None
         return Partition(
-            self.topics[where.topic].topic.partitions[where.partition],
+            replicas,
             known.leadership if known else None,
             online=frozenset(self.brokers) - self.leaving,
             leaving=frozenset(self.leaving),
-            unclean=self._may_be_unclean(where),
+            unclean=where in self.unclean_once or self._allows_unclean(where.topic),
             prefer=where in self.preferred,
-            deleting=where.topic in self.deletions and not self._is_moving(where.topic),
+            deleting=where.topic in self.told.doomed,
         )
 
-    def _may_be_unclean(self, where: TopicPartition) -> bool:
-        by_topic = self.unclean_topics.get(where.topic, self.unclean)
-        return by_topic or where in self.unclean_once
-
-    def _is_moving(self, name: str) -> bool:
-        known = self.topics.get(name)
-        return known is not None and any(each.moving for each in known.topic.partitions.values())
-
-    def replicas_in(self, name: str) -> list[Replica]:
-        known = self.topics[name]
-        return [
-            Replica(TopicPartition(name, number), broker)
-            for number, replicas in known.topic.partitions.items()
-            for broker in replicas.brokers
-        ]
+    def _allows_unclean(self, name: str) -> bool:
+        config = self.configs.get(name)
+        if config is None or paths.config("topics", name) in self.held:
+            return False
+        return self.unclean if config.unclean is None else config.unclean
 
     def led_by(self, broker: int) -> list[TopicPartition]:
         """The partitions that a broker still leads: the answer to a controlled shutdown."""
         return [w for w, known in self.states.items() if known.leadership.leader == broker]
 
+    def is_stuck(self) -> bool:
+        """Whether there are topics, and errors hold up all of them."""
+        states = (paths.state(where) for name in self.topics for where in self.partitions_of(name))
+        is_held = all(each in self.held for each in states)
+        return is_held and any(str(each).startswith(f"{paths.TOPICS}/") for each in self.held)
+
     # Changes that the loop has read.
+
+    def touch(self, partitions: Iterable[TopicPartition]) -> None:
+        """Let `plan` and `orders` look at these partitions again."""
+        for where in partitions:
+            self._unsettled[where] = None
+            self._untold.pop(where, None)
 
     def changed_brokers(self, alive: Mapping[int, int]) -> list[dict[int, int]]:
         """The sets of brokers to plan for, one after the other; the last one is `alive`.
@@ -153,112 +165,122 @@ class Cluster:
         fresh = {each: epoch for each, epoch in alive.items() if each not in self.brokers}
         return [same | fresh, dict(alive)] if bounced else [dict(alive)]
 
-    def set_brokers(self, alive: Mapping[int, int]) -> list[Order]:
-        """Set the live brokers.  Returns the orders for new ones: all partitions of their
-        replicas."""
-        came = [each for each in alive if each not in self.brokers]
-        gone = [each for each in self.brokers if each not in alive]
+    def set_brokers(self, alive: Mapping[int, int]) -> None:
+        if gone := self.brokers.keys() - alive.keys():
+            self.told.forget_brokers(gone)
+            self.leaving -= gone
+        if changed := self.brokers.keys() ^ alive.keys():
+            self._touch_brokers(changed)
         self.brokers = dict(sorted(alive.items()))
-        self.leaving &= set(alive)
-        self._fail_deletions(gone)
-        back = set(came)
-        for replica, state in self.deleted.items():
-            if replica.broker in back and state is ReplicaState.DELETION_INELIGIBLE:
-                self.deleted[replica] = ReplicaState.OFFLINE
-        return self._greet(came)
 
-    def _fail_deletions(self, gone: Iterable[int]) -> None:
-        lost = set(gone)
-        for replica, state in self.deleted.items():
-            if replica.broker in lost and state is ReplicaState.DELETION_STARTED:
-                self.deleted[replica] = ReplicaState.DELETION_INELIGIBLE
-        self.owed = {each: count for each, count in self.owed.items() if each.broker not in lost}
-
-    def _greet(self, came: Iterable[int]) -> list[Order]:
-        new = set(came)
-        return [
-            LeaderAndIsr(
-                where, tuple(sorted(new & set(replicas.brokers))), known.leadership, replicas
-            )
-            for where, known in self.states.items()
-            if (replicas := self.replicas_of(where)) and new & set(replicas.brokers)
-        ]
+    def _touch_brokers(self, brokers: set[int]) -> None:
+        self.touch(
+            TopicPartition(name, number)
+            for name, known in self.topics.items()
+            for number, replicas in known.topic.partitions.items()
+            if not brokers.isdisjoint(replicas.brokers)
+        )
+        # The ISR has other brokers than the replicas if an operator has edited the topic.
+        self.touch(w for w, its in self.states.items() if brokers.intersection(its.leadership.isr))
+        self.touch(w for w, its in self.told.surplus.items() if not brokers.isdisjoint(its))
 
     def set_topics(self, names: Iterable[str]) -> list[str]:
         """Forget topics that are gone, and return the new ones, which must be read."""
         present = dict.fromkeys(names)
         for name in [each for each in self.topics if each not in present]:
-            self._forget(name)
+            self.forget(name)
         return [each for each in present if each not in self.topics]
 
-    def set_topic(self, name: str, topic: Topic, version: int, czxid: int) -> None:
-        """Set a topic's data.  Another czxid means that the known topic was deleted and a new one
-        created: then all data of the old one is dropped, with the request to delete it."""
-        known = self.topics.get(name)
-        if known is not None and known.czxid != czxid:
-            self._forget(name)
-        self.topics[name] = KnownTopic(topic, version, czxid)
+    def set_topic(self, name: str, topic: Topic, version: int, czxid: int) -> list[TopicPartition]:
+        """Set a topic's data, and return the partitions whose replicas are new or have changed.
 
-    def set_unclean(self, name: str, allowed: bool | None) -> None:
-        """Set whether a topic allows unclean elections; None if it has no such setting."""
-        if allowed is None:
-            self.unclean_topics.pop(name, None)
-        else:
-            self.unclean_topics[name] = allowed
+        Another czxid means that the known topic was deleted and a new one created: then all data
+        of the old one is dropped, with the request to delete it."""
+        if name in self.topics and self.topics[name].czxid != czxid:
+            self.forget(name)
+        before = self.topics[name].topic.partitions if name in self.topics else {}
+        self.topics[name] = KnownTopic(topic, version, czxid)
+        for number in before.keys() - topic.partitions.keys():
+            self._forget_partition(TopicPartition(name, number))
+        changed = {n: now for n, now in topic.partitions.items() if before.get(n) != now}
+        for number, now in changed.items():
+            had = was.brokers if (was := before.get(number)) and was.moving else ()
+            self.told.set_surplus(TopicPartition(name, number), had, now.brokers)
+        if name in self.told.doomed:
+            self.told.doom(name, changed)
+        self._review_deletion(name)
+        found = [TopicPartition(name, number) for number in changed]
+        self.touch(found)
+        return found
+
+    def set_config(self, name: str, config: KnownConfig) -> None:
+        if name in self.topics:
+            self.configs[name] = config
+            if self._allows_unclean(name):
+                self.touch(self.partitions_of(name))
 
     def set_state(self, where: TopicPartition, known: Known | None) -> None:
-        self.broken.pop(where, None)
+        self.broken.discard(where)
+        self.touch([where])
         if known is None:
             self.states.pop(where, None)
         else:
             self.states[where] = known
+            self.last_epochs.pop(where, None)
 
     def set_broken(self, where: TopicPartition) -> None:
-        self.states.pop(where, None)
-        self.broken[where] = None
+        self.set_state(where, None)
+        self.broken.add(where)
 
-    def set_deletions(self, names: Iterable[str]) -> dict[TopicPartition, list[int]]:
-        """Set the topics to delete.
-
-        Returns the partitions whose deletion had begun and is cancelled, with the brokers that were
-        told to delete them.  The loop must read their states again, and then call `restore`."""
-        present = dict.fromkeys(names)
-        gone = [each for each in self.deletions if each not in present]
-        self.deletions = {n: None for n in self.deletions if n in present} | present
-        told: dict[TopicPartition, list[int]] = {}
-        for replica in [each for each in self.deleted if each.where.topic in gone]:
-            told.setdefault(replica.where, []).append(replica.broker)
-        for name in gone:
-            self._call_off(name)
+    def set_deletions(self, names: Iterable[str]) -> list[TopicPartition]:
+        """Set the topics to delete.  Returns the partitions whose deletion had begun and is
+        cancelled: the loop must read their states again."""
+        before, self.deletions = self.deletions, dict.fromkeys(names)
+        self._droppable = dict(self.deletions)
+        gone = [each for each in before if each not in self.deletions]
+        begun = [w for name in gone if name in self.told.doomed for w in self.partitions_of(name)]
         self.last_epochs |= {
-            where: self.states[where].leadership.leader_epoch
-            for where in told
-            if where in self.states
+            where: known.leadership.leader_epoch
+            for where in begun
+            if (known := self.states.get(where))
         }
-        return told
+        for name in (*gone, *(each for each in self.deletions if each not in before)):
+            self.touch(self.partitions_of(name))
+            self._review_deletion(name)
+        return begun
 
-    def _call_off(self, name: str) -> None:
-        """Cancel the deletion of a topic.  If it starts again later, brokers get a new order, and a
-        late answer to the first order must not count as an answer to the second."""
-        for replica in [each for each in self.deleted if each.where.topic == name]:
-            if self.deleted.pop(replica) is ReplicaState.DELETION_STARTED:
-                self.owed[replica] = self.owed.get(replica, 0) + 1
-
-    def restore(self, told: Mapping[TopicPartition, Iterable[int]]) -> list[Order]:
-        """The orders for brokers that may have deleted a replica of a cancelled deletion."""
-        return [
-            LeaderAndIsr(where, alive, known.leadership, replicas)
-            for where, brokers in told.items()
-            if (alive := tuple(each for each in brokers if each in self.brokers))
-            and (known := self.states.get(where))
-            and (replicas := self.replicas_of(where))
-        ]
+    def _review_deletion(self, name: str) -> None:
+        """Begin or cancel the deletion of a topic.  It waits for the topic's moves."""
+        known = self.topics.get(name)
+        partitions = known.topic.partitions if known else {}
+        wanted = known is not None and name in self.deletions
+        wanted = wanted and not any(each.moving for each in partitions.values())
+        if wanted == (name in self.told.doomed):
+            return
+        self.touch(self.partitions_of(name))
+        if wanted:
+            self.told.doom(name, partitions)
+            self._droppable[name] = None
+        else:
+            self.told.call_off(name)
 
     def set_moves(self, moves: Moves, version: int) -> None:
+        self.touch(where for where, target in moves.items() if self.moves.get(where) != target)
+        self._moved = {where for where in self._moved if self.moves[where] == moves.get(where)}
         self.moves, self.moves_version = dict(moves), version
+
+    def inherit_moves(self, brokers: Collection[int]) -> None:
+        """Assume that any of these brokers still has a replica that a finished move has removed.
+
+        A controller gives the orders of a move before it deletes the request.  If the request is
+        still there, the last controller may have ended before it gave them."""
+        for where, target in self.moves.items():
+            if self.replicas_of(where) == Replicas(target):
+                self.told.set_surplus(where, brokers, target)
 
     def set_preferred(self, partitions: Iterable[TopicPartition], asked: bool) -> None:
         self.preferred, self.preferred_asked = dict.fromkeys(partitions), asked
+        self.touch(self.preferred)
 
     def start_shutdown(self, broker: int, broker_epoch: int | None = None) -> None:
         """Begin a broker's controlled shutdown.  StaleBroker if it is not alive with this epoch
@@ -269,175 +291,149 @@ class Cluster:
                 f"broker {broker} asked with epoch {broker_epoch}, but its present epoch is {known}"
             )
         self.leaving.add(broker)
+        self._touch_brokers({broker})
 
-    def replica_deleted(self, where: TopicPartition, broker: int, *, failed: bool = False) -> None:
-        """Note a broker's answer to a StopReplica that deletes; other answers need no note."""
-        replica = Replica(where, broker)
-        owed = self.owed.pop(replica, 0)
-        if owed:
-            self.owed |= {replica: owed - 1} if owed > 1 else {}
-        elif self.deleted.get(replica) is ReplicaState.DELETION_STARTED:
-            done = ReplicaState.DELETION_SUCCESSFUL
-            self.deleted[replica] = ReplicaState.DELETION_INELIGIBLE if failed else done
+    def replica_deleted(self, where: TopicPartition, broker: int, *, failed: bool = False) -> bool:
+        """Note a broker's answer to a StopReplica that deletes.  False if that order is void."""
+        self._droppable[where.topic] = None
+        return self.told.answer(where, broker, failed)
 
-    def _forget(self, name: str) -> None:
-        known = self.topics.pop(name)
-        for number in known.topic.partitions:
-            self.set_state(TopicPartition(name, number), None)
-        self._call_off(name)
+    def tell_again(self, where: TopicPartition, broker: int) -> None:
+        self.told.forget(where, broker)
+        self.touch([where])
+
+    def forget(self, name: str) -> None:
+        """Forget a topic that is gone, with the request to delete it."""
+        if name not in self.topics:
+            return
+        self.told.call_off(name)
+        for where in self.partitions_of(name):
+            self._forget_partition(where)
+        del self.topics[name]
         self.deletions.pop(name, None)
-        self.last_epochs = {w: e for w, e in self.last_epochs.items() if w.topic != name}
         # The permission to lose records ends with the topic: a later one of that name has none.
-        self.unclean_topics.pop(name, None)
-        self.unclean_once = {w: None for w in self.unclean_once if w.topic != name}
+        self.configs.pop(name, None)
+
+    def _forget_partition(self, where: TopicPartition) -> None:
+        self.set_state(where, None)
+        self.unclean_once.discard(where)
+        for each in (self.last_epochs, self.told.last, self.told.surplus):
+            each.pop(where, None)
 
     # Decisions.
 
     def plan(self) -> list[Writes]:
-        """The next steps.  No two of them touch the same znode, so they can be written at once."""
-        moving, touched = self._plan_moves()
-        return [
-            *moving,
-            *self._plan_partitions(touched),
-            *self._plan_deletions(),
-            *self._plan_done(),
-        ]
-
-    def _plan_moves(self) -> tuple[list[Writes], dict[str, None]]:
-        """Start moves: one for each topic at a time, since a topic's moves share its znode."""
-        planned: dict[str, Writes] = {}
-        for where, target in self.moves.items():
-            if where.topic not in planned and self._is_open(where, target):
-                step = start_move(self.partition(where), target, self.epoch)
-                if step is not None:
-                    planned[where.topic] = self._writes(where, step)
-        return list(planned.values()), dict.fromkeys(planned)
-
-    def _is_open(self, where: TopicPartition, target: tuple[int, ...]) -> bool:
-        """Whether a requested move is possible and has not begun."""
-        replicas = self.replicas_of(where)
-        return self._can_move(where, target) and replicas is not None and replicas.target != target
-
-    def _can_move(self, where: TopicPartition, target: tuple[int, ...]) -> bool:
-        sound = bool(target) and len(set(target)) == len(target) and min(target) >= 0
-        return sound and self._is_known(where) and where.topic not in self.deletions
-
-    def _is_known(self, where: TopicPartition) -> bool:
-        return self.replicas_of(where) is not None and where not in self.broken
-
-    def _plan_partitions(self, touched: dict[str, None]) -> list[Writes]:
+        """The next steps.  No two of them write the same znode, so they can be sent at once."""
         planned: list[Writes] = []
-        busy = dict(touched)
-        for where in self.partitions():
-            if where.topic in touched:
+        together: dict[str, dict[TopicPartition, Step]] = {}
+        for where in list(self._unsettled):
+            if len(together.get(where.topic, ())) == MOST_TOGETHER:
                 continue
-            step = next_step(self.partition(where), self.epoch)
-            if step is None or (step.replicas is not None and where.topic in busy):
-                continue
-            if step.replicas is not None:
-                busy[where.topic] = None
-            planned.append(self._writes(where, step))
-        return planned
+            step = self._next_step(where)
+            self._moved.discard(where)
+            if step is None:
+                self._untold[where] = self._unsettled.pop(where)
+                if where in self.moves and not self._is_waiting(where):
+                    self._moved.add(where)
+            elif step.replicas is None:
+                planned.append(self._put_state(where, step))
+            else:
+                together.setdefault(where.topic, {})[where] = step
+        planned += [self._put_topic(name, steps) for name, steps in together.items()]
+        return [*planned, *self._plan_deletions(), *self._plan_done()]
 
-    def _writes(self, where: TopicPartition, step: Step) -> Writes:
-        writes: list[Write] = []
-        if step.leadership is not None:
-            known = self.states.get(where)
-            leadership = step.leadership
-            if known is None and where in self.last_epochs:
-                epoch = self.last_epochs[where] + 1
-                leadership = attrs.evolve(leadership, leader_epoch=epoch)
-            writes.append(PutState(where, leadership, known.version if known else None))
-        if step.replicas is not None:
-            known_topic = self.topics[where.topic]
-            grown = {**known_topic.topic.partitions, where.partition: step.replicas}
-            topic = attrs.evolve(known_topic.topic, partitions=grown)
-            writes.append(PutTopic(where.topic, topic, known_topic.version))
-        return tuple(writes)
+    def _next_step(self, where: TopicPartition) -> Step | None:
+        """A partition whose topic cannot be written still gets its leaders."""
+        partition = self.partition(where)
+        if partition is None or paths.state(where) in self.held:
+            return None
+        may_move = paths.topic(where.topic) not in self.held
+        if may_move and self._can_move(where) and partition.replicas.target != self.moves[where]:
+            step = start_move(partition, self.moves[where], self.epoch)
+            if step is not None:
+                return step
+        step = next_step(partition, self.epoch)
+        return step if step is None or step.replicas is None or may_move else None
+
+    def _can_move(self, where: TopicPartition) -> bool:
+        target = self.moves.get(where, ())
+        sound = bool(target) and len(set(target)) == len(target) and min(target) >= 0
+        return sound and where not in self.broken and where.topic not in self.deletions
+
+    def _is_waiting(self, where: TopicPartition) -> bool:
+        replicas = self.replicas_of(where)
+        if replicas is None or where in self.broken:
+            return False
+        return replicas.moving if replicas.target == self.moves[where] else self._can_move(where)
+
+    def _put_state(self, where: TopicPartition, step: Step) -> Writes:
+        leadership, known = step.leadership, self.states.get(where)
+        if leadership is None:
+            return ()
+        if where in self.last_epochs and known is None:
+            leadership = attrs.evolve(leadership, leader_epoch=self.last_epochs[where] + 1)
+        put = PutState(where, leadership, known.version if known else None)
+        if step.unclean and where not in self.unclean_once:
+            return CheckConfig(where.topic, self.configs[where.topic].version), put
+        return (put,)
+
+    def _put_topic(self, name: str, steps: Mapping[TopicPartition, Step]) -> Writes:
+        known = self.topics[name]
+        changed = {w.partition: step.replicas for w, step in steps.items() if step.replicas}
+        topic = attrs.evolve(known.topic, partitions={**known.topic.partitions, **changed})
+        states = [write for where, step in steps.items() for write in self._put_state(where, step)]
+        return *states, PutTopic(name, topic, known.version)
 
     def _plan_deletions(self) -> list[Writes]:
-        planned: list[Writes] = []
-        gone = ReplicaState.DELETION_SUCCESSFUL
-        for name in self.deletions:
-            if name not in self.topics:
-                planned.append((DropDeletion(name),))
-            elif all(self.deleted.get(each) is gone for each in self.replicas_in(name)):
-                known = self.topics[name]
-                planned.append((DropTopic(name, known.version, known.czxid),))
-        return planned
+        planned = {name: drop for name in self._droppable if (drop := self._drop(name))}
+        self._droppable = dict.fromkeys(planned)
+        return [(drop,) for drop in planned.values()]
+
+    def _drop(self, name: str) -> Write | None:
+        if name not in self.deletions or paths.delete_topic(name) in self.held:
+            return None
+        known = self.topics.get(name)
+        if known is None:
+            return None if paths.topic(name) in self.held else DropDeletion(name)
+        is_done = self.told.doomed.get(name) == {}
+        return DropTopic(name, known.version, known.czxid) if is_done else None
 
     def _plan_done(self) -> list[Writes]:
         """Delete requests that are done, or impossible."""
         planned: list[Writes] = []
-        waiting = {w: to for w, to in self.moves.items() if self._is_waiting(w, to)}
-        if self.moves_version >= 0 and (len(waiting) < len(self.moves) or not waiting):
+        is_outdated = self.moves_version >= 0 and (self._moved or not self.moves)
+        if is_outdated and paths.REASSIGN_PARTITIONS not in self.held:
+            waiting = {w: target for w, target in self.moves.items() if w not in self._moved}
             planned.append((PutMoves(waiting, self.moves_version),))
-        if self.preferred_asked and not any(self._prefers(where) for where in self.preferred):
+        is_done = self.preferred_asked and self.preferred.keys().isdisjoint(self._unsettled.keys())
+        if is_done and paths.PREFERRED_ELECTION not in self.held:
             planned.append((DropPreferred(),))
         return planned
 
-    def _is_waiting(self, where: TopicPartition, target: tuple[int, ...]) -> bool:
-        replicas = self.replicas_of(where)
-        if replicas is None or not self._can_move(where, target):
-            return False
-        return replicas.moving or replicas.target != target
-
-    def _prefers(self, where: TopicPartition) -> bool:
-        known = self._is_known(where)
-        return known and next_step(self.partition(where), self.epoch) is not None
-
     def orders(self) -> list[Order]:
-        """Start the deletions of replicas that can begin, and return the orders for them."""
-        begun: list[Order] = []
-        for name in self.deletions:
-            if name not in self.topics or self._is_moving(name):
-                continue
-            for each in self.replicas_in(name):
-                waits = self.deleted.get(each) in (None, ReplicaState.OFFLINE)
-                if waits and each.broker in self.brokers:
-                    self.deleted[each] = ReplicaState.DELETION_STARTED
-                    begun.append(StopReplica(each.where, each.broker, delete=True))
-        return begun
+        """The orders that brokers lack, for the partitions in which `plan` found no more to do."""
+        untold, self._untold = self._untold, {}
+        return [
+            order
+            for where in untold
+            for order in self.told.orders(where, self.partition(where), self.brokers)
+        ]
 
     # Committed writes.
 
-    def apply(self, writes: Writes) -> list[Order]:
-        """Apply a committed step, and return the orders for brokers."""
-        before = {
-            write.where: self.replicas_of(write.where)
-            for write in writes
-            if isinstance(write, PutState)
-        }
+    def apply(self, writes: Writes) -> None:
+        """Do for a committed step what reading its znodes would do."""
         for write in writes:
-            self._apply(write)
-        return [order for where, was in before.items() for order in self._tell(where, was)]
-
-    def _apply(self, write: Write) -> None:
-        match write:
-            case PutState(where, leadership, version):
-                self.states[where] = Known(leadership, 0 if version is None else version + 1)
-                self.unclean_once.pop(where, None)
-                self.last_epochs.pop(where, None)
-            case PutTopic(name, topic, version):
-                self.topics[name] = KnownTopic(topic, version + 1, self.topics[name].czxid)
-            case DropTopic(name):
-                self._forget(name)
-            case DropDeletion(name):
-                self.deletions.pop(name, None)
-            case PutMoves(moves, version):
-                self.set_moves(moves, version + 1 if moves else -1)
-            case DropPreferred():
-                self.set_preferred((), asked=False)
-
-    def _tell(self, where: TopicPartition, was: Replicas | None) -> list[Order]:
-        replicas, known = self.replicas_of(where), self.states[where]
-        assert replicas is not None
-        dropped = [each for each in (was.brokers if was else ()) if each not in replicas.brokers]
-        told = tuple(each for each in replicas.brokers if each in self.brokers)
-        stops = [StopReplica(where, each, delete=True) for each in dropped if each in self.brokers]
-        left = [
-            StopReplica(where, each, delete=False)
-            for each in replicas.brokers
-            if each in self.leaving and each != known.leadership.leader
-        ]
-        return [LeaderAndIsr(where, told, known.leadership, replicas), *left, *stops]
+            match write:
+                case PutState(where, leadership, version):
+                    self.set_state(where, Known(leadership, 0 if version is None else version + 1))
+                case PutTopic(name, topic, version):
+                    self.set_topic(name, topic, version + 1, self.topics[name].czxid)
+                case DropTopic(name):
+                    self.forget(name)
+                case DropDeletion(name):
+                    self.deletions.pop(name, None)
+                case PutMoves(moves, version):
+                    self.set_moves(moves, version + 1 if moves else -1)
+                case DropPreferred():
+                    self.set_preferred((), asked=False)

@@ -14,7 +14,8 @@ of a controller's session and the next election.
 
 While the connection is SUSPENDED, the controller's data may be outdated; the server then refuses
 decisions that are based on old versions.  After the end of its session, or a refused check, it is
-not the controller any more: it forgets its data, and takes part in the next election.
+not the controller any more: it forgets its data, and takes part in the next election.  A controller
+that cannot work resigns, and stays out of the election for a pause, so that another one can win.
 
 Orders to brokers (leaders, replicas to stop and to delete) belong to Kafka's protocol between
 brokers, not to ZooKeeper's: `tell` gets these orders, `report_deleted` takes the answers.  Without
@@ -30,7 +31,15 @@ from typing import Any, Final
 
 import attrs
 from kazoo.client import KazooClient
-from kazoo.exceptions import BadVersionError, NodeExistsError
+from kazoo.exceptions import (
+    BadVersionError,
+    CancelledError,
+    ConnectionClosedError,
+    NoAuthError,
+    NodeExistsError,
+    NotReadOnlyCallError,
+)
+from kazoo.retry import InterruptedError
 
 from zkpy.recipes.kafka import paths
 from zkpy.recipes.kafka.brokers import broker_ids, is_kafkas
@@ -39,23 +48,37 @@ from zkpy.recipes.kafka.controller.active import (
     Asked,
     ControllerMoved,
     NotController,
-    Tell,
     Term,
 )
+from zkpy.recipes.kafka.controller.courier import Tell
+from zkpy.recipes.kafka.controller.setbacks import LONGEST_PAUSE_S
 from zkpy.recipes.kafka.fields import dump_number
 from zkpy.recipes.kafka.formats import decode_controller, decode_epoch, encode_controller
 from zkpy.recipes.kafka.paths import TopicPartition
 from zkpy.recipes.kafka.topics import prepare
 from zkpy.recipes.kafka.worker import Worker
 from zkpy.recipes.kafka.znodes import Znode, Znodes
-from zkpy.recipes.shared.callbacks import awaited
 from zkpy.recipes.shared.children import Followed
 from zkpy.recipes.shared.running import LEAVE_S
-from zkpy.recipes.shared.wait import first_error
+from zkpy.recipes.shared.wait import UNKNOWN_OUTCOME, first_error, raise_first
 
 log = logging.getLogger(__name__)
 
 FIRST_EPOCH: Final = 0
+PATIENCE_S: Final = 5.0
+"""How long a controller stays in office while all its work fails.  The time doubles with each
+resignation, since the other candidates may fail alike."""
+CALM_S, LONGEST_CALM_S = 0.0003, 0.3
+"""The wait after a topic's znode was written, for each of its partitions and at most.  The end of
+each move rewrites that znode, so the controller lets the ends of further moves gather."""
+INTERRUPTIONS: Final = (
+    *UNKNOWN_OUTCOME,
+    CancelledError,
+    ConnectionClosedError,
+    InterruptedError,
+    NotReadOnlyCallError,
+)
+"""The errors that only a stop or the connection causes."""
 
 
 class Controller(Worker):
@@ -69,18 +92,19 @@ class Controller(Worker):
         tell: Tell | None = None,
         unclean: bool = False,
     ) -> None:
-        """`tell` is called in this object's own thread with each order for a broker.  With
-        `unclean`, a replica that is not in sync may become the leader, unless the topic has a
-        setting of its own.
+        """`tell` is called in this object's own thread with a list of orders for brokers.  If it
+        raises, it gets these orders again.  With `unclean`, a replica that is not in sync may
+        become the leader, unless the topic has a setting of its own.
 
         Without `tell`, a controller cannot give orders to Kafka's own brokers, so it leaves the
         election to them while one of them is registered."""
         super().__init__(client, f"controller {broker_id}")
         self.broker_id = broker_id
         self.active: ActiveController | None = None
-        self._tell, self._unclean = None if tell is None else awaited(tell), unclean
+        self._tell = None if tell is None else self._loop.callbacks.awaited(tell)
+        self._unclean = unclean
         self._prepared = False
-        self._brokers = Followed(client, self.wake, paths.broker, is_kafkas)
+        self._brokers = Followed(client, self.wake, paths.broker, is_kafkas, skips=(NoAuthError,))
         """For each registration, whether one of Kafka's own brokers wrote it."""
         self._kafkas: list[int] = []
         """Kafka's own brokers, to which it leaves the election."""
@@ -88,6 +112,11 @@ class Controller(Worker):
         """The last term that it tried to win; the answer may have been lost."""
         self._node = b""
         """The data of /controller for that term."""
+        self._defeats = 0
+        """How often it had to resign since it last worked without an error."""
+        self._defeat: BaseException | None = None
+        self._stands_at = 0.0
+        """The time until which it stays out of the election after the last defeat."""
         self._lock = threading.Lock()
         self._noted: dict[str, None] = {}
         """Paths to read again, in the order in which their watches fired."""
@@ -101,6 +130,13 @@ class Controller(Worker):
         if active is None or self.is_stopping() or not self._loop.session.confirms:
             return None
         return active.term.epoch if active.term.session == self.zk.session else None
+
+    @property
+    def failure(self) -> BaseException | None:
+        """The latest error that holds up a partition or an order, or that made this controller
+        resign.  None while all is well."""
+        active = self.active
+        return super().failure or (active.setbacks.error if active else self._defeat)
 
     # Requests to the controller.  Each returns a Future, which fails with NotController.  Without a
     # connection it waits for one, since only the server knows the controller.
@@ -116,7 +152,10 @@ class Controller(Worker):
         return self._ask(lambda active: active.shut_down(broker, broker_epoch))
 
     def elect_unclean(self, partitions: Iterable[TopicPartition]) -> Future[None]:
-        """Let these partitions elect a leader that is not in sync, once.  Records may be lost."""
+        """Elect a replica that is not in sync, in those of the partitions that have no leader now.
+        Records may be lost.  The permission does not hold for a later failure.
+
+        The future fails with ValueError if an error holds up one of the partitions."""
         wanted = list(partitions)
         return self._ask(lambda active: active.elect_unclean(wanted))
 
@@ -124,7 +163,7 @@ class Controller(Worker):
         self, where: TopicPartition, broker: int, *, failed: bool = False
     ) -> Future[None]:
         """Report a broker's answer to an order to delete a replica.  Each order needs one
-        report."""
+        report.  With `failed`, the order is given again after a pause."""
         return self._ask(lambda active: active.replica_deleted(where, broker, failed))
 
     def resign(self) -> Future[None]:
@@ -159,13 +198,17 @@ class Controller(Worker):
             self._noted[path] = None
         self.wake()
 
-    def step(self) -> None:
+    def step(self) -> float | None:
         session = self.zk.session
         if session is None:
-            return
+            return None
         if self.active is not None and self.active.term.session != session:
             self._leave("its session has ended")
+        pause_s = self._stands_at - time.monotonic()
         try:
+            if self.active is None and pause_s > 0:
+                self._vacate(self.zk)
+                return pause_s
             if self.active is None:
                 self._join_election(session)
             if self.active is not None:
@@ -173,12 +216,16 @@ class Controller(Worker):
         except ControllerMoved as why:
             self._leave(str(why))
             self.wake()
-        except Exception:
-            self._leave("a step failed, so its data may be incomplete")
-            raise
+        except Exception as why:
+            if self.active is None or isinstance(why, INTERRUPTIONS):
+                self._leave("a step failed, so its data may be incomplete")
+                raise
+            self._admit_defeat(why, min(self.PAUSE_S * (self._defeats + 1), LONGEST_PAUSE_S))
         finally:
             if self.active is None:
                 self._refuse(self._take_news()[1])
+        active = self.active
+        return active.setbacks.pause_s if active else None
 
     def stop(self, timeout_s: float | None = LEAVE_S) -> None:
         """Stop being a candidate, and resign if this broker is the controller.  If that takes
@@ -201,11 +248,26 @@ class Controller(Worker):
         self._tried = None
 
     def _work(self, active: ActiveController) -> None:
+        if active.rewritten and paths.BROKER_IDS not in self._noted:
+            self._loop.settle(min(CALM_S * active.rewritten, LONGEST_CALM_S))
         noted, asked = self._take_news()
         try:
             active.work(noted, asked)
         finally:
             self._refuse(asked)
+        if active.is_stuck(PATIENCE_S * 2**self._defeats):
+            self._admit_defeat(active.setbacks.error, self.PAUSE_S)
+        elif active.setbacks.error is None:
+            self._defeats, self._defeat = 0, None
+
+    def _admit_defeat(self, why: BaseException | None, pause_s: float) -> None:
+        """End the term; the next step deletes /controller."""
+        if repr(why) != repr(self._defeat):
+            log.error("%s: resigning, since it cannot work: %r", self.name, why, exc_info=why)
+        self._defeats, self._defeat = self._defeats + 1, why
+        self._stands_at = time.monotonic() + pause_s
+        self.active = None
+        self.wake()
 
     def _refuse(self, asked: Asked) -> None:
         """Refuse the requests that have no answer yet."""
@@ -228,7 +290,10 @@ class Controller(Worker):
     def _join_election(self, session: int) -> None:
         """Try to be elected; if there is a controller, a watch reports its end."""
         if not self._prepared:
-            prepare(self.zk)
+            try:
+                prepare(self.zk)
+            except NoAuthError as why:
+                log.warning("%s: an ACL protects one of Kafka's own znodes: %r", self.name, why)
             self._prepared = True
         if self._gives_way():
             # After a step that failed, /controller may be ours, and would keep all others out.
@@ -294,5 +359,5 @@ class Controller(Worker):
         while (found := self.zk.read(paths.CONTROLLER_EPOCH)) is None:
             transaction = self.zk.transaction()
             transaction.create(paths.CONTROLLER_EPOCH, dump_number(FIRST_EPOCH))
-            self.zk.commit(transaction)
+            raise_first(self.zk.commit(transaction), but=(NodeExistsError,))
         return found

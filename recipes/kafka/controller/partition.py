@@ -73,6 +73,8 @@ class Step:
 
     leadership: Leadership | None = None
     replicas: Replicas | None = None
+    unclean: bool = attrs.field(default=False, eq=False)
+    """Whether it elects a replica that is not in sync."""
 
 
 def state_of(partition: Partition) -> PartitionState:
@@ -110,7 +112,10 @@ def next_step(partition: Partition, controller_epoch: int) -> Step | None:
 
 
 def _led(before: Leadership, decided: Leadership | None, controller_epoch: int) -> Step | None:
-    return None if decided is None else Step(_next_epoch(before, decided, controller_epoch))
+    if decided is None:
+        return None
+    unclean = decided.leader not in (NO_LEADER, before.leader, *before.isr)
+    return Step(_next_epoch(before, decided, controller_epoch), unclean=unclean)
 
 
 def _next_epoch(before: Leadership, decided: Leadership, controller_epoch: int) -> Leadership:
@@ -129,7 +134,9 @@ def _elect_offline(partition: Partition, before: Leadership) -> Leadership | Non
     leader = first(partition.replicas.brokers, isr)
     if leader is not None:
         return attrs.evolve(before, leader=leader, isr=isr)
-    leader = first(partition.replicas.brokers, partition.online) if partition.unclean else None
+    # A replica that a move adds comes last, since it may have no records at all.
+    ordered = (*partition.replicas.origin, *partition.replicas.adding)
+    leader = first(ordered, partition.online) if partition.unclean else None
     if leader is not None:
         return attrs.evolve(before, leader=leader, isr=(leader,), recovering=True)
     return attrs.evolve(before, leader=NO_LEADER) if before.leader != NO_LEADER else None

@@ -34,6 +34,15 @@ class PutState:
 
 
 @attrs.frozen
+class CheckConfig:
+    """Check that the configuration that allows an unclean election is unchanged, or that the topic
+    still has none if `version` is None."""
+
+    name: str
+    version: int | None
+
+
+@attrs.frozen
 class PutTopic:
     """Write a topic's replicas."""
 
@@ -71,7 +80,7 @@ class DropPreferred:
     """Delete the requests for preferred leaders, as all are done or impossible."""
 
 
-Write = PutState | PutTopic | DropTopic | DropDeletion | PutMoves | DropPreferred
+Write = PutState | CheckConfig | PutTopic | DropTopic | DropDeletion | PutMoves | DropPreferred
 Writes = tuple[Write, ...]
 
 
@@ -81,6 +90,11 @@ def add_write(transaction: TransactionRequest, write: Write) -> None:
             transaction.create(paths.state(where), encode_leadership(leadership))
         case PutState(where, leadership, int(version)):
             transaction.set_data(paths.state(where), encode_leadership(leadership), version)
+        case CheckConfig(_, None):  # ZooKeeper has no check for a missing znode.
+            transaction.create(path_of(write), b"")
+            transaction.delete(path_of(write))
+        case CheckConfig(_, int(version)):
+            transaction.check(path_of(write), version)
         case PutTopic(name, topic, version):
             transaction.set_data(paths.topic(name), encode_topic(topic), version)
         case DropDeletion(name):
@@ -93,23 +107,29 @@ def add_write(transaction: TransactionRequest, write: Write) -> None:
             transaction.delete(paths.PREFERRED_ELECTION)
 
 
+def path_of(write: Write) -> str:
+    """The znode that pauses after an error of this write."""
+    match write:
+        case PutState(where):
+            return paths.state(where)
+        case CheckConfig(name):
+            return paths.config("topics", name)
+        case PutTopic(name):
+            return paths.topic(name)
+        case DropTopic(name) | DropDeletion(name):
+            return paths.delete_topic(name)
+        case PutMoves():
+            return paths.REASSIGN_PARTITIONS
+    return paths.PREFERRED_ELECTION
+
+
 def touched(writes: Writes) -> dict[str, None]:
-    """The paths to read again after a step that was not committed."""
-    found: dict[str, None] = {}
-    for write in writes:
-        match write:
-            case PutState(where):
-                found[paths.state(where)] = None
-            case PutTopic(name):
-                found[paths.topic(name)] = None
-            case DropTopic(name):
-                found |= {paths.topic(name): None, paths.DELETE_TOPICS: None}
-            case DropDeletion():
-                found[paths.DELETE_TOPICS] = None
-            case PutMoves():
-                found[paths.REASSIGN_PARTITIONS] = None
-            case DropPreferred():
-                found[paths.PREFERRED_ELECTION] = None
+    """The paths to read again after a step that was not committed.  Its topic may be gone, or have
+    been created again."""
+    found = dict.fromkeys(map(path_of, writes))
+    match writes[-1]:
+        case PutState(TopicPartition(name)) | PutTopic(name) | DropTopic(name):
+            found[paths.topic(name)] = None
     return found
 
 

@@ -7,6 +7,18 @@ import pytest
 from kazoo.protocol.states import KazooState
 
 from tests.recipes.conftest import Connect
+from zkpy.recipes.kafka import paths
+from zkpy.recipes.kafka.controller import Controller
+from zkpy.recipes.kafka.formats import (
+    NO_LEADER,
+    Broker,
+    decode_controller,
+    decode_epoch,
+    decode_leadership,
+    decode_topic,
+    encode_broker,
+)
+from zkpy.recipes.kafka.topics import change_isr
 from zkpy.recipes.kafka.znodes import Znodes
 from zkpy.testing.proxy import LIMIT_S
 from zkpy.testing.realserver import RealServer
@@ -93,3 +105,71 @@ def place(connect, server, root):
 @pytest.fixture
 def witness(place):
     return place.witness()
+
+
+@attrs.define
+class Scene:
+    """Brokers that a test starts and stops, and waits for their state."""
+
+    place: Place
+    witness: Witness
+
+    def up(self, *brokers):
+        for each in brokers:
+            data = encode_broker(Broker.at(each, f"h{each}", 9092))
+            self.witness.client.create(paths.broker(each), data, makepath=True)
+
+    def up_as_kafkas(self, broker):
+        data = encode_broker(Broker.at(broker, "h", 9092)).replace(b'{"version":5,', b"{")[:-1]
+        self.witness.client.create(paths.broker(broker), data + b',"version":5}')
+
+    def down(self, *brokers):
+        for each in brokers:
+            self.witness.client.delete(paths.broker(each))
+
+    def until_led(self, where, holds):
+        def is_such(node):
+            return node is not None and bool(holds(decode_leadership(node.data)))
+
+        return decode_leadership(self.witness.until(paths.state(where), is_such).data)
+
+    def until_gone(self, path):
+        self.witness.until(path, lambda node: node is None)
+
+    def until_controller(self, broker):
+        self.witness.until(
+            paths.CONTROLLER,
+            lambda n: n is not None and decode_controller(n.data) == broker,
+        )
+
+    def replicas(self, where):
+        found = self.witness.read(paths.topic(where.topic))
+        return decode_topic(where.topic, found.data).partitions[where.partition]
+
+    def change_isr(self, where, *isr):
+        """Write the ISR as the partition's leader."""
+        now = self.until_led(where, lambda led: led.leader != NO_LEADER)
+        change_isr(self.witness.zk, where, isr, leader=now.leader, leader_epoch=now.leader_epoch)
+
+    def epoch(self):
+        return decode_epoch(self.witness.read(paths.CONTROLLER_EPOCH).data)
+
+
+@pytest.fixture
+def scene(place, witness):
+    return Scene(place, witness)
+
+
+@pytest.fixture
+def start(place):
+    """start(2) -> a running controller of broker 2, which stops in the end."""
+    made = []
+
+    def run(broker=1, **options):
+        made.append(Controller(place.client(), broker, **options))
+        made[-1].start()
+        return made[-1]
+
+    yield run
+    for each in made:
+        each.stop()

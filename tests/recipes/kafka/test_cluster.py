@@ -5,8 +5,11 @@ import random
 import attrs
 import pytest
 
-from zkpy.recipes.kafka.controller.cluster import Cluster, Known, StaleBroker
+from zkpy.recipes.kafka import paths
+from zkpy.recipes.kafka.controller import cluster as module
+from zkpy.recipes.kafka.controller.cluster import Cluster, Known, KnownConfig, StaleBroker
 from zkpy.recipes.kafka.controller.steps import (
+    CheckConfig,
     DropDeletion,
     DropPreferred,
     DropTopic,
@@ -34,15 +37,16 @@ def settle(cluster):
     for _ in range(20):
         steps = cluster.plan()
         check_disjoint(steps)
+        told += cluster.orders()
         if not steps:
-            return [*told, *cluster.orders()]
+            return told
         for step in steps:
-            told += cluster.apply(step)
+            cluster.apply(step)
     pytest.fail(f"the plans do not end: {cluster.plan()}")
 
 
 def check_disjoint(steps):
-    names = [key_of(write) for step in steps for write in step]
+    names = [key_of(write) for step in steps for write in step if key_of(write)]
     assert len(names) == len(set(names)), names
 
 
@@ -54,6 +58,8 @@ def key_of(write):
             return name
         case DropDeletion(name):
             return ("deletion", name)
+        case CheckConfig():
+            return None
     return type(write)
 
 
@@ -82,7 +88,8 @@ def kill(cluster, *dead):
 def change(cluster, alive):
     told = []
     for brokers in cluster.changed_brokers(alive):
-        told += cluster.set_brokers(brokers) + settle(cluster)
+        cluster.set_brokers(brokers)
+        told += settle(cluster)
     return told
 
 
@@ -92,7 +99,10 @@ def test_new_topic_gets_leaders():
     (first, second) = cluster.plan()
     assert first == (PutState(P0, Leadership(1, (1, 3), 0, 1), None),)
     assert second == (PutState(P1, Leadership(3, (3,), 0, 1), None),)
-    orders = cluster.apply(first)
+    assert cluster.orders() == []
+    cluster.apply(first)
+    assert cluster.plan() == [second]
+    orders = cluster.orders()
     assert orders == [LeaderAndIsr(P0, (1, 3), Leadership(1, (1, 3), 0, 1), Replicas((1, 2, 3)))]
 
 
@@ -123,19 +133,30 @@ def test_unclean_election_needs_permission(cluster):
     settle(cluster)
     change(cluster, {2: 99})
     assert lead(cluster, P0)[0] == NO_LEADER
-    cluster.unclean_once[P0] = None
+    cluster.unclean_once.add(P0)
+    cluster.touch([P0, P1])
     settle(cluster)
     assert lead(cluster, P0)[:2] == (2, (2,)) and cluster.states[P0].leadership.recovering
     assert lead(cluster, P1)[0] == NO_LEADER
-    cluster.unclean_topics["t"] = True
+    cluster.set_config("t", KnownConfig(unclean=True, version=4))
+    assert cluster.plan()[0][0] == CheckConfig("t", 4)
     settle(cluster)
     assert lead(cluster, P1)[0] == 2
-    assert not cluster.unclean_once
+
+
+def test_unclean_election_prefers_a_replica_that_had_records():
+    cluster = with_topic(1, 2, 4)
+    cluster.set_config("t", KnownConfig(unclean=True, version=0))
+    cluster.set_moves({P0: (4,)}, 0)
+    settle(cluster)
+    cluster.set_state(P0, Known(Leadership(1, (1,)), 9))
+    kill(cluster, 1)
+    assert lead(cluster, P0)[0] == 2
 
 
 def test_permission_to_lose_records_ends_with_the_topic(cluster):
-    cluster.unclean_topics["t"] = True
-    cluster.unclean_once[P1] = None
+    cluster.set_config("t", KnownConfig(unclean=True, version=0))
+    cluster.unclean_once.add(P1)
     cluster.set_topics([])
     cluster.set_topic("t", Topic.of({0: [1, 2, 3], 1: [2, 3, 1]}), 0, CZXID)
     settle(cluster)
@@ -202,7 +223,7 @@ def test_move_replaces_the_replicas():
     assert cluster.moves_version == -1, "the znode with the requests still exists"
 
 
-def test_moves_of_one_topic_end_one_after_the_other():
+def test_moves_of_one_topic_end_together():
     """They share the topic's znode, so simultaneous transactions would refuse each other for
     ever."""
     cluster = with_topic(1, 2, 3, 4)
@@ -210,6 +231,7 @@ def test_moves_of_one_topic_end_one_after_the_other():
     settle(cluster)
     catch_up(cluster, P0, 4)
     catch_up(cluster, P1, 4)
+    assert [list(map(type, step)) for step in cluster.plan()] == [[PutState, PutState, PutTopic]]
     settle(cluster)
     assert cluster.topics["t"].topic == Topic.of({0: (4, 2), 1: (3, 4)})
 
@@ -232,7 +254,8 @@ def test_topic_is_deleted_after_its_replicas(cluster):
         cluster.replica_deleted(order.where, order.broker)
     assert cluster.plan() == [(DropTopic("t", 0, CZXID),)]
     settle(cluster)
-    assert not (cluster.topics or cluster.states or cluster.deleted or cluster.deletions)
+    assert not (cluster.topics or cluster.states or cluster.deletions)
+    assert cluster.told == Cluster(1).told
 
 
 def test_recreated_topic_inherits_nothing(cluster):
@@ -243,7 +266,7 @@ def test_recreated_topic_inherits_nothing(cluster):
         cluster.replica_deleted(order.where, order.broker)
     cluster.set_topics(["t"])
     cluster.set_topic("t", Topic.of({0: [3, 2]}), 0, CZXID + 1)
-    assert not (cluster.states or cluster.deleted or cluster.deletions)
+    assert not (cluster.states or cluster.told.doomed or cluster.deletions)
     assert cluster.plan() == [(PutState(P0, Leadership(3, (3, 2), 0, 1), None),)]
 
 
@@ -279,13 +302,12 @@ def test_deletion_can_be_called_off_and_requested_again(cluster):
     cluster.set_deletions(["t"])
     first = settle(cluster)
     cluster.replica_deleted(P0, 1)
-    called_off = cluster.set_deletions([])
-    assert called_off == {P0: [1, 2, 3], P1: [2, 3, 1]}
+    assert cluster.set_deletions([]) == [P0, P1]
     known, replicas = cluster.states[P0].leadership, cluster.replicas_of(P0)
     assert replicas is not None
-    assert cluster.restore(called_off)[0] == LeaderAndIsr(P0, (1, 2, 3), known, replicas)
+    assert settle(cluster)[0] == LeaderAndIsr(P0, (1, 2, 3), known, replicas)
     assert settle(cluster) == []
-    assert cluster.set_deletions(["t"]) == {}
+    assert cluster.set_deletions(["t"]) == []
     assert settle(cluster) == first
     cluster.replica_deleted(P0, 1)
     late = [each for each in first if (each.where, getattr(each, "broker", 0)) != (P0, 1)]
@@ -295,7 +317,7 @@ def test_deletion_can_be_called_off_and_requested_again(cluster):
             assert isinstance(order, StopReplica)
             cluster.replica_deleted(order.where, order.broker)
     assert cluster.plan() == [(DropTopic("t", 0, CZXID),)]
-    assert not cluster.owed
+    assert not cluster.told.owed
 
 
 def test_dead_broker_owes_no_answer(cluster):
@@ -303,7 +325,7 @@ def test_dead_broker_owes_no_answer(cluster):
     settle(cluster)
     cluster.set_deletions([])
     kill(cluster, 1, 2, 3)
-    assert not cluster.owed
+    assert not cluster.told.owed
 
 
 def test_state_deleted_before_a_deletion_was_called_off_is_restored(cluster):
@@ -346,6 +368,52 @@ def test_unreadable_partition_is_left_alone(cluster):
     cluster.set_state(P0, Known(Leadership(2, (1, 2)), 0))
     settle(cluster)
     assert lead(cluster, P0)[0] == 1
+
+
+def test_topic_that_cannot_be_written_keeps_getting_leaders(cluster):
+    cluster.held = {paths.topic("t")}
+    cluster.set_moves({P0: (3,)}, 0)
+    kill(cluster, 1)
+    assert lead(cluster, P0)[0] == 2
+    assert cluster.moves == {P0: (3,)} and cluster.replicas_of(P0) == Replicas((1, 2, 3))
+
+
+def test_broker_that_missed_a_move_deletes_its_replica_when_it_returns(cluster):
+    kill(cluster, 1)
+    cluster.set_moves({P0: (2, 3)}, 0)
+    settle(cluster)
+    assert StopReplica(P0, 1, delete=True) in change(cluster, cluster.brokers | {1: 98})
+    cluster.replica_deleted(P0, 1)
+    assert StopReplica(P0, 1, delete=True) not in change(cluster, cluster.brokers | {1: 99})
+
+
+@pytest.mark.parametrize("edited", [{}, {0: [3], 1: [3]}], ids=["undecodable", "by hand"])
+def test_only_a_move_or_a_request_deletes_replicas(cluster, edited):
+    cluster.set_topic("t", Topic.of(edited), 1, CZXID)
+    assert not [each for each in settle(cluster) if isinstance(each, StopReplica)]
+
+
+EVENTS = {
+    "a broker dies": lambda cluster: kill(cluster, 1),
+    "a broker shuts down": lambda cluster: cluster.start_shutdown(1),
+    "the ISR changes": lambda cluster: cluster.set_state(P0, Known(Leadership(1, (1,)), 1)),
+    "a move": lambda cluster: cluster.set_moves({P0: (2, 3)}, 0),
+    "a deletion": lambda cluster: cluster.set_deletions(["t"]),
+    "a preferred leader": lambda cluster: cluster.set_preferred([P0], asked=True),
+    "a configuration": lambda cluster: cluster.set_config("t", KnownConfig(True, 1)),
+}
+
+
+@pytest.mark.parametrize("event", EVENTS)
+def test_event_plans_no_other_topic(event, monkeypatch):
+    cluster, planned = with_topic(1, 2, 3, 4), []
+    cluster.set_topic("other", Topic.of({0: [4]}), 0, CZXID + 1)
+    settle(cluster)
+    decide = module.next_step
+    monkeypatch.setattr(module, "next_step", lambda p, epoch: planned.append(p) or decide(p, epoch))
+    EVENTS[event](cluster)
+    settle(cluster)
+    assert planned and all(4 not in each.replicas.brokers for each in planned)
 
 
 # --- random stories ---------------------------------------------------------------------------
@@ -438,11 +506,11 @@ class Story:
 
     def settle(self):
         for _ in range(60):
-            steps = self.cluster.plan()
+            steps, orders = self.cluster.plan(), self.cluster.orders()
             check_disjoint(steps)
             for step in steps:
                 self.write(step)
-            stops = [each for each in self.cluster.orders() if isinstance(each, StopReplica)]
+            stops = [each for each in orders if isinstance(each, StopReplica) and each.delete]
             for order in stops:
                 self.cluster.replica_deleted(order.where, order.broker)
             if not steps and not stops:

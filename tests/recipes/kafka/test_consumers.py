@@ -268,7 +268,6 @@ def test_consumers_can_share_a_session(group):
     consumers[1].stop()
     group.until(split(A, A, C, C))
     consumers[1]._sent |= dict.fromkeys(P)
-    consumers[1]._begin_anew()
     consumers[1]._clear_up(consumers[1].zk, {})
     assert group.owners() == split(A, A, C, C)
     group.check_record()

@@ -7,7 +7,7 @@ import attrs
 import pytest
 
 from tests.recipes.faults import meet_all, until
-from tests.recipes.kafka.conftest import Place, Witness, sweep
+from tests.recipes.kafka.conftest import Scene, sweep
 from zkpy.recipes.kafka import paths
 from zkpy.recipes.kafka.controller import Controller
 from zkpy.recipes.kafka.controller.active import ControllerMoved, NotController
@@ -15,21 +15,14 @@ from zkpy.recipes.kafka.controller.cluster import StaleBroker
 from zkpy.recipes.kafka.controller.steps import DropTopic, LeaderAndIsr, PutState, StopReplica
 from zkpy.recipes.kafka.formats import (
     NO_LEADER,
-    Broker,
     Leadership,
     Replicas,
-    decode_controller,
-    decode_epoch,
-    decode_leadership,
-    decode_topic,
-    encode_broker,
     encode_config,
     encode_leadership,
 )
 from zkpy.recipes.kafka.paths import TopicPartition
 from zkpy.recipes.kafka.topics import (
     add_partitions,
-    change_isr,
     create_topic,
     delete_topic,
     request_moves,
@@ -38,74 +31,6 @@ from zkpy.recipes.kafka.topics import (
 from zkpy.testing.proxy import LIMIT_S, Fault, When
 
 P0, P1 = TopicPartition("t", 0), TopicPartition("t", 1)
-
-
-@attrs.define
-class Scene:
-    """Brokers that a test starts and stops, and waits for their state."""
-
-    place: Place
-    witness: Witness
-
-    def up(self, *brokers):
-        for each in brokers:
-            data = encode_broker(Broker.at(each, f"h{each}", 9092))
-            self.witness.client.create(paths.broker(each), data, makepath=True)
-
-    def up_as_kafkas(self, broker):
-        data = encode_broker(Broker.at(broker, "h", 9092)).replace(b'{"version":5,', b"{")[:-1]
-        self.witness.client.create(paths.broker(broker), data + b',"version":5}')
-
-    def down(self, *brokers):
-        for each in brokers:
-            self.witness.client.delete(paths.broker(each))
-
-    def until_led(self, where, holds):
-        def is_such(node):
-            return node is not None and bool(holds(decode_leadership(node.data)))
-
-        return decode_leadership(self.witness.until(paths.state(where), is_such).data)
-
-    def until_gone(self, path):
-        self.witness.until(path, lambda node: node is None)
-
-    def until_controller(self, broker):
-        self.witness.until(
-            paths.CONTROLLER,
-            lambda n: n is not None and decode_controller(n.data) == broker,
-        )
-
-    def replicas(self, where):
-        found = self.witness.read(paths.topic(where.topic))
-        return decode_topic(where.topic, found.data).partitions[where.partition]
-
-    def change_isr(self, where, *isr):
-        """Write the ISR as the partition's leader."""
-        now = self.until_led(where, lambda led: led.leader != NO_LEADER)
-        change_isr(self.witness.zk, where, isr, leader=now.leader, leader_epoch=now.leader_epoch)
-
-    def epoch(self):
-        return decode_epoch(self.witness.read(paths.CONTROLLER_EPOCH).data)
-
-
-@pytest.fixture
-def scene(place, witness):
-    return Scene(place, witness)
-
-
-@pytest.fixture
-def start(place):
-    """start(2) -> a running controller of broker 2, which stops in the end."""
-    made = []
-
-    def run(broker=1, **options):
-        made.append(Controller(place.client(), broker, **options))
-        made[-1].start()
-        return made[-1]
-
-    yield run
-    for each in made:
-        each.stop()
 
 
 def into(told):
@@ -178,16 +103,16 @@ def test_writes_of_a_deposed_controller_are_refused(place, scene):
     late = (PutState(P0, Leadership(2, (2,), 1, 1), before.version),)
     scene.witness.client.delete(paths.CONTROLLER)
     with pytest.raises(ControllerMoved):
-        old._write_all([late])
+        old._writer.write_all([late])
     assert scene.witness.read(paths.state(P0)) == before, (
         "a write without a controller went through"
     )
     new = elected(place, 2)
     assert new.term.epoch == old.term.epoch + 1
     with pytest.raises(ControllerMoved):
-        old._write_all([late])
+        old._writer.write_all([late])
     with pytest.raises(ControllerMoved):
-        old._drop_topic(DropTopic("t", 0, old.cluster.topics["t"].czxid))
+        old._writer.write_all([(DropTopic("t", 0, old.cluster.topics["t"].czxid),)])
     with pytest.raises(ControllerMoved):
         old.give_up()
     assert scene.witness.read(paths.state(P0)) == before

@@ -264,7 +264,7 @@ def test_kafkas_own_brokers_are_recognised():
         b'"version":5,"timestamp":"1797911113770"}'
     )
     assert is_kafkas(1, kafkas)
-    assert is_kafkas(1, b"not JSON")
+    assert not is_kafkas(1, b"not JSON")
     assert all(is_kafkas(1, text.encode()) for text, broker in BROKERS if broker.version < 5)
     for _, broker in BROKERS:
         assert not is_kafkas(1, f.encode_broker(broker))

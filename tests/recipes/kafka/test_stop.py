@@ -140,8 +140,6 @@ def test_next_object_keeps_its_znodes_after_a_stop_in_an_outage(scene, is_same, 
     before = scene.witness.read(last).czxid
     scene.cut_off()
     scene.made.stop(0)
-    until(lambda: not scene.made._loop.is_running)
-    until(lambda: scene.made._leaving is None or scene.made._leaving.done())
     later = scene.made if is_same else scene.kind.make(scene.client)
     starting = spawn(later.start)
     scene.proxy.admit()
@@ -232,3 +230,52 @@ def test_stop_does_not_wait_for_a_pending_request(scene, spawn):
     until(lambda: scene.client._queue)
     spawn(scene.made.stop, 0).result(LIMIT_S)
     scene.client.stop()
+
+
+def make_broker(client, **told):
+    return BrokerRegistration(client, Broker.at(2, "h2", 9092), **told)
+
+
+def make_consumer(client, **told):
+    return Consumer(client, "g", Subscription({"t": 1}), consumer_id="g_a", **told)
+
+
+CALLBACKS = {
+    # Name -> the kind, and a function that makes it with the callback.
+    "an epoch": ("broker", lambda c, f: make_broker(c, on_epoch=lambda new: new and f())),
+    "no epoch": ("broker", lambda c, f: make_broker(c, on_epoch=lambda new: new or f())),
+    "on_assigned": ("consumer", lambda c, f: make_consumer(c, on_assigned=f, on_revoked=f)),
+    "on_revoked": ("consumer", lambda c, f: make_consumer(c, on_revoked=f)),
+    "tell": ("controller", lambda c, f: Controller(c, 2, tell=f)),
+}
+WITH_CALLBACKS = [pytest.param(*its, id=name) for name, its in CALLBACKS.items()]
+
+
+@pytest.mark.parametrize("first_s", [0, None], ids=["timed out", "waiting"])
+@pytest.mark.parametrize(("scene", "make"), WITH_CALLBACKS, indirect=["scene"])
+def test_callback_may_stop_beside_another_stop(scene, make, first_s, spawn):
+    calls = []
+
+    def stop_again(*_):
+        calls.append(False)
+        place = len(calls) - 1
+        made.stop(None)
+        calls[place] = True
+
+    scene.made.stop(None)
+    made = make(scene.client, stop_again)
+    spawn(made.start).result(LIMIT_S)
+    until(lambda: calls or getattr(made, "owned", None) or isinstance(made, BrokerRegistration))
+    spawn(made.stop, first_s).result(LIMIT_S)
+    until(lambda: all(calls) and not scene.left())
+    assert len(calls) <= 2
+
+
+@pytest.mark.parametrize(("scene", "make"), WITH_CALLBACKS, indirect=["scene"])
+def test_callback_that_raises_disturbs_neither_start_nor_stop(scene, make, spawn):
+    scene.made.stop(None)
+    made = make(scene.client, lambda *_: 1 / 0)
+    spawn(made.start).result(LIMIT_S)
+    await_work(made)
+    made.stop(None)
+    assert scene.left() == []
