@@ -4,6 +4,8 @@ import ast
 import configparser
 import re
 import runpy
+from importlib import import_module
+from operator import attrgetter
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -67,6 +69,19 @@ def test_source_files_that_a_page_names_exist(name):
     named = FILE_NAMED.findall(text_of(ROOT / name))
     assert named
     assert [file for file in named if not any(path.endswith(f"/{file}") for path in there)] == []
+
+
+def test_the_page_on_zab_names_real_functions_and_quotes_a_real_trace():
+    page = ROOT / "docs/explanations/zab.md"
+    text = text_of(page)
+    functions = re.findall(r"\[`([\w.]+)`\]\(\.\./\.\./([\w/]+)\.py\)", text)
+    assert functions
+    for name, path in functions:
+        assert callable(attrgetter(name)(import_module(path.replace("/", "."))))
+    (trace,) = re.findall(r"\(([\w./]+\.txt)\)", text)
+    lines = iter(text_of(page.parent / trace).splitlines())
+    quoted = "".join(re.findall(r"```text\n(.+?)```", text, re.DOTALL)).splitlines()
+    assert quoted and all(line in lines for line in quoted)
 
 
 def test_rules_that_code_names_are_told():

@@ -20,6 +20,12 @@ FROM_TOP = {
     "../LICENSE": "license.txt",
 }
 """Path relative to docs -> path in the site."""
+SOURCES = {
+    path: f"source/{path.removeprefix('../')}.txt"
+    for pattern in ("../zkpy/zab/*.py", "../tests/simulator/testdata/*.txt")
+    for path in (each.relative_to(DOCS).as_posix() for each in DOCS.glob(pattern))
+}
+"""The page on ZAB links to code, which the site shows as text."""
 LINK = re.compile(r"(?<=\]\()(?!\w+:)[^)#\s]+")
 ENTRY = re.compile(r"- \[(.+?)\]\(([^)#]+)\)")
 DIAGRAM = re.compile(r"\[([^]]+)\]\(([^)]+\.mermaid)\)(.*\n(?:.+\n)*)")
@@ -44,18 +50,19 @@ def on_config(config):
 
 
 def on_files(files, config):
-    for source, path in FROM_TOP.items():
+    for source, path in (FROM_TOP | SOURCES).items():
         files.append(File.generated(config, path, abs_src_path=str((DOCS / source).resolve())))
 
 
 def on_page_markdown(markdown, page, **_):
     path = page.file.src_uri
     source = next((source for source, each in FROM_TOP.items() if each == path), path)
+    places = FROM_TOP | SOURCES
 
     def move(link):
         target = posixpath.join("/docs", posixpath.dirname(source), link[0])
         target = posixpath.relpath(target, "/docs")
-        return posixpath.relpath(FROM_TOP.get(target, target), posixpath.dirname(path) or ".")
+        return posixpath.relpath(places.get(target, target), posixpath.dirname(path) or ".")
 
     def show(link):
         diagram = (DOCS / source).parent.joinpath(link[2]).read_text(encoding="utf-8")

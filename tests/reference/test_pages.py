@@ -10,13 +10,14 @@ import kazoo.exceptions
 import pytest
 
 from tests.pages import ROOT
-from tests.reference import api, commands, keys
+from tests.reference import api, commands, invariants, keys
 from zkpy.base.config_keys import KEYS
 
 WRITERS = {
     keys.PAGE: keys.write_configuration,
     keys.IGNORED_PAGE: keys.write_ignored,
     commands.PAGE: commands.write_commands,
+    invariants.PAGE: invariants.write_invariants,
 } | {page: partial(api.write_api, page) for page in api.MODULES}
 
 

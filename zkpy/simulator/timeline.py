@@ -182,10 +182,12 @@ def _draw_faults(timeline: Timeline, members: list[int], end: int) -> Iterable[s
         rows[row : row + 1] = [until]
         x, y = _x(mark.at, end), 20 + 12 * (row % 5)
         width = max(2.0, _x(until, end) - x)
+        name = mark.text.split(":")[0]
+        label = escape(name) if 6 * len(name) < width else ""  # a letter is about 6 pixels wide
         yield (
             f'<rect x="{x}" y="{y}" width="{width:.1f}" height="9" fill="#ffc9c9" '
             f'stroke="#e03131" stroke-width=".5">{_tip(mark)}</rect>'
-            f'<text x="{x + 2}" y="{y + 8}">{escape(mark.text.split(":")[0])}</text>'
+            f'<text x="{x + 2}" y="{y + 8}">{label}</text>'
         )
 
 
