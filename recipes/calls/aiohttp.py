@@ -7,6 +7,7 @@ The session's connector keeps the connections.
 """
 
 import asyncio
+import functools
 
 import aiohttp
 from yarl import URL
@@ -14,6 +15,7 @@ from yarl import URL
 from zkpy.recipes.calls.call import Attempt
 from zkpy.recipes.calls.calls import Calls
 from zkpy.recipes.calls.client import Client, Fault, is_short
+from zkpy.recipes.calls.hops import has_history
 from zkpy.recipes.calls.strategy import IDEMPOTENT
 from zkpy.recipes.registry import NoInstanceError, NotAdmittedError
 
@@ -34,7 +36,8 @@ class NotAdmitted(NotAdmittedError, aiohttp.ClientConnectionError):
 
 
 class ServiceMiddleware:
-    """A middleware for `aiohttp.ClientSession` that calls services by name."""
+    """A middleware for `aiohttp.ClientSession` that calls services by name.  Make it the last
+    one, because later middlewares see an instance's address instead of the service's name."""
 
     def __init__(self, calls: Calls) -> None:
         self._calls = calls
@@ -53,16 +56,18 @@ class ServiceMiddleware:
             # Other bodies, of files and generators, may be used up by the first attempt.
             is_replayable=isinstance(request.body, (bytes, aiohttp.BytesPayload)),
             client=CLIENT,
+            request=request,
         )
         if call is None:
             return await handler(request)
-        name = request.server_hostname
+        name, proxy, proxy_headers = request.server_hostname, request.proxy, request.proxy_headers
+        if proxy is not None:
+            request.headers.popall("Proxy-Authorization", None)
         try:
             while True:
                 with await call.next_async() as attempt:
                     address(request, attempt, url, name)
-                    async with asyncio.timeout(attempt.timeout):
-                        response = await handler(request)
+                    response = await send(request, attempt, handler)
                     if attempt.ends_with(response, response.status, response.headers):
                         return response
                     if is_short(response.headers):
@@ -77,6 +82,7 @@ class ServiceMiddleware:
         finally:
             # Another middleware may send the request again.
             request.url, request.server_hostname = url, name
+            request.proxy, request.proxy_headers = proxy, proxy_headers
 
 
 def address(request: aiohttp.ClientRequest, attempt: Attempt, url: URL, name: str | None) -> None:
@@ -84,7 +90,22 @@ def address(request: aiohttp.ClientRequest, attempt: Attempt, url: URL, name: st
     request.url = URL(f"{attempt.target.url}{url.raw_path_qs}", encoded=True)
     request.server_hostname = name or attempt.tls_name
     request.proxy = None
+    # The key of aiohttp's pool has these headers, which are not sent without a proxy.  Older
+    # versions leave `server_hostname` out of it, and reuse a connection for another name.
+    request.proxy_headers = type(request.headers)(Host=request.server_hostname)
     request.headers.update(attempt.headers)
+
+
+async def send(
+    request: aiohttp.ClientRequest, attempt: Attempt, handler: aiohttp.ClientHandlerType
+) -> aiohttp.ClientResponse:
+    """Make one attempt, in which a later middleware may send the request more than once."""
+    before = request.response
+    try:
+        async with asyncio.timeout(attempt.timeout):
+            return await handler(request)
+    finally:
+        attempt.is_written = request.response is not before
 
 
 def judge(why: BaseException) -> Fault:
@@ -96,4 +117,5 @@ def judge(why: BaseException) -> Fault:
     return Fault.LATE if isinstance(why, TimeoutError) else Fault.OWN
 
 
-CLIENT = Client(judge, NoInstance, NotAdmitted)
+is_later_hop = functools.partial(has_history, "aiohttp.client", "_request")
+CLIENT = Client(judge, NoInstance, NotAdmitted, is_later_hop=is_later_hop)

@@ -26,6 +26,7 @@ import attrs
 
 from zkpy.recipes.calls.budget import Budget
 from zkpy.recipes.calls.client import Client, Fault
+from zkpy.recipes.calls.hops import SENT
 from zkpy.recipes.calls.observer import Observer, tell
 from zkpy.recipes.calls.options import Options
 from zkpy.recipes.calls.strategy import IDEMPOTENT, Strategy, seconds_of
@@ -53,17 +54,26 @@ class CallFailedError(Exception):
     """A call with FailBack has failed. `call.attempts[0]` has the instance, and the error or the
     client's response."""
 
-    def __init__(self, call: "Call") -> None:
-        super().__init__(str(call))
-        self.call = call
+    def __init__(self, call: "Call | str", was_sent: bool = True) -> None:
+        """A task queue that keeps only `args` makes the error again from the text and `was_sent`.
+        Such an error has no `call`."""
+        if not isinstance(call, str):
+            self.call: Call = call
+            is_unsent = all(each.fault is Fault.UNSENT for each in call.attempts)
+            was_sent = call._is_later_hop or not is_unsent
+        super().__init__(str(call), was_sent)
+
+    def __str__(self) -> str:
+        return str(self.args[0])
 
     @property
     def was_sent(self) -> bool:
-        """Whether the instance may have carried out the call. If not, it is safe to repeat."""
-        return any(each.fault is not Fault.UNSENT for each in self.call.attempts)
+        """Whether an instance may have carried out the call, or a request that led to it by a
+        redirect, an authentication or a retry.  If not, the call is safe to repeat."""
+        return bool(self.args[1])
 
 
-@attrs.define(eq=False)
+@attrs.define(eq=False, getstate_setstate=False)
 class Attempt:
     """One request to one instance."""
 
@@ -90,6 +100,9 @@ class Attempt:
     """Whether this failure has ejected the instance, which then gets no calls for a while."""
     pause: float | None = None
     """The seconds until the next attempt; None if this was the last one."""
+    is_written: bool = False
+    """Whether the transport has seen a request go out.  After retries below the transport, the last
+    error alone does not tell that."""
 
     @property
     def instance(self) -> ServiceInstance:
@@ -103,7 +116,7 @@ class Attempt:
     @property
     def tls_name(self) -> str:
         """The name that the instance's certificate must have."""
-        return self.target.host if self.call._service.tls_by_address else self.call.host
+        return self.target.host if self.call._tls_by_address else self.call.host
 
     def shorten(self, timeout: float | None) -> float | None:
         """The client's timeout, or what is left until the deadline if that is less."""
@@ -152,6 +165,11 @@ class Attempt:
         said = f"status {self.status}" if self.error is None else repr(self.error)
         return f"{where}: {said}"
 
+    def __getstate__(self) -> tuple[None, dict[str, object]]:
+        """A response holds a connection, and so may an error.  Only the error's text is pickled."""
+        error = None if self.error is None else Exception(repr(self.error))
+        return None, {**attrs.asdict(self, recurse=False), "response": None, "error": error}
+
 
 @attrs.define(eq=False)
 class Service:
@@ -164,7 +182,7 @@ class Service:
     budget: Budget
     observers: Sequence[Observer] = ()
     tls_by_address: bool = False
-    dice: random.Random = attrs.field(factory=random.Random)
+    dice: random.Random = attrs.field(factory=random.SystemRandom)
     clock: Callable[[], float] = time.monotonic
     sleep: Callable[[float], object] = time.sleep
     mutex: threading.Lock = attrs.field(factory=threading.Lock)
@@ -184,9 +202,10 @@ class Call:
         headers: Collection[str],
         is_replayable: bool,
         client: Client,
+        request: object = None,
     ) -> None:
         """One call to a service, with all its attempts.  `is_replayable` says whether the body of
-        the request can be sent again."""
+        the request can be sent again.  `request` is the HTTP client's object for it."""
         self.service, self.scheme = service.consumer.name, scheme
         self.method, self.path = method, path
         self.strategy = options.strategy or service.strategy
@@ -196,7 +215,11 @@ class Call:
         """The attempts so far, in order."""
         self.began = service.clock()
         self.duration = 0.0
-        self._service, self._client = service, client
+        self._service, self._client, self._request = service, client, request
+        self._tls_by_address = service.tls_by_address
+        self._is_later_hop = request in SENT
+        """Whether an earlier request of the program's call may have been carried out.  The client
+        is asked only before a CallFailedError."""
         self._key = options.key
         self._attributes = {"method": method.lower(), "path": path, **options.attributes}
         is_idempotent = options.idempotent
@@ -235,6 +258,10 @@ class Call:
     def __str__(self) -> str:
         tried = "; ".join(str(each) for each in self.attempts)
         return f"{self.method} {self.path} of {self.service}: {tried}"
+
+    def __getstate__(self) -> dict[str, object]:
+        """A CallFailedError takes the record of its call into other processes."""
+        return {**vars(self), "_service": None, "_client": None, "_request": None}
 
     # --- steps --------------------------------------------------------------------------------
 
@@ -290,7 +317,10 @@ class Call:
 
     def _on_error(self, attempt: Attempt, why: BaseException) -> None:
         attempt.error = why
-        attempt.fault = fault = self._fault_of(why)
+        fault = self._fault_of(why)
+        if fault is Fault.UNSENT and attempt.is_written:
+            fault = Fault.UNSURE
+        attempt.fault = fault
         if attempt.choice is not None:
             answered = None if fault is Fault.OWN else False
             attempt.ejected = self._service.consumer.end(attempt.instance.id, answered)
@@ -323,6 +353,8 @@ class Call:
         patience = strategy.longest if left is None else left
         if pause >= patience:
             return None
+        if fault is Fault.UNSENT and not strategy.pause:
+            return pause  # The service has had no work with that attempt.
         with service.mutex:
             turn = service.budget.take(now, patience if strategy.pause else 0.0)
         return None if turn is None else max(pause, turn)
@@ -337,6 +369,7 @@ class Call:
         """Tell the caller more about an error that ends the call. Raises CallFailedError if that is
         the strategy."""
         if self.strategy.explains and attempt.fault is not Fault.OWN:
+            self._is_later_hop = self._is_later_hop or self._client.is_later_hop()
             raise CallFailedError(self) from error
         if attempt.number > 1:
             error.add_note(str(self))
@@ -349,6 +382,8 @@ class Call:
 
     def _end_attempt(self, attempt: Attempt, now: float) -> None:
         attempt.duration = now - attempt.began
+        if attempt.fault is not Fault.UNSENT and self._request is not None:
+            SENT.add(self._request)
         for observer in self._service.observers:
             tell(observer.on_attempt_end, attempt)
         if attempt.pause is None:

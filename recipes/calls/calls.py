@@ -62,7 +62,7 @@ class Calls:
                 Budget(retry_share),
                 tuple(observers),
                 tls_by_address,
-                dice or random.Random(),
+                dice or random.SystemRandom(),
             )
 
     def start(
@@ -76,6 +76,7 @@ class Calls:
         headers: Collection[str],
         is_replayable: bool,
         client: Client,
+        request: object = None,
     ) -> Call | None:
         """The call for a request; None if its URL does not name a service. A URL with a port of its
         own names a host."""
@@ -92,6 +93,7 @@ class Calls:
             headers=headers,
             is_replayable=is_replayable,
             client=client,
+            request=request,
         )
 
 

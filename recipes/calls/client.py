@@ -34,6 +34,8 @@ class Client:
     not_admitted: type[NotAdmittedError]
     """The errors are subclasses of the HTTP client's own, so existing handlers catch them."""
     sleep_async: Callable[[float], Awaitable[object]] = asyncio.sleep
+    is_later_hop: Callable[[], bool] = lambda: False
+    """Whether the client makes the present request after another one of the same call."""
 
 
 def is_short(headers: Mapping[str, str]) -> bool:

@@ -14,6 +14,8 @@ HTTP, HTTPS = "http", "https"
 PORTS: Final = {HTTP: 80, HTTPS: 443}
 NAME: Final = re.compile(r"[\w-]{1,63}(\.[\w-]{1,63})*\.?")
 
+LOCATION: Final = re.compile(r"(?P<origin>(?:https?:)?//(?P<host>[^/?#]*))?(?P<rest>.*)")
+
 
 class NotHttpError(ValueError):
     """The instance takes no HTTP requests."""
@@ -32,10 +34,18 @@ class Target:
         host = f"[{self.host}]" if ":" in self.host else self.host
         return f"{self.scheme}://{host}:{self.port}{self.base}"
 
-    def place(self, location: str) -> str:
-        """A redirect's Location as the service's callers see it: a path without `base`."""
-        is_below = location.startswith(f"{self.base}/") and not location.startswith("//")
-        return location[len(self.base) :] if self.base and is_below else location
+    def place(self, location: str, name: str = "") -> str:
+        """A redirect's Location as the callers of the service `name` see it: without `base`."""
+        found = LOCATION.fullmatch(location) if self.base else None
+        if found is None or (found["host"] is not None and found["host"].lower() != name.lower()):
+            return location
+        origin, rest = found["origin"] or "", found["rest"]
+        if not rest.startswith(f"{self.base}/"):
+            return location
+        rest = rest[len(self.base) :]
+        if not origin and rest.startswith("//"):  # Alone, that path would name another host.
+            return f"//{name}{rest}" if name else location
+        return f"{origin}{rest}"
 
 
 def target_of(instance: ServiceInstance, scheme: str) -> Target:
@@ -65,7 +75,7 @@ def _by_pattern(instance: ServiceInstance, scheme: str) -> Target:
     except (ValueError, KeyError) as why:
         problem = f"takes no HTTP requests: its URI is {instance.url!r}"
         raise NotHttpError(f"{_name(instance)} {problem}") from why
-    secure = HTTPS in (scheme, url.scheme)
+    secure = scheme in (HTTPS, "wss") or url.scheme == HTTPS
     if secure and url.scheme == HTTP and instance.ssl_port is not None:
         port = instance.ssl_port
     return Target(HTTPS if secure else HTTP, host, port, url.path.rstrip("/"))

@@ -3,6 +3,7 @@ registry."""
 
 import contextlib
 import http.server
+import select
 import socket
 import threading
 from email.message import Message
@@ -35,6 +36,8 @@ class Site:
         self.asked = threading.Event()
         """Set with its first request."""
         self.requests = []
+        self.on_request = lambda request: None
+        """Called with each request, before the answer."""
         self._server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), handler_of(self))
         self._server.daemon_threads = True
         if tls is not None:
@@ -47,21 +50,28 @@ class Site:
         self._thread = threading.Thread(target=self._server.serve_forever, args=(0.01,))
         self._thread.start()
 
+    def refuse(self):
+        """Close the present connection after the answer, and refuse others."""
+        self.headers = {**self.headers, "Connection": "close"}
+        self._server.shutdown()
+        self._server.socket.close()
+
     def close(self):
         """End all connections, and refuse others."""
         if self._thread.is_alive():
             self.answers.set()
             self._server.shutdown()
             self._thread.join()
-            self._server.server_close()
-            for each in {request.connection for request in self.requests}:
-                with contextlib.suppress(OSError):
-                    each.shutdown(socket.SHUT_RDWR)
+        self._server.server_close()
+        for each in {request.connection for request in self.requests}:
+            with contextlib.suppress(OSError):
+                each.shutdown(socket.SHUT_RDWR)
 
 
 def handler_of(site):
     class Handler(http.server.BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"
+        disable_nagle_algorithm = True
 
         def log_message(self, *ignored):
             """Keep the test's output clean."""
@@ -75,6 +85,7 @@ def handler_of(site):
             site.requests.append(
                 Request(self.command, self.path, self.headers, self.read_body(), self.connection)
             )
+            site.on_request(site.requests[-1])
             site.asked.set()
             site.answers.wait(10)
             if site.cuts:
@@ -86,6 +97,20 @@ def handler_of(site):
             self.send_header("Content-Length", str(len(site.body)))
             self.end_headers()
             self.wfile.write(b"" if self.command == "HEAD" else site.body)
+
+        def do_CONNECT(self):
+            """Be a proxy's tunnel to a port of this machine."""
+            site.requests.append(Request("CONNECT", self.path, self.headers, b"", self.connection))
+            self.close_connection = True
+            port = int(self.path.rpartition(":")[2])
+            with socket.create_connection(("127.0.0.1", port)) as far:
+                self.wfile.write(b"HTTP/1.1 200 OK\r\n\r\n")
+                other = {far: self.connection, self.connection: far}
+                while True:
+                    source = select.select(other, [], [])[0][0]
+                    if not (data := source.recv(65_536)):
+                        return
+                    other[source].sendall(data)
 
         def read_body(self):
             if self.headers.get("Transfer-Encoding") != "chunked":

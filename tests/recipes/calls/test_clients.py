@@ -2,6 +2,8 @@
 
 import asyncio
 import contextlib
+import copy
+import pickle
 import ssl
 
 import pytest
@@ -147,6 +149,8 @@ def test_no_instance_is_an_error_of_the_client_too(connect, three):
     with pytest.raises(http.error, match="orders: 1 registered, 0 in service") as found:
         http.request("GET", "http://orders/")
     assert isinstance(found.value, NoInstanceError)
+    for each in copy.copy(found.value), pickle.loads(pickle.dumps(found.value)):
+        assert (type(each), str(each)) == (type(found.value), str(found.value))
 
 
 def test_strategy_of_a_block_holds_for_its_calls(connect, three):

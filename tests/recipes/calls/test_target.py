@@ -49,6 +49,20 @@ def test_redirect_below_the_base_path_leads_back_through_the_service():
 
 
 @pytest.mark.parametrize(
+    ("location", "placed"),
+    [
+        ("http://Orders/shop/login", "http://Orders/login"),
+        ("//orders/shop/login?next=/shop/", "//orders/login?next=/shop/"),
+        ("http://stock/shop/login", "http://stock/shop/login"),
+        ("http://orders:81/shop/login", "http://orders:81/shop/login"),
+        ("/shop//stock/login", "//orders//stock/login"),
+    ],
+)
+def test_redirect_keeps_its_host(location, placed):
+    assert Target("http", "10.0.0.5", 8080, "/shop").place(location, "orders") == placed
+
+
+@pytest.mark.parametrize(
     "settings",
     [
         {"uri": "dubbo://{address}:{port}"},
