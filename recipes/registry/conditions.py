@@ -14,7 +14,7 @@ stands for every call, `false` on the right for no instance.
 
 import functools
 import re
-from collections.abc import Mapping
+from collections.abc import Hashable, Iterable, Mapping
 from typing import Final
 
 import attrs
@@ -38,6 +38,11 @@ class Condition:
     others: tuple[str, ...] = ()
     """The attribute must have none of these."""
 
+    @property
+    def variables(self) -> list[str]:
+        """The attributes of the call that the values refer to."""
+        return [each[1:] for each in self.values + self.others if each.startswith("$")]
+
     def holds(self, of: Attributes, call: Attributes) -> bool:
         """Whether the condition holds. For a missing attribute, only `!=` holds."""
         found = of.get(self.key)
@@ -46,6 +51,20 @@ class Condition:
         if any(matching(each, found, call) for each in self.others):
             return False
         return not self.values or any(matching(each, found, call) for each in self.values)
+
+
+Sides = tuple[tuple[Condition, ...], tuple[Condition, ...]]
+"""The conditions of a route on the call and on the instance."""
+
+
+def variant_of(routes: Iterable[Sides], call: Attributes) -> Hashable:
+    """A value that is equal for calls which these routes send to the same instances."""
+    return tuple(
+        tuple(call.get(name) for each in then for name in each.variables)
+        if all(each.holds(call, call) for each in when)
+        else None
+        for when, then in routes
+    )
 
 
 def matching(pattern: str, found: str, call: Attributes) -> bool:
@@ -79,7 +98,7 @@ def has_form(pattern: str, found: str) -> bool:
 
 
 @functools.lru_cache(maxsize=1024)
-def parse_route(text: str) -> tuple[tuple[Condition, ...], tuple[Condition, ...]]:
+def parse_route(text: str) -> Sides:
     """The conditions on the call and on the instance. No conditions on the instance mean no
     instance.
 

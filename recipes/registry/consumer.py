@@ -9,33 +9,24 @@ failed too often. The balancer chooses among these.
 """
 
 import contextlib
-import math
 import time
-from collections.abc import Callable, Collection, Coroutine, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Coroutine, Iterator, Mapping
 from typing import Any, Final, Self, TypeVar
 
-import attrs
 from kazoo.client import KazooClient
 
 from zkpy.recipes.config import ConfigSubscriber
 from zkpy.recipes.membership.view import SHARE
-from zkpy.recipes.registry.balancers import (
-    WARM_UP_MS,
-    Balancer,
-    Candidate,
-    Choice,
-    RandomChoice,
-    candidates_of,
-)
+from zkpy.recipes.registry.balancers import Balancer, Choice, RandomChoice
 from zkpy.recipes.registry.chooser import Chooser
-from zkpy.recipes.registry.conditions import Attributes
-from zkpy.recipes.registry.discovery import WINDOW_S, ServiceView, in_service
+from zkpy.recipes.registry.discovery import WINDOW_S, ServiceView
 from zkpy.recipes.registry.dubbo.providers import ROOT
 from zkpy.recipes.registry.dubbo.rules import DubboRules
 from zkpy.recipes.registry.ejection import Ejection
 from zkpy.recipes.registry.instance import ServiceInstance
-from zkpy.recipes.registry.rules import ServiceRules, attributes_of
-from zkpy.recipes.registry.view import Event
+from zkpy.recipes.registry.rules import ServiceRules
+from zkpy.recipes.registry.selection import Selection
+from zkpy.recipes.registry.view import Event, Kind
 from zkpy.recipes.shared.aio import awaitable, run
 from zkpy.recipes.shared.callbacks import awaited
 from zkpy.recipes.shared.running import Running
@@ -43,8 +34,6 @@ from zkpy.recipes.shared.running import Running
 T = TypeVar("T")
 RULES: Final = "/zkpy/rules"
 """The path of the rules of all services."""
-WEIGHTS_MS: Final = 1000
-"""How often the weights of new instances are computed."""
 
 
 class NoInstanceError(Exception):
@@ -53,22 +42,6 @@ class NoInstanceError(Exception):
 
 class NotAdmittedError(Exception):
     """The rules of the service do not allow this consumer to call it."""
-
-
-@attrs.frozen(eq=False)
-class _Admitted:
-    """What view and rules leave before the routes. Kept from call to call, since neither changes
-    often."""
-
-    view: Mapping[str, ServiceInstance]
-    rules: ServiceRules
-    instances: list[ServiceInstance]
-    attributes: Mapping[str, Attributes]
-    """By id, for routes."""
-    candidates: list[Candidate]
-    """The instances that have a weight."""
-    until_ms: float
-    """The wall clock's time until which the weights hold: new instances warm up."""
 
 
 class ServiceConsumer(Running):
@@ -118,7 +91,7 @@ class ServiceConsumer(Running):
         self.view.add_listener(self._on_event)
         self._failures = failures
         self._no_rules = ServiceRules()
-        self._admitted = _Admitted({}, self._no_rules, [], {}, [], 0)
+        self._selection: Selection | None = None
 
     @property
     def rules(self) -> ServiceRules:
@@ -222,7 +195,8 @@ class ServiceConsumer(Running):
     def candidates(self, **attributes: str) -> list[ServiceInstance]:
         """Return the instances that a call with these attributes could go to if none had failed.
         Raises NotAdmittedError."""
-        return [each.instance for each in self._candidates(attributes)]
+        best = next(self._select().tiers(attributes), None)
+        return [] if best is None else list(best.instances)
 
     def is_out(self, id: str) -> bool:
         """Whether the instance with this id gets no calls at present because it has failed too
@@ -238,82 +212,49 @@ class ServiceConsumer(Running):
         until `end`.
 
         The method never waits for the server.  Raises NoInstanceError or NotAdmittedError."""
-        found = self._candidates(attributes)
-        if tried:
-            found = [each for each in found if each.id not in tried]
-        if not found:
-            raise NoInstanceError(self._why(attributes))
-        return self._chooser.begin(found, self.view.instances, key)
+        selection = self._select()
+        choice = self._chooser.begin(selection.tiers(attributes), tried, key)
+        if choice is None:
+            raise NoInstanceError(f"{self.name}: {selection.explain(attributes)}")
+        return choice
 
     def end(self, id: str, answered: bool | None) -> bool:
         """End a call that `begin` started, and return whether this call's failure has ejected the
         instance.  `answered` is None if the call says nothing about the instance."""
-        return self._chooser.end(id, answered)
+        return self._chooser.end(id, answered, self.view.instances)
 
     def has_others(self, attributes: Mapping[str, str], tried: Collection[str]) -> bool:
         """Whether a call with these attributes could go to an instance that is not in `tried`."""
-        return any(each.id not in tried for each in self._candidates(attributes))
+        tiers = self._select().tiers(attributes)
+        return any(id not in tried for tier in tiers for id in tier.ids)
 
     # --- steps --------------------------------------------------------------------------------
 
     def _on_event(self, event: Event) -> None:
-        """An instance that is registered anew, or changes, is alive, whatever it was before."""
-        if event.instance is not None:
-            self._chooser.forget(event.instance.id)
+        """An instance that is registered anew, or changes, is alive, whatever it was before.
+        Nothing is kept of one that has gone, even if no call follows."""
+        if event.instance is None:
+            return
+        self._chooser.forget(event.instance, is_gone=event.kind is Kind.REMOVED)
+        known = self._selection
+        if event.kind is Kind.REMOVED and known is not None and event.instance.id in known.view:
+            self._selection = None
+            if self._dubbo is not None:
+                self._dubbo.forget_instances()
 
-    def _candidates(self, attributes: Mapping[str, str]) -> list[Candidate]:
+    def _select(self) -> Selection:
+        """Raises NoInstanceError or NotAdmittedError."""
         if not self.config.was_read or not (self._dubbo is None or self._dubbo.was_read):
             raise NoInstanceError(f"{self.name}: its rules have not been read yet")
-        rules = self.rules
-        if not rules.admit_consumer(self.me):
+        view: Mapping[str, ServiceInstance] = self.view.instances
+        known, rules, routes = self._selection, self.rules, None
+        if self._dubbo is not None:
+            view, routes = self._dubbo.override(view, self.me), self._dubbo.routes
+        if known is None or not known.is_made_of(view, rules, routes, self.me):
+            self._selection = known = Selection(view, rules, routes, self.me)
+        if not known.admits_me:
             raise NotAdmittedError(f"{self.name}: its rules do not admit {self.me}")
-        admitted = self._admit(rules)
-        if not rules.routes and self._dubbo is None:
-            return admitted.candidates
-        call = {**self.me, **attributes}
-        routed = self._route(admitted.instances, call, admitted.attributes)
-        left = {each.id: each for each in routed}
-        found = [each for each in admitted.candidates if each.id in left]
-        if all(left[each.id] is each.instance for each in found):
-            return found
-        # Destinations of Dubbo's routes share the calls by weight.
-        return candidates_of(routed, time.time_ns() // 1_000_000, rules.weights)
-
-    def _admit(self, rules: ServiceRules) -> _Admitted:
-        known, view = self._admitted, self._instances()
-        now = time.time_ns() // 1_000_000
-        if known.view is view and known.rules is rules and now < known.until_ms:
-            return known
-        found = [each for each in in_service(view) if rules.admit(each)]
-        warms_up = any(now - each.registered_at < WARM_UP_MS for each in found)
-        until = now + WEIGHTS_MS if warms_up else math.inf
-        candidates = candidates_of(found, now, rules.weights)
-        attributes = {each.id: attributes_of(each) for each in found} if rules.routes else {}
-        self._admitted = known = _Admitted(view, rules, found, attributes, candidates, until)
         return known
-
-    def _instances(self) -> Mapping[str, ServiceInstance]:
-        """All instances, with Dubbo's overrides."""
-        found = self.view.instances
-        return found if self._dubbo is None else self._dubbo.override(found, self.me)
-
-    def _route(
-        self,
-        admitted: Sequence[ServiceInstance],
-        call: Attributes,
-        known: Mapping[str, Attributes] | None = None,
-    ) -> list[ServiceInstance]:
-        routed = self.rules.route(admitted, call, known)
-        return routed if self._dubbo is None else self._dubbo.route(routed, call)
-
-    def _why(self, attributes: Mapping[str, str]) -> str:
-        registered, available = len(self.view.instances), in_service(self._instances())
-        admitted = [each for each in available if self.rules.admit(each)]
-        routed = self._route(admitted, {**self.me, **attributes})
-        return (
-            f"{self.name}: {registered} registered, {len(available)} in service, "
-            f"{len(admitted)} admitted, {len(routed)} left by routes"
-        )
 
     @contextlib.contextmanager
     def _judge(self, instance: ServiceInstance) -> Iterator[None]:

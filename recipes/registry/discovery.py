@@ -111,19 +111,29 @@ class ServiceView(LiveView[Event, Node, ServiceInstance]):
     def _step(self, wait: Wait) -> float | None:
         self._loop.sync(wait, self.path)
         breaks = self._loop.breaks
-        nodes = self._nodes.read(wait)
+        nodes, hidden = self._nodes.read(wait), self._nodes.skipped
         if is_interface(nodes):
-            nodes = self._providers.read(wait)
+            nodes, hidden = self._providers.read(wait), self._providers.skipped
         present = self._parameters.show(wait, {name: e.instance for name, e in nodes.items()})
         born = {name: node.czxid for name, node in nodes.items()}
         self._note_unreadable({name: e.problem for name, e in nodes.items() if e.problem})
         # Read departures after the instances: a missing instance has recorded its departure before.
         gone = self._view.misses(present)
-        departed = self._departures.read(wait) if gone else frozenset()
+        departed = self._read_departures(wait) if gone else frozenset()
         if breaks == self._loop.breaks:
             self._read_after = breaks
-            self._deal(lambda: self._view.observe(now_ms(), present, born, departed))
+            self._deal(lambda: self._view.observe(now_ms(), present, born, departed, hidden))
         return self._pause()
+
+    def _read_departures(self, wait: Wait) -> frozenset[str]:
+        try:
+            return self._departures.read(wait)
+        except NoAuthError:
+            log.warning(
+                "%s may not be read, so instances that deregister count as lost",
+                self._departures.path,
+            )
+            return frozenset()
 
     def _show(self) -> dict[str, ServiceInstance]:
         return self._view.by_id

@@ -13,6 +13,7 @@ such as a broken network, mostly ends for all of them together, and the first on
 carry the load of all.
 """
 
+import math
 from collections.abc import Iterable
 from typing import Final
 
@@ -39,10 +40,15 @@ class Ejection:
     out_ms: int = OUT_MS
     _records: dict[str, _Record] = attrs.field(factory=dict, init=False)
     """By id, for instances that have failed."""
+    _out: tuple[frozenset[str], float] | None = attrs.field(
+        default=None, init=False, eq=False, repr=False
+    )
+    """The last answer of `find_out`, and the time until which it holds."""
 
     def succeeded(self, id: str) -> None:
         record = self._records.pop(id, None)
         if record is not None and record.until is not None:
+            self._out = None
             for other in self._records.values():
                 other.until = None if other.until is None else 0
 
@@ -50,12 +56,19 @@ class Ejection:
         record = self._records.setdefault(id, _Record())
         record.failures += 1
         if record.failures >= self.errors:
-            record.until = now + self.out_ms
+            record.until, self._out = now + self.out_ms, None
 
     def is_out(self, id: str, now: int) -> bool:
         """Whether the instance should get no call at present."""
         record = self._records.get(id)
         return record is not None and record.until is not None and now < record.until
+
+    def find_out(self, now: int) -> frozenset[str]:
+        """Return the ids of all instances that should get no call at present."""
+        if self._out is None or now >= self._out[1]:
+            out = frozenset(each for each in self._records if self.is_out(each, now))
+            self._out = out, min((self._records[each].until or 0 for each in out), default=math.inf)
+        return self._out[0]
 
     def chosen(self, id: str, now: int) -> bool:
         """The instance gets a call. True if this is its trial: it gets no other call until that has
@@ -63,7 +76,7 @@ class Ejection:
         record = self._records.get(id)
         if record is None or record.until is None:
             return False
-        record.until = now + self.out_ms
+        record.until, self._out = now + self.out_ms, None
         return True
 
     @property
@@ -73,8 +86,10 @@ class Ejection:
 
     def forget(self, id: str) -> None:
         """The instance gets calls again: it has registered anew, or changed."""
-        self._records.pop(id, None)
+        if self._records.pop(id, None) is not None:
+            self._out = None
 
     def keep(self, ids: Iterable[str]) -> None:
         """Forget all other instances: they are not registered any more."""
         self._records = {each: self._records[each] for each in ids if each in self._records}
+        self._out = None

@@ -6,6 +6,7 @@ Metadata have no field of their own there: they are in the payload (`payload.py`
 """
 
 import enum
+import os
 import uuid
 from collections.abc import Mapping
 from typing import Any, Final
@@ -68,8 +69,35 @@ def departures_of(path: str) -> str:
     return f"{DEPARTED}{path}"
 
 
+_ENDINGS: Final[dict[int, str]] = {}
+"""By process id: how the ids end that this process has made, or one from which it was forked."""
+
+
 def new_id() -> str:
-    return str(uuid.uuid4())
+    """A random UUID, whose last part stands for this process."""
+    made, _, ending = str(uuid.uuid4()).rpartition("-")
+    return f"{made}-{_ENDINGS.setdefault(os.getpid(), ending)}"
+
+
+def is_inherited(id: str) -> bool:
+    """Whether `new_id` made it before a fork, so that other processes have it too."""
+    ending = id.rpartition("-")[2]
+    return ending != _ENDINGS.get(os.getpid()) and ending in list(_ENDINGS.values())
+
+
+def with_id(instance: "ServiceInstance", id: str) -> "ServiceInstance":
+    """The instance with another id, also in its payload."""
+    payload = instance.payload
+    if isinstance(payload, dict) and payload.get("id") == instance.id:
+        payload = {**payload, "id": id}
+    return attrs.evolve(instance, id=id, payload=payload)
+
+
+def _choose_uri(instance: "ServiceInstance") -> str:
+    return SSL_URI if instance.port is None and instance.ssl_port is not None else URI
+
+
+USUAL_URI: Final = attrs.Factory(_choose_uri, takes_self=True)
 
 
 @attrs.frozen
@@ -81,7 +109,8 @@ class ServiceInstance:
     address: str | None = None
     port: int | None = None
     id: str = attrs.field(factory=new_id, validator=_is_id)
-    """The instance's id, unique in its service."""
+    """The instance's id, unique in its service.  The default is random, and a process that was
+    forked afterwards registers the instance with a new one."""
     ssl_port: int | None = None
     payload: Any = None
     """Any value that JSON can hold."""
@@ -89,8 +118,9 @@ class ServiceInstance:
     """The time of the registration in milliseconds, by the registering program's clock.  If it is
     0, the registration fills it in."""
     kind: ServiceType = ServiceType.DYNAMIC
-    uri: str | None = attrs.field()
-    """The pattern of the instance's URI."""
+    uri: str | None = USUAL_URI
+    """The pattern of the instance's URI.  By default it has the scheme, the address and the
+    port."""
     enabled: bool = True
     parameters: Mapping[str, str] = attrs.field(factory=dict, hash=False, kw_only=True)
     """The parameters of the instance's services in Dubbo.  They are stored in another znode, so
@@ -102,10 +132,6 @@ class ServiceInstance:
     def __attrs_post_init__(self) -> None:
         known = {**metadata_of(self.payload), **self.parameters}
         object.__setattr__(self, "_metadata", known)
-
-    @uri.default
-    def _uri(self) -> str:
-        return SSL_URI if self.port is None and self.ssl_port is not None else URI
 
     @property
     def metadata(self) -> Mapping[str, str]:

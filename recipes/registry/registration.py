@@ -12,6 +12,7 @@ program's, whose znode is left alone.
 
 import asyncio
 import logging
+import os
 import time
 from collections.abc import Callable
 from typing import Any, Final, Self
@@ -35,11 +36,14 @@ from zkpy.recipes.registry.instance import (
     ServiceType,
     departures_of,
     encode,
+    is_inherited,
+    new_id,
+    with_id,
 )
 from zkpy.recipes.registry.payload import form_of, like
 from zkpy.recipes.shared.aio import awaitable
-from zkpy.recipes.shared.callbacks import awaited
-from zkpy.recipes.shared.loop import Loop
+from zkpy.recipes.shared.hooks import is_forked
+from zkpy.recipes.shared.loop import END_S, Loop
 from zkpy.recipes.shared.running import LEAVE_S, Running, patience
 from zkpy.recipes.shared.wait import Found, TimeUp, Wait, is_closed, no_try, session_of
 from zkpy.recipes.shared.watches import Watch
@@ -57,12 +61,15 @@ class SomebodyElseError(Exception):
 
     def __init__(self, path: str, session: int) -> None:
         self.path, self.session = path, session
-        super().__init__(f"{path} belongs to session 0x{session & (1 << 64) - 1:x}")
+        super().__init__(path, session)
+
+    def __str__(self) -> str:
+        return f"{self.path} belongs to session 0x{self.session & (1 << 64) - 1:x}"
 
 
 class ServiceRegistration(Running):
     """Keeps one instance registered, from `register` to `deregister` or for the length of a `with`
-    block.  An object can register only once."""
+    block.  It may be made before a fork, and may register again after `deregister`."""
 
     def __init__(
         self,
@@ -78,7 +85,11 @@ class ServiceRegistration(Running):
         check_kind(instance)
         self.client = client
         self.path = f"{base.rstrip('/')}/{instance.name}/{instance.id}"
-        self._health = None if health is None else awaited(health)
+        self._loop = Loop(
+            client, f"instance {self.path}", self._step, self._on_broken, begin=self._begin
+        )
+        self._health = None if health is None else self._loop.callbacks.awaited(health)
+        self._given, self._process = instance, os.getpid()
         self._every, self._is_healthy = every, True
         self._others: set[str] = set()
         """The forms of payload that other programs use in the service."""
@@ -96,7 +107,6 @@ class ServiceRegistration(Running):
         self._started, self._leaving = False, False
         self.rival: int | None = None
         """The session of another program that has registered this id, if any."""
-        self._loop = Loop(client, f"instance {self.path}", self._step, self._on_broken)
         self._watch = Watch(client, self._on_change)
         self._forms = Forms(self._loop, self.path.rpartition("/")[0])
         self._departures = Departures(client, departures_of(self.path.rpartition("/")[0]))
@@ -138,7 +148,8 @@ class ServiceRegistration(Running):
             rival = self.rival
             return self.present or (rival is not None and not patient)
 
-        self._started = True
+        if self._leaving and not self._loop.stopping:
+            self._end(END_S)  # The last `deregister` has had no confirmation.
         self._loop.start()
         try:
             self._loop.wait(is_decided, timeout)
@@ -154,6 +165,8 @@ class ServiceRegistration(Running):
         """Change the registered instance.  Call `wait` to wait until other clients can see the
         change."""
         with self._loop.change():
+            if instance.id == self._given.id != self._instance.id:
+                instance = with_id(instance, self._instance.id)
             if (instance.name, instance.id) != (self._instance.name, self._instance.id):
                 raise ValueError("name and id cannot change: register a new instance")
             check_kind(instance)
@@ -171,6 +184,8 @@ class ServiceRegistration(Running):
         `health` must not call this."""
         if not self._started:
             return True
+        if is_forked(self.client):
+            return False  # The instance is the parent's.
         self._leaving = True
         self._loop.wake()
         if is_closed(self.client):
@@ -212,6 +227,20 @@ class ServiceRegistration(Running):
         self._there = None
 
     # --- the loop -----------------------------------------------------------------------------
+
+    def _begin(self) -> None:
+        """Each registration warms up anew, and each process has random ids of its own."""
+        instance, service = self._instance, self.path.rpartition("/")[0]
+        is_elsewhere = self._process != os.getpid()
+        if self._started or is_elsewhere:
+            instance = stamp(attrs.evolve(instance, registered_at=self._given.registered_at))
+        if is_inherited(instance.id):
+            instance = with_id(instance, new_id())
+        if is_elsewhere:
+            self._process, self._forms = os.getpid(), Forms(self._loop, service)
+        self.path = f"{service}/{instance.id}"
+        self._started, self._leaving, self.rival = True, False, None
+        self._show(instance)
 
     def _on_broken(self) -> None:
         """The znode may have gone with the session, so it has to be read again."""
@@ -361,6 +390,7 @@ class ServiceRegistration(Running):
                 self._loop.wake()
                 return
         self._forms.resign(wait)
+        self._sessions.clear()
         self._end()
 
     def _leave(self, wait: Wait, stat: Any) -> None:

@@ -17,6 +17,7 @@ Routes are applied in order. A route that leaves no instance is ignored, unless 
 empty right side.
 """
 
+import functools
 import ipaddress
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
@@ -98,6 +99,7 @@ def is_entry_of(entry: str, address: str | None, name: str | None) -> bool:
     return own is not None and own.version == network.version and own.network_address in network
 
 
+@functools.lru_cache(maxsize=256)
 def network_of(text: str) -> ipaddress.IPv4Network | ipaddress.IPv6Network | None:
     """The network; an address is a network of one; None for any other text."""
     try:

@@ -17,6 +17,7 @@ from typing import Final
 
 import attrs
 
+from zkpy.formats.departures import REMEMBERED
 from zkpy.recipes.membership.view import GRACE_MS, SHARE, Member, View
 from zkpy.recipes.registry.instance import ServiceInstance
 
@@ -64,10 +65,11 @@ class Instances:
         present: Mapping[str, ServiceInstance | None],
         born: Mapping[str, int] | None = None,
         departed: frozenset[str] = frozenset(),
+        hidden: Collection[str] = (),
     ) -> list[Event]:
         """Take in all znodes, by id, with their czxids. None stands for a znode that cannot be
         read: the instance keeps its last form. `departed` has the czxids of deregistered
-        instances."""
+        instances, and `hidden` the ids of instances whose ACL forbids reading."""
         czxids = born or {}
         shown = {
             name: self._member(name, its, czxids.get(name, 0)) for name, its in present.items()
@@ -75,8 +77,19 @@ class Instances:
         members = {name: its for name, its in shown.items() if its is not None}
         # An instance that disappeared before the window does not count with those of now.
         self._view.pass_time(now)
-        self._view.observe(now, members, departed | self._replaced(members))
+        explained = self._replaced(members) | self._unlisted(departed, hidden)
+        self._view.observe(now, members, departed | explained)
         return self._show()
+
+    def _unlisted(self, departed: frozenset[str], hidden: Collection[str]) -> frozenset[str]:
+        """Czxids of instances that are no loss if they are missing, although `departed` lacks them.
+
+        An ACL may hide an instance.  And if known instances fill the whole list of departures, more
+        have left since the last read than the list can hold."""
+        known = {name: each.member.incarnation for name, each in self._view.members.items()}
+        if len(departed) >= REMEMBERED and departed.issubset(known.values()):
+            return frozenset(known.values())
+        return frozenset(known[name] for name in hidden if name in known)
 
     def _member(self, name: str, found: ServiceInstance | None, czxid: int) -> Member | None:
         """Return the earlier object for an unchanged instance, so that the view skips it."""
@@ -120,9 +133,10 @@ class Instances:
     def _show(self) -> list[Event]:
         before, was_stale = self.by_id, self.is_stale
         self.is_stale = self._view.is_stale
-        if self._view.is_connected:
-            self.by_id = self._usable()
-        events = differences(before, self.by_id)
+        usable = self._usable() if self._view.is_connected else before
+        events = differences(before, usable)
+        if events:  # A consumer starts anew with each new object.
+            self.by_id = usable
         if self.is_stale != was_stale:
             events.append(Event(Kind.STALE if self.is_stale else Kind.FRESH))
         return events

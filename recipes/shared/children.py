@@ -114,6 +114,11 @@ class Children(Generic[T]):
         """How often the watch has fired, and how often before `_names` was read."""
 
     @property
+    def skipped(self) -> set[str]:
+        """The names of the children that the last read skipped."""
+        return self._nodes.skipped
+
+    @property
     def has_skipped(self) -> bool:
         return bool(self._nodes.skipped)
 

@@ -72,7 +72,7 @@ class Parameters:
     def _path(self, instance: ServiceInstance) -> str:
         """Empty if there are no metadata: Dubbo's revision is 0 without services."""
         revision = instance.metadata.get(REVISION, "0")
-        is_name = revision.isalnum() and revision != "0"
+        is_name = revision.isascii() and revision.isalnum() and revision != "0"
         return f"{self._root}/metadata/{instance.name}/{revision}" if is_name else ""
 
     def _read(self, wait: Wait, path: str, answer: object, storage: str | None) -> dict[str, str]:

@@ -23,7 +23,13 @@ from typing import Any, Final
 import attrs
 
 from zkpy.recipes.config import Schema
-from zkpy.recipes.registry.conditions import Attributes, Condition, parse_conditions, parse_route
+from zkpy.recipes.registry.conditions import (
+    Attributes,
+    Condition,
+    Sides,
+    parse_conditions,
+    parse_route,
+)
 from zkpy.recipes.registry.dubbo.matches import Parameter, check_address, given, is_at
 from zkpy.recipes.registry.instance import ServiceInstance
 from zkpy.recipes.registry.payload import DEFAULT_WEIGHT, WEIGHT
@@ -46,6 +52,9 @@ class ConditionRule:
     conditions: tuple[str, ...] = ()
     force: bool = False
     enabled: bool = True
+
+    def list_sides(self) -> list[Sides]:
+        return [parse_route(each) for each in self.conditions]
 
     def route(self, instances: list[ServiceInstance], call: Attributes) -> list[ServiceInstance]:
         for each in self.conditions if self.enabled else ():
@@ -112,6 +121,12 @@ class ForkRule:
     conditions: tuple[Fork, ...] = ()
     force: bool = False
     enabled: bool = True
+
+    def list_sides(self) -> list[Sides]:
+        return [
+            (fork.calls.conditions, tuple(each for to in fork.to for each in to.conditions))
+            for fork in self.conditions
+        ]
 
     def route(self, instances: list[ServiceInstance], call: Attributes) -> list[ServiceInstance]:
         for each in self.conditions if self.enabled else ():

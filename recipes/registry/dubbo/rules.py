@@ -9,17 +9,19 @@ is logged with the reason, and the last good one stays in force.
 """
 
 import logging
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Hashable, Mapping, Sequence
 from typing import Any, Final
 
 import attrs
 from kazoo.client import KazooClient
 
 from zkpy.recipes.config import InvalidConfigError
-from zkpy.recipes.registry.conditions import Attributes
+from zkpy.recipes.registry.conditions import Attributes, Sides, variant_of
 from zkpy.recipes.registry.dubbo.matches import application_of, given, service_of
 from zkpy.recipes.registry.dubbo.overrides import OBEYED, OverrideRule, Side, read_overrides
 from zkpy.recipes.registry.dubbo.routes import (
+    FORCE_TAG,
+    TAG,
     ConditionRule,
     ForkRule,
     TagRule,
@@ -75,58 +77,29 @@ def read_rule(kind: str, data: bytes) -> Rule | None:
 # --- all rules ----------------------------------------------------------------------------------
 
 
-class DubboRules:
-    """Reads all rules below `root`, and follows their changes."""
+@attrs.frozen(eq=False)
+class DubboRoutes:
+    """The routes at one time."""
 
-    def __init__(self, client: KazooClient, root: str) -> None:
-        # Report a missing package here, not in the thread.
-        import_yaml()
-        self.path = f"{root.rstrip('/')}/config/dubbo"
-        self.was_read = False
-        self._rules: dict[str, Rule] = {}
-        """By the names of their znodes."""
-        self._routes: dict[str, RouteRule] = {}
-        self._overrides: dict[str, OverrideRule] = {}
-        self._shown: tuple[object, object, Mapping[str, ServiceInstance]] = (None, None, {})
-        """The last answer of `override`, after what it was made of."""
-        self._loop = Loop(client, f"rules {self.path}", self._step, lambda: self._nodes.forget())
-        self._nodes = Children(self._loop, self.path, self._read)
+    _routes: Mapping[str, RouteRule]
+    """By the names of their znodes."""
+    _of_providers: Sequence[Sides] = ()
+    """The conditions for the instances that `narrow` was given."""
 
-    def start(self) -> None:
-        self._loop.start()
+    def narrow(self, instances: Sequence[ServiceInstance]) -> "DubboRoutes":
+        """The same routes, with a `variant_of` for calls to these instances."""
+        keys = {*map(name_of_service, instances), *map(application_of, instances)}
+        return DubboRoutes(self._routes, [each for key in keys for each in self._list_sides(key)])
 
-    def stop(self) -> None:
-        self._loop.stop()
-        self._nodes.close()
+    def variant_of(self, call: Attributes) -> Hashable:
+        """A value that is equal for calls which go to the same instances."""
+        own = call.get(APPLICATION, "")
+        sides = [*self._of_providers, *self._list_sides(own)]
+        return own, call.get(TAG), call.get(FORCE_TAG), variant_of(sides, call)
 
-    def wait(self, timeout: float | None = None) -> None:
-        """Wait until the rules were read. Raises TimeUp, and CancelledError after `stop`."""
-        self._loop.wait(lambda: self.was_read, timeout)
-
-    def override(
-        self, instances: Mapping[str, ServiceInstance], consumer: Attributes
-    ) -> Mapping[str, ServiceInstance]:
-        """The instances with the parameters that overrides give them, for this consumer: the same
-        object until the instances or the overrides change."""
-        overrides = self._overrides
-        if not overrides:
-            return instances
-        before, made_by, shown = self._shown
-        if before is not instances or made_by is not overrides:
-            shown = {id: self._overridden(each, consumer) for id, each in instances.items()}
-            self._shown = instances, overrides, shown
-        return shown
-
-    def _overridden(self, instance: ServiceInstance, consumer: Attributes) -> ServiceInstance:
-        """The provider's overrides come first, and those of an application before the service's."""
-        found: dict[str, str] = {}
-        service, own = name_of_service(instance), consumer.get(APPLICATION)
-        for side, application in (Side.PROVIDER, application_of(instance)), (Side.CONSUMER, own):
-            for key in (application, service):
-                rule = self._overrides.get(f"{key}.configurators")
-                found |= rule.changes(side, instance, consumer) if rule else {}
-        changed = {**instance.parameters, **found}
-        return attrs.evolve(instance, parameters=changed) if found else instance
+    def _list_sides(self, key: str) -> list[Sides]:
+        rule = self._routes.get(f"{key}.condition-router")
+        return rule.list_sides() if isinstance(rule, ConditionRule | ForkRule) else []
 
     def route(
         self, instances: Sequence[ServiceInstance], call: Attributes
@@ -158,13 +131,81 @@ class DubboRules:
             left += its if rule is None else rule.route(its, call)
         return left
 
+
+class DubboRules:
+    """Reads all rules below `root`, and follows their changes."""
+
+    def __init__(self, client: KazooClient, root: str) -> None:
+        # Report a missing package here, not in the thread.
+        import_yaml()
+        self.path = f"{root.rstrip('/')}/config/dubbo"
+        self.was_read = False
+        self._rules: dict[str, Rule] = {}
+        """By the names of their znodes."""
+        self.routes = DubboRoutes({})
+        self._overrides: dict[str, OverrideRule] = {}
+        self._shown: tuple[object, object, Mapping[str, ServiceInstance]] = (None, None, {})
+        """The last answer of `override`, after what it was made of."""
+        self._loop = Loop(
+            client,
+            f"rules {self.path}",
+            self._step,
+            lambda: self._nodes.forget(),
+            begin=self._begin,
+        )
+        self._nodes = Children(self._loop, self.path, self._read)
+
+    def start(self) -> None:
+        self._loop.start()
+
+    def _begin(self) -> None:
+        self.was_read = False
+
+    def stop(self) -> None:
+        self._loop.stop()
+        self._nodes.close()
+
+    def wait(self, timeout: float | None = None) -> None:
+        """Wait until the rules were read. Raises TimeUp, and CancelledError after `stop`."""
+        self._loop.wait(lambda: self.was_read, timeout)
+
+    def forget_instances(self) -> None:
+        """Drop the last answer of `override`, in which an instance is outdated."""
+        self._shown = None, None, {}
+
+    def override(
+        self, instances: Mapping[str, ServiceInstance], consumer: Attributes
+    ) -> Mapping[str, ServiceInstance]:
+        """The instances with the parameters that overrides give them, for this consumer: the same
+        object until the instances or the overrides change."""
+        overrides = self._overrides
+        if not overrides:
+            return instances
+        before, made_by, shown = self._shown
+        if before is not instances or made_by is not overrides:
+            shown = {id: self._overridden(each, consumer) for id, each in instances.items()}
+            self._shown = instances, overrides, shown
+        return shown
+
+    def _overridden(self, instance: ServiceInstance, consumer: Attributes) -> ServiceInstance:
+        """The provider's overrides come first, and those of an application before the service's."""
+        found: dict[str, str] = {}
+        service, own = name_of_service(instance), consumer.get(APPLICATION)
+        for side, application in (Side.PROVIDER, application_of(instance)), (Side.CONSUMER, own):
+            for key in (application, service):
+                rule = self._overrides.get(f"{key}.configurators")
+                found |= rule.changes(side, instance, consumer) if rule else {}
+        changed = {**instance.parameters, **found}
+        return attrs.evolve(instance, parameters=changed) if found else instance
+
     def _step(self, wait: Wait) -> None:
         self._loop.sync(wait, self.path)
         found = self._nodes.read(wait)
         with self._loop.change():
             self._rules = rules = {name: rule for name, rule in found.items() if rule is not None}
             self._overrides = {k: e for k, e in rules.items() if isinstance(e, OverrideRule)}
-            self._routes = {k: e for k, e in rules.items() if not isinstance(e, OverrideRule)}
+            routes = {k: e for k, e in rules.items() if not isinstance(e, OverrideRule)}
+            self.routes = DubboRoutes(routes)
             self.was_read = True
 
     def _read(self, name: str, data: bytes, stat: Any) -> Rule | None:

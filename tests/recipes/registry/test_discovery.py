@@ -14,7 +14,7 @@ from zkpy.recipes.registry import (
     find,
     list_services,
 )
-from zkpy.recipes.registry.instance import encode
+from zkpy.recipes.registry.instance import departures_of, encode
 from zkpy.testing.proxy import LIMIT_S
 
 LIMIT = 40
@@ -112,6 +112,27 @@ def test_instance_is_left_out_while_its_acl_forbids_reading(watched, connect, ro
     assert list(find(client, root, "orders").instances) == ["a", "b"]
     client.set_acls(f"{root}/orders/x", OPEN_ACL_UNSAFE)
     watched.shows("abx")
+
+
+def test_instances_that_become_hidden_are_no_mass_loss(connect, proxy, root):
+    """No watch tells of an ACL, so the view notices it after a new connection."""
+    client, secret = connect(), [make_acl("world", "anyone", admin=True)]
+    watched, departures = Watched(connect(proxy.hosts), root), departures_of(f"{root}/orders")
+    for name in "abc":
+        client.create(f"{root}/orders/{name}", encode(instance(name)), makepath=True)
+    watched.shows("abc")
+    client.ensure_path(departures)
+    for path in (departures, f"{root}/orders/a", f"{root}/orders/b"):
+        client.set_acls(path, secret)
+    proxy.cut()
+    watched.shows("c")
+    until(lambda: not watched.view.stale)
+    client.set_acls(f"{root}/orders/a", OPEN_ACL_UNSAFE)
+    watched.shows("ac")
+    client.delete(f"{root}/orders/c")
+    watched.shows("a")
+    watched.view.stop()
+    client.set_acls(departures, OPEN_ACL_UNSAFE)
 
 
 def test_view_stays_without_a_connection(connect, proxy, register, root):

@@ -1,6 +1,8 @@
 """A registration on a server: owners of the znode, lost answers, expired sessions."""
 
 import json
+import os
+import pickle
 import threading
 
 import attrs
@@ -431,3 +433,38 @@ def test_registration_survives_a_fault_at_every_request(fault_at, connect, victi
             assert registration.rival is None
 
     assert 5 <= meet_all(play, fault_at, LIMIT) < LIMIT
+
+
+@pytest.mark.parametrize("is_confirmed", [True, False])
+def test_registration_starts_again(connect, proxy, root, is_confirmed):
+    other = connect()
+    registration = ServiceRegistration(connect(proxy.hosts), root, ORDERS)
+    registration.register(LIMIT_S)
+    if not is_confirmed:
+        proxy.refuse()
+        proxy.cut()
+    assert registration.deregister(LIMIT_S if is_confirmed else 0) == is_confirmed
+    proxy.admit()
+    with registration:
+        assert shown(other, root) == registration.instance
+    assert owner(other, root) is None
+
+
+def test_each_forked_process_registers_a_random_id_of_its_own(connect, root, monkeypatch):
+    instance = ServiceInstance("orders", "h", 80).with_metadata(zone="x")
+    made = [ServiceRegistration(connect(), root, each) for each in (instance, instance, ORDERS)]
+    with made[0]:
+        monkeypatch.setattr(os, "getpid", lambda: -1)
+        with made[1], made[2]:
+            made[1].update(instance.with_metadata(zone="y"))
+            made[1].wait(LIMIT_S)
+            found = find(connect(), root, "orders").instances
+    assert found.keys() == {instance.id, made[1].instance.id, "a"}
+    assert len(found) == 3
+    renamed = found[made[1].instance.id]
+    assert (renamed.metadata, renamed.weight) == ({"zone": "y"}, 100)
+
+
+def test_error_about_a_rival_survives_pickle():
+    error = pickle.loads(pickle.dumps(SomebodyElseError("/a", 255)))
+    assert (error.path, error.session, str(error)) == ("/a", 255, "/a belongs to session 0xff")

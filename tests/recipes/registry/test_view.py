@@ -4,6 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from zkpy.formats.departures import REMEMBERED
 from zkpy.recipes.registry import Kind, ServiceInstance
 from zkpy.recipes.registry.view import Event, Instances
 
@@ -158,3 +159,21 @@ def test_events_describe_the_whole_view(steps, share):
         assert stale == view.is_stale
         assert there is None or there <= told.keys()
         assert stale or told.keys() == there
+
+
+def test_more_departures_than_the_list_holds_are_no_mass_loss():
+    born = {f"i{n}": n for n in range(1, 4 * REMEMBERED)}
+    present = {id: ServiceInstance("orders", id, 80, id) for id in born}
+    for listed, left in (range(2, REMEMBERED + 2), 1), (range(-REMEMBERED, 0), len(born)):
+        view = Instances()
+        view.observe(0, present, born)
+        view.observe(1, {"i1": present["i1"]}, born, frozenset(map(str, listed)))
+        assert len(view.by_id) == left
+
+
+def test_view_is_the_same_object_while_nothing_changes():
+    view, present = Instances(), {"a": ServiceInstance("orders", "a", 80, "a")}
+    view.observe(0, present)
+    before = view.by_id
+    view.observe(1, present)
+    assert view.by_id is before
