@@ -44,7 +44,7 @@ class Preparing:
 
     def __init__(self, rules=None):
         self.state = ReplicatedState.founded()
-        self.pending = Pending(self.state.tree)
+        self.pending = Pending(self.state.tree, self.state.quota)
         self.expiry = SessionExpiry(1000)
         self.preparer = Preparer(
             self.state,

@@ -6,7 +6,7 @@ import pytest
 
 from zkpy.state import listing, snapshot
 from zkpy.state.apply import ReplicatedState
-from zkpy.state.listing import NARROW, WIDE, Listing
+from zkpy.state.listing import NARROW, WIDE, Listing, vector_of
 from zkpy.wire.records import OPEN_ACL, GetChildrenResponse
 from zkpy.wire.txn import CreateTxn, DeleteTxn, TxnHeader
 
@@ -79,7 +79,7 @@ def has_listing(state):
 def check(state):
     names = list(state.tree.children_of("/"))
     expected = len(names).to_bytes(4, "big") + encode_ustrings(names) + b"stat"
-    assert state.tree.encode_children_of("/", b"stat") == expected
+    assert b"".join(vector_of(state.tree.children_of("/"), b"stat")) == expected
 
 
 def test_a_parent_has_a_listing_while_it_has_many_children():

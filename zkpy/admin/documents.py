@@ -19,7 +19,7 @@ Where the answers differ from ZooKeeper's, besides what docs/reference/administr
 
 import json
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from itertools import chain, islice
+from itertools import chain
 from typing import Any, Final
 
 import attrs
@@ -33,12 +33,11 @@ from zkpy.admin.commands import (
     shown_id,
 )
 from zkpy.admin.fourletter import name_operation
-from zkpy.admin.long_answers import in_pieces
+from zkpy.admin.long_answers import PIECE_CHARACTERS, TEXT_CHARACTERS, Hidden, in_pieces
 from zkpy.admin.tables import Rows as Pairs
 from zkpy.admin.tables import dump_sessions, list_watches, list_watches_by_path
 from zkpy.admin.view import NS_PER_MS, Answer, ConnectionView, ServerView, tables_of
 
-VALUES_PER_TEXT: Final = 500
 NOT_SERVING: Final = "This ZooKeeper instance is not currently serving requests"
 MORE_NAMES: Final = {"config": "configuration", "env": "environment"}
 """Further names that ZooKeeper has for a command."""
@@ -247,21 +246,31 @@ def _show_items(values: Iterable[object]) -> Iterator[str]:
             separator = ",\n    "
 
 
-def _show_rows(pairs: Pairs) -> Iterator[str]:
+def _show_rows(pairs: Pairs) -> Iterator[str | Hidden]:
     separator = " "
-    for key, values in pairs:
-        yield f"{separator}{json.dumps(str(key))} : "
-        yield from _show_list(values)
+    for row in pairs:
+        if isinstance(row, Hidden):
+            yield row
+            continue
+        yield f"{separator}{json.dumps(str(row[0]))} : "
+        yield from _show_list(row[1])
         separator = ",\n    "
 
 
-def _show_list(values: Iterable[Any]) -> Iterator[str]:
-    """One session may watch more than anybody wants to wait for."""
-    left, separator = iter(values), "["
-    while some := list(islice(left, VALUES_PER_TEXT)):
-        yield separator + _show(some)[1:-1]
-        separator = ", "
-    yield "[]" if separator == "[" else "]"
+def _show_list(values: Iterable[Any]) -> Iterator[str | Hidden]:
+    """One session may have a million watches, or watches on paths of a megabyte."""
+    separator, size = "[", 0
+    some: list[Any] = []
+    for value in values:
+        if isinstance(value, Hidden):
+            yield value
+            continue
+        some.append(value)
+        size += max(len(value), TEXT_CHARACTERS) if isinstance(value, str) else TEXT_CHARACTERS
+        if size >= PIECE_CHARACTERS:
+            yield separator + _show(some)[1:-1]
+            separator, size, some = ", ", 0, []
+    yield separator + _show(some)[1:] if some or separator == "[" else "]"
 
 
 def _show(value: object) -> str:

@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import Any, Final
 
 from zkpy.admin.commands import COMMANDS
-from zkpy.admin.long_answers import in_pieces
+from zkpy.admin.long_answers import Hidden, in_pieces
 from zkpy.admin.tables import dump_sessions, expiry_of
 from zkpy.admin.view import NS_PER_MS, Answer, ConnectionView, ServerView, tables_of
 from zkpy.base.zxid import show
@@ -131,7 +131,11 @@ def _show_watches(found: dict[str, Any]) -> Iterator[str]:
 
 
 def _show_watches_by_path(found: dict[str, Any]) -> Iterator[str]:
-    for path, sessions in found["path_to_session_ids"]:
+    for row in found["path_to_session_ids"]:
+        if isinstance(row, Hidden):
+            yield ""
+            continue
+        path, sessions = row
         yield f"{_escape(path)}\n"
         yield from _indent(map(show, sessions))
     yield "\n"

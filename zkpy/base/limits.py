@@ -18,6 +18,8 @@ ENTRY_BYTES_CEILING: Final = 48 * 1024 * 1024
 writes in flight: a larger transaction would never reach a learner."""
 ENTRY_BYTES_LEAST: Final = 2048
 """The smallest `entry_bytes_max`: sessions and reconfigs have to fit."""
+WORK_MAX: Final = 2_000_000
+"""The default of `maxRequestWork`."""
 
 
 def buffer(low: int) -> Callable[[str], int | Corrected]:
@@ -141,12 +143,13 @@ class Limits:
     )
     """The age, in milliseconds, at which the leader deletes a container znode that has never had a
     child. With 0, such a znode stays."""
-    request_work_max: int = key("maxRequestWork", config_values.whole(100_000), "2000000")
+    request_work_max: int = key("maxRequestWork", config_values.whole(100_000), str(WORK_MAX))
     """The limit on the work that one request may cause.  A key that a range returns counts as 1
     unit, a deleted key as 4, a sorted key as 8, and each 128 bytes of data as 1 more.  A larger
-    request on etcd's or Consul's keys is refused.  An event of a ZooKeeper watch counts as 2.  If a
-    write causes too many events, the server closes the connections of the remaining watchers.  A
-    member does nothing else during a request, so if you raise this limit, raise `failoverTimeout`
+    request on etcd's or Consul's keys is refused.  So is a multi that replaces or deletes too much
+    stored data, of which 512 bytes count as 1.  An event of a ZooKeeper watch counts as 2 or more.
+    If a write causes too many events, the server closes the connections of the remaining watchers.
+    A member does nothing else during a request, so if you raise this limit, raise `failoverTimeout`
     in proportion."""
     ephemerals_at_once: int = 500
     """A session with more of them ends in several transactions (`replica.leader.session_ends`)."""

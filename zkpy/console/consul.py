@@ -17,6 +17,9 @@ STATUSES: Final = ("critical", "warning", "passing")
 VALUE_SHOWN: Final = 100
 OUTPUT_SHOWN: Final = 200
 """Characters of a check's output in the list of all services."""
+DECODED_AT_ONCE: Final = 256 * 1024
+"""The bytes of an answer that are decoded in one step."""
+_DECODER: Final = json.JSONDecoder()
 
 Outputs = dict[tuple[str, str, str], str]
 """(status, service, "") or (status, "", node) -> the output of one of its checks in this status."""
@@ -42,7 +45,19 @@ class ConsulApi:
             why = answer.decode(errors="replace").strip()
             raise Refused(status, f"Consul's API refused it: {why}.")
         await self._rest()
+        if len(answer) > DECODED_AT_ONCE and answer.startswith(b"["):
+            return await self._decode_list(answer.decode())
         return json.loads(answer)
+
+    async def _decode_list(self, text: str) -> list[Any]:
+        """Decode a long list item by item.  Consul's API writes no blanks between them."""
+        items, at = [], 1
+        while at < len(text) - 1:
+            item, end = _DECODER.raw_decode(text, at)
+            items.append(item)
+            at = end + 1
+            await self._rest()
+        return items
 
     # --- keys
 
@@ -238,7 +253,12 @@ class ConsulApi:
     async def read_service(self, name: str, size: int) -> Document:
         """The instances of a service with their checks; the worst come first."""
         entries = await self._call("GET", f"health/service/{quote(name, safe='')}") or []
-        rows = sorted(map(_describe_instance, entries), key=_rank)
+        rows = []
+        for entry in entries:
+            rows.append(_describe_instance(entry))
+            entry.clear()  # to free all entries at once would take long, too
+            await self._rest()
+        rows.sort(key=_rank)
         counts = {each: sum(row["status"] == each for row in rows) for each in STATUSES}
         return {"rows": rows[:size], "found": len(rows), "counts": counts}
 

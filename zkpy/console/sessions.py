@@ -6,7 +6,6 @@ ephemerals that this user can reach in the tree.
 """
 
 from collections.abc import Iterator
-from itertools import islice
 from typing import Any, Final
 
 from zkpy.admin.view import ConnectionView, ServerView, tables_of
@@ -47,11 +46,11 @@ async def list_sessions(view: ServerView, reader: Reader, find: str, size: int) 
 
 async def _find_held(reader: Reader, session: int, find: str) -> tuple[list[str], bool]:
     """Its ephemerals that the user can reach, and whether one has `find` in its path."""
-    paths, held, is_found = iter(reader.tables.owned_by(session)), list[str](), False
-    while some := list(islice(paths, AT_ONCE)):
-        some = [*filter(reader.can_reach, some)]
-        is_found = is_found or any(find in path for path in some)
-        held += some
+    held, is_found = list[str](), False
+    for path in reader.tables.owned_by(session):
+        if reader.can_reach(path):
+            is_found = is_found or find in path
+            held.append(path)
         await reader.rest()
     return held, is_found
 

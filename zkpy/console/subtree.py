@@ -21,6 +21,8 @@ from zkpy.wire.records import DeleteRequest, ErrorResponse
 
 BATCH: Final = 500
 """The most deletes in one multi."""
+DATA_BYTES: Final = 8 * 1024 * 1024
+"""A multi ends when its znodes have this much data, far below what `maxRequestWork` admits."""
 DELETE_BYTES: Final = 32
 """More than a delete takes in a multi besides its path."""
 _REASONS: Final = {
@@ -96,14 +98,15 @@ async def _children_first(reader: Reader, top: str) -> AsyncIterator[str]:
 
 async def _plan(reader: Reader, top: str, bytes_max: int) -> AsyncIterator[list[str]]:
     """The paths for each multi."""
-    batch, size = list[str](), DELETE_BYTES
+    batch, size, data_bytes = list[str](), DELETE_BYTES, 0
     async for path in _children_first(reader, top):
         needed = DELETE_BYTES + len(path.encode())
-        if len(batch) == BATCH or (batch and size + needed > bytes_max):
+        if len(batch) == BATCH or data_bytes > DATA_BYTES or (batch and size + needed > bytes_max):
             yield batch
-            batch, size = [], DELETE_BYTES
+            batch, size, data_bytes = [], DELETE_BYTES, 0
         batch.append(path)
         size += needed
+        data_bytes += len(reader.tables.tree.nodes.get(path) or b"")
     yield batch
 
 

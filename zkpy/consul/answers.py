@@ -52,7 +52,10 @@ def member(name: str, value: bytes) -> bytes:
 
 
 def join(
-    items: Iterable[bytes | None], start: bytes = b"[", end: bytes = b"]"
+    items: Iterable[bytes | None],
+    start: bytes = b"[",
+    end: bytes = b"]",
+    at_once: int = ITEMS_AT_ONCE,
 ) -> Steps[list[bytes]]:
     """Join encoded items with commas, into pieces that are sent one by one.  None stands for an
     item that was looked at and left out."""
@@ -67,7 +70,7 @@ def join(
                 yield
             taken.append(item)
             size += len(item)
-        if not count % ITEMS_AT_ONCE:
+        if not count % at_once:
             yield
     return [*pieces, b"".join([start, b",".join(taken), end])]
 
@@ -92,7 +95,7 @@ def _indent(pieces: list[bytes]) -> Steps[list[bytes]]:
     in memory.  No piece ends within a string or a number."""
     laid_out, text, line = [], bytearray(), b"\n"
     for piece in pieces:
-        for token in _TOKEN.findall(piece):
+        for token in map(re.Match.group, _TOKEN.finditer(piece)):
             if token in (b"[", b"{"):
                 line += b"    "
                 text += token + line

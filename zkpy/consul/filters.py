@@ -10,10 +10,12 @@ a list of objects, as in `Checks.Status`, a match of one of them is enough, also
 `Checks.Status != "critical"` is true if any check is not critical.
 
 An expression is compiled once into a function, and errors in it are found before any entry is.
+A list pauses after each entry that it tests, and the work for one entry is limited.
 """
 
 import re
 from collections.abc import Callable, Iterator, Mapping
+from functools import partial
 from typing import Any, Final, NoReturn
 
 import attrs
@@ -28,6 +30,15 @@ Selector = Callable[[Mapping[str, Any]], list[Any]]
 LENGTH_MAX: Final = 4096
 DEPTH_MAX: Final = 32
 PATTERN_MAX: Final = 256
+PROGRAM_MAX: Final = 50_000
+"""The instructions of all regular expressions of a filter, which are compiled in one step."""
+_PATTERN_BYTES: Final = 1024 * 1024
+"""The memory that re2 may take for one of them."""
+WORK_MAX: Final = 5_000_000
+"""The work of testing one entry.  The unit is an element of a list that `in` searches."""
+_SELECTED: Final = 64
+"""The work for an object of a list that a selector goes through."""
+_CHARACTERS_A_UNIT: Final = 16
 _TOKEN: Final = re.compile(
     r'\s*(?:(?P<text>"(?:[^"\\]|\\.)*"|`[^`]*`)|(?P<sign>==|!=|[()\[\]])'
     r"|(?P<word>[^\s()\[\]=!\"`]+))"
@@ -46,6 +57,17 @@ class _Token:
     text: str
 
 
+class _Meter:
+    """Counts the work of testing one entry: terms times checks times tags can be billions."""
+
+    work = 0
+
+    def add(self, work: int) -> None:
+        self.work += work
+        if self.work > WORK_MAX:
+            _refuse("it goes through too many tags, checks or characters of one entry: shorten it")
+
+
 def filter_of(query: Query) -> Test | None:
     """The test that `?filter` asks for, if any.  Raises Refusal."""
     expression = query.first("filter")
@@ -60,7 +82,12 @@ def compile_filter(expression: str) -> Test:
     test = reader.either(0)
     if reader.tokens:
         _refuse(f"unexpected {reader.tokens[0].text!r}")
-    return test
+
+    def test_anew(entry: Mapping[str, Any]) -> bool:
+        reader.meter.work = 0
+        return test(entry)
+
+    return test_anew
 
 
 def _refuse(why: str) -> NoReturn:
@@ -86,6 +113,8 @@ class _Reader:
 
     def __init__(self, tokens: list[_Token]) -> None:
         self.tokens = tokens
+        self.meter = _Meter()
+        self._instructions = 0
 
     def _take(self) -> _Token:
         if not self.tokens:
@@ -144,7 +173,14 @@ class _Reader:
         if not negated and not self._skips("in"):
             _refuse(f'expected "in" after {value!r}')
         selector = self._selector(self._take().text)
-        return _any(selector, lambda found: has(found, value), negated)
+        return _any(selector, partial(self._has, value), negated)
+
+    def _has(self, value: str, found: Any) -> bool:
+        if isinstance(found, list):
+            self.meter.add(len(found))
+        elif isinstance(found, str):
+            self.meter.add(len(found) // _CHARACTERS_A_UNIT)
+        return has(found, value)
 
     def _selector(self, word: str) -> Selector:
         path = word.split(".")
@@ -156,7 +192,7 @@ class _Reader:
                 path += self._take().text[1:].split(".")
         if not all(path):
             _refuse(f"{word!r} is not the name of a field")
-        return lambda entry: select(entry, path)
+        return lambda entry: select(entry, path, self.meter)
 
     def _compare(self, selector: Selector) -> Test:
         if self._skips("is", "not", "empty"):
@@ -165,8 +201,7 @@ class _Reader:
             return _any(selector, _is_empty, False)
         negated = self._skips("not")
         if self._skips("contains"):
-            value = self._value()
-            return _any(selector, lambda found: has(found, value), negated)
+            return _any(selector, partial(self._has, self._value()), negated)
         if self._skips("matches"):
             return _any(selector, self._pattern(), negated)
         differs = not negated and self._skips("!=")
@@ -181,7 +216,18 @@ class _Reader:
         if len(text) > PATTERN_MAX:
             _refuse(f"a regular expression may have {PATTERN_MAX} characters")
         pattern = _compile_pattern(text)
-        return lambda found: isinstance(found, str) and bool(pattern.search(found))
+        size = pattern.programsize
+        self._instructions += size
+        if self._instructions > PROGRAM_MAX:
+            _refuse("its regular expressions repeat too much: use smaller counts in {}")
+
+        def matches(found: Any) -> bool:
+            if not isinstance(found, str):
+                return False
+            self.meter.add(_SELECTED + len(found) * size // _CHARACTERS_A_UNIT)
+            return bool(pattern.search(found))
+
+        return matches
 
     def _value(self) -> str:
         token = self._take()
@@ -192,13 +238,15 @@ class _Reader:
 
 def _compile_pattern(text: str) -> Any:
     """With `re`, `(a|a)*b` and a text of forty letters would hold the server for days.  The time
-    of re2, which Consul's expressions are made for, grows with the text alone."""
+    of re2, which Consul's expressions are made for, grows with the text times the
+    instructions, at worst."""
     try:
         import re2
     except ImportError:
         _refuse('"matches" needs the package google-re2 on the server')
     options = re2.Options()
     options.log_errors = False
+    options.max_mem = _PATTERN_BYTES
     try:
         return re2.compile(text, options=options)
     except re2.error as why:
@@ -214,13 +262,15 @@ def _is_empty(found: Any) -> bool:
     return found is _MISSING or not found
 
 
-def select(value: Any, path: list[str]) -> list[Any]:
+def select(value: Any, path: list[str], meter: _Meter | None = None) -> list[Any]:
     """The values of a field: several if a list of objects lies on the way.  Raises Refusal if
     there is no such field."""
     if not path:
         return [value]
     if isinstance(value, list):
-        return [found for each in value for found in select(each, path)]
+        if meter is not None:
+            meter.add(_SELECTED * len(value))
+        return [found for each in value for found in select(each, path, meter)]
     name = path[0]
     if not isinstance(value, dict) or name not in value:
         _refuse(f'Selector "{".".join(path)}" is not valid')
@@ -228,8 +278,8 @@ def select(value: Any, path: list[str]) -> list[Any]:
     if name in _OPEN_MAPS and len(path) > 1:
         key = ".".join(path[1:]) if ".".join(path[1:]) in inner else path[1]
         rest = path[2:] if key == path[1] else []
-        return select(inner[key], rest) if key in inner else [_MISSING]
-    return select(inner, path[1:])
+        return select(inner[key], rest, meter) if key in inner else [_MISSING]
+    return select(inner, path[1:], meter)
 
 
 def has(found: Any, value: str) -> bool:

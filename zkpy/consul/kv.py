@@ -12,6 +12,7 @@ import base64
 import binascii
 import posixpath
 import re
+from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
 from functools import lru_cache
 from typing import Any, Final
@@ -69,16 +70,13 @@ class Access:
 
     tree: DataTree
     identities: tuple[Identity, ...]
+    _closed: list[str] | None = attrs.field(default=None, init=False)
+    """The keys that have a rule against this client's writes, once a recursive delete has asked."""
 
     def permits(self, key: str, perm: Perm) -> bool:
-        path = RULES
-        if path not in self.tree.nodes:
+        if RULES not in self.tree.nodes:
             return True
-        for part in filter(None, key.split("/")):
-            if f"{path}/{part}" not in self.tree.nodes:
-                break
-            path += f"/{part}"
-        acl = self.tree.acls.get(path)
+        acl = self.tree.acls.get(self.tree.nearest(f"{RULES}/{_without_gaps(key)}"))
         return acl is None or allowed(acl, perm, self.identities)
 
     def may_read(self, key: bytes) -> bool:
@@ -97,17 +95,31 @@ class Access:
             return
         key = operation.key.decode(errors="replace")
         perm = Perm.READ if operation.verb in READS else Perm.WRITE
-        keys = [key]
+        self.require(key, perm)
         if operation.verb == Verb.DELETE_TREE:
-            known = (path.removeprefix(f"{RULES}/") for path in self.tree.walk(RULES))
-            prefix = re.sub("/+", "/", key).lstrip("/")  # `permits` skips empty segments, too
-            keys += [each for each in known if each.startswith(prefix)]
-        for each in keys:
-            self.require(each, perm)
+            closed, prefix = self._find_closed(), _without_gaps(key)
+            at = bisect_left(closed, prefix)
+            if at < len(closed) and closed[at].startswith(prefix):
+                self.require(closed[at], perm)
+
+    def _find_closed(self) -> list[str]:
+        if self._closed is None:
+            acls, who = self.tree.acls, self.identities
+            self._closed = sorted(
+                path[len(RULES) + 1 :]
+                for path in self.tree.walk(RULES)
+                if (acl := acls.get(path)) is not None and not allowed(acl, Perm.WRITE, who)
+            )
+        return self._closed
 
     def require(self, key: str, perm: Perm = Perm.READ) -> None:
         if not self.permits(key, perm):
             raise Refusal(403, f"Permission denied: the ACL of {RULES}, or below it, refuses it")
+
+
+def _without_gaps(key: str) -> str:
+    """The key without empty segments, which no rule has."""
+    return (re.sub("/+", "/", key) if "//" in key else key).lstrip("/")
 
 
 # --- /v1/kv

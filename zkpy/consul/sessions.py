@@ -45,6 +45,7 @@ def parse_session(plain: object, id: str, node: str, find_check: Callable[[str],
     if fields.get("NodeChecks") is None and fields.get("Checks") is None:
         node_checks = [SERF_HEALTH]
     named = [Fields(each, "ServiceChecks").text("ID") for each in fields.items("ServiceChecks")]
+    ids = dict.fromkeys([*named, *node_checks])
     delay_ms = _lock_delay(fields)
     about = {
         "Name": fields.text("Name"),
@@ -54,7 +55,7 @@ def parse_session(plain: object, id: str, node: str, find_check: Callable[[str],
         "TTL": ttl if isinstance(ttl := fields.get("TTL") or "", str) else show_ms(ttl_ms),
         "NodeChecks": node_checks,
         "ServiceChecks": fields.items("ServiceChecks") or None,
-        "places": {each: path for each in (*named, *node_checks) if (path := find_check(each))},
+        "places": {each: path for each in ids if (path := find_check(each))},
     }
     return Operation(
         verb=Verb.CREATE_SESSION,

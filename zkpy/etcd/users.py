@@ -16,6 +16,7 @@ import hmac
 import re
 from bisect import bisect_right
 from collections.abc import Iterable, Sequence
+from itertools import accumulate
 from typing import Final
 
 from zkpy.state.keys.refusals import FAILED_PRECONDITION, INVALID_ARGUMENT, Refusal
@@ -96,6 +97,9 @@ class Ranges:
                 self._ranges.append((start, end))
             elif before[1] is not None and (end is None or end > before[1]):
                 self._ranges[-1] = before[0], end
+        self._starts = [low for low, _ in self._ranges]
+        self._ends = [*accumulate([high for _, high in self._ranges], _later)]
+        """The highest end up to each range: an empty range may end before it starts."""
         filled = [(low, high) for low, high in self._ranges if high is None or low < high]
         self._bounds = [bound for each in filled for bound in each if bound is not None]
 
@@ -111,10 +115,15 @@ class Ranges:
 
     def cover(self, key: bytes, range_end: bytes) -> bool:
         start, end = _range_of(key, range_end)
-        return any(
-            low <= start and (high is None or (end is not None and end <= high))
-            for low, high in self._ranges
-        )
+        place = bisect_right(self._starts, start)
+        if not place:
+            return False
+        high = self._ends[place - 1]
+        return high is None or (end is not None and end <= high)
+
+
+def _later(one: bytes | None, other: bytes | None) -> bytes | None:
+    return None if one is None or other is None else max(one, other)
 
 
 def _range_of(key: bytes, range_end: bytes) -> tuple[bytes, bytes | None]:

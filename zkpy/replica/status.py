@@ -5,7 +5,7 @@
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
-from itertools import islice
+from itertools import chain, islice
 from typing import Final
 
 import attrs
@@ -32,7 +32,7 @@ from zkpy.zab.counts import Counts, Timings
 from zkpy.zab.zab import Lost, Zab, ZabStatus
 
 ACLS_READ_MAX: Final = 10_000
-"""Distinct ACLs among which a user is looked for: more would hold up clients."""
+"""The entries of distinct ACLs among which a user is looked for: more would hold up clients."""
 WAITS_FOR_DATA: Final = (
     "this server has no data, and db.autocreate is false: it waits for a member that has the data. "
     "A member that runs alone does not answer: restart it with all members in its server.N lines "
@@ -231,14 +231,15 @@ class Tables:
 
     def has_user(self, session: int) -> bool:
         """Whether an ACL names the user as whom the session's client has authenticated, or may
-        name it: only so many lists are read."""
+        name it: only `ACLS_READ_MAX` entries are read."""
         identities = self.identities_of(session)
         names = [name for scheme, name in identities if scheme == "digest"]
-        lists = list(islice(self._replica.state.tree.distinct_acls(), ACLS_READ_MAX))
+        lists = islice(self._replica.state.tree.distinct_acls(), ACLS_READ_MAX)
+        entries = list(islice(chain.from_iterable(lists), ACLS_READ_MAX))
         return (
-            len(lists) == ACLS_READ_MAX
+            len(entries) == ACLS_READ_MAX
             or ("super", "") in identities
-            or any(entry.id in names for acl in lists for entry in acl)
+            or any(entry.id in names for entry in entries)
         )
 
     def children(self, path: str) -> Iterable[str]:

@@ -4,22 +4,29 @@ In: ACL records of the protocol and the identities of a connection, pairs of
 (scheme, id) such as ("ip", "10.0.0.7") or ("digest", "ann:base64...").  Out: yes or
 no, or a list fit for the tree.  The rules are those of ZooKeeper's fixupACL and checkACL.
 The packed form, for snapshots, digest and sharing, is jute's.
+
+A multi checks an ACL for each of its operations, and a write for each of its watchers.  So the time
+of a check must grow neither with the entries nor with the identities: see `LongAcl` and `indexed`.
 """
 
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import lru_cache
 from typing import Final
 
+from librt.strings import BytesWriter
+from mypy_extensions import mypyc_attr
+
 from zkpy.base.errors import ZkError
+from zkpy.state import grants
+from zkpy.state.grants import SASL_SUPER, SUPER, Grant
+from zkpy.state.grants import Identity as Identity
+from zkpy.state.networks import number_of, range_of
 from zkpy.state.x500 import is_name
 from zkpy.wire.codes import ErrorCode, Perm
 from zkpy.wire.records import ACL, OPEN_ACL
 
 AclList = tuple[ACL, ...]
-Identity = tuple[str, str]
-"""(scheme, id), as authentication established it."""
 
 _ALL: Final = int(Perm.ALL)
 READ_ONLY_ACL: Final[AclList] = (ACL(1, "world", "anyone"),)
@@ -27,18 +34,48 @@ READ_ONLY_ACL: Final[AclList] = (ACL(1, "world", "anyone"),)
 EXPANDED_MAX: Final = 10_000
 """The largest product of a list's entries and a connection's identities.  Without this bound a
 frame full of `auth` entries would expand to millions."""
-_DIGITS_MAX: Final = 4096
-"""Digits of a number in an address, leading zeros included.  Longer ones are refused unread."""
-_COLONS_MAX: Final = 8
-"""Colons in an IPv6 address: seven segments and `::` at one end."""
+FEW: Final = 4
+"""Up to this many entries, or identities, are compared one by one."""
 _USE_BYTES: Final = 50
 _ENTRY_BYTES: Final = 170
 """The memory for a znode that has an ACL, and for an entry of an ACL beside its text."""
-_SUPER: Final = "super"
-_UNAUTHENTICATED: Final = ("ip", "world", _SUPER)
+_INDEX_BYTES: Final = 1500
+_INDEXED_BYTES: Final = 150
+"""The memory for the index of a long list, and for each entry in it."""
+_UNAUTHENTICATED: Final = ("ip", "world", SUPER)
 """Schemes that `auth` does not expand to: an address does not prove an identity."""
-_SASL_SUPER: Final = "super"
-"""The SASL user that matches every `sasl` entry of an ACL, as in ZooKeeper."""
+
+
+@mypyc_attr(native_class=False)
+class LongAcl(tuple[ACL, ...]):
+    """A list of more than `FEW` entries, which keeps what is derived from them."""
+
+    packed: bytes = b""
+    masked: bytes = b""
+    grants: dict[int, Grant] | None = None
+
+
+@mypyc_attr(native_class=False)
+class _ManyIdentities(tuple[Identity, ...]):
+    distinct: frozenset[Identity]
+    special: list[Identity]
+    """The identities that also match entries with other ids."""
+
+
+def _list_of(entries: Sequence[ACL]) -> AclList:
+    if len(entries) <= FEW:
+        return tuple(entries)
+    return entries if type(entries) is LongAcl else LongAcl(entries)
+
+
+def indexed(identities: tuple[Identity, ...]) -> tuple[Identity, ...]:
+    """The same identities, in a form for many checks."""
+    if len(identities) <= FEW:
+        return identities
+    many = _ManyIdentities(identities)
+    many.distinct = frozenset(identities)
+    many.special = [each for each in identities if each[0] in ("ip", SUPER) or each == SASL_SUPER]
+    return many
 
 
 def allowed(acl: AclList, perm: int, identities: Sequence[Identity]) -> bool:
@@ -47,26 +84,56 @@ def allowed(acl: AclList, perm: int, identities: Sequence[Identity]) -> bool:
     An empty list on a stored znode allows everything; the identity scheme `super`
     passes everywhere.
     """
+    if type(acl) is LongAcl:
+        return _is_granted(acl.grants or _index(acl), int(perm), identities)
     for entry in acl:
         if entry.perms & perm and entry.scheme == "world" and entry.id == "anyone":
             return True
-    return not acl or _matches(acl, perm, identities)
-
-
-def _matches(acl: AclList, perm: int, identities: Sequence[Identity]) -> bool:
+    if type(identities) is _ManyIdentities:
+        named = [(each.scheme, each.id) for each in acl]
+        identities = identities.special + [each for each in named if each in identities.distinct]
     for scheme, name in identities:
-        if scheme == _SUPER:
+        if scheme == SUPER:
             return True
         for entry in acl:
             if entry.perms & perm and entry.scheme == scheme and _is_named(entry, name):
                 return True
-    return False
+    return not acl
 
 
 def _is_named(entry: ACL, name: str) -> bool:
-    if entry.scheme == "ip":
-        return _address_within(name, entry.id)
-    return entry.id == name or (name == _SASL_SUPER and entry.scheme == "sasl")
+    if entry.scheme != "ip":
+        return entry.id == name or (entry.scheme, name) == SASL_SUPER
+    network = range_of(entry.id)
+    return network is not None and network[0] <= number_of(name) < network[1]
+
+
+def _index(acl: LongAcl) -> dict[int, Grant]:
+    acl.grants = made = grants.index(acl)
+    return made
+
+
+def _is_granted(index: dict[int, Grant], perm: int, identities: Sequence[Identity]) -> bool:
+    grant = index.get(perm)
+    if grant is None:  # one of several permissions is enough
+        return any(_is_granted(index, bit, identities) for bit in index if bit & perm)
+    if grant.is_open:
+        return True
+    if type(identities) is _ManyIdentities:
+        if not grant.grantees.isdisjoint(identities.distinct):
+            return True
+        identities = identities.special
+    for identity in identities:  # noqa: SIM110 - a generator would double the time
+        if identity[0] == SUPER or grant.covers(identity):
+            return True
+    return False
+
+
+def are_equal(one: AclList | None, other: AclList | None) -> bool:
+    """As `==`, which would compare long lists entry by entry."""
+    if type(one) is LongAcl and type(other) is LongAcl:
+        return one is other or pack(one) == pack(other)
+    return one == other
 
 
 SCHEMES_OFF: Final = ("sasl", "x509")
@@ -94,12 +161,18 @@ def fix_up(acl: Iterable[ACL], identities: Sequence[Identity], valid: ValidIds) 
     if len(entries) * max(1, len(identities)) > EXPANDED_MAX:
         raise ZkError(ErrorCode.INVALID_ACL)
     fixed: dict[tuple[int, str, str], ACL] = {}
+    expanded: dict[int, None] = {}
+    """The permissions of the `auth` entries so far."""
     for entry in entries:
+        if entry.scheme == "auth":
+            if entry.perms in expanded:
+                continue
+            expanded[entry.perms] = None
         for stored in _expand(entry, identities, valid):
             fixed.setdefault((stored.perms, stored.scheme, stored.id), stored)
     if not fixed:
         raise ZkError(ErrorCode.INVALID_ACL)
-    return tuple(fixed.values())
+    return _list_of(list(fixed.values()))
 
 
 def _is_open(entry: ACL) -> bool:
@@ -134,6 +207,14 @@ def visible(acl: AclList, identities: Sequence[Identity]) -> AclList:
     return tuple(_mask(entry) for entry in acl)
 
 
+def pack_visible(acl: AclList, identities: Sequence[Identity]) -> bytes:
+    """The packed form of `visible`."""
+    if type(acl) is not LongAcl or allowed(acl, Perm.ADMIN, identities):
+        return pack(visible(acl, identities))
+    acl.masked = acl.masked or pack(visible(acl, identities))
+    return acl.masked
+
+
 def _mask(entry: ACL) -> ACL:
     if entry.scheme != "digest":
         return entry
@@ -142,7 +223,15 @@ def _mask(entry: ACL) -> ACL:
 
 def pack(acl: Sequence[ACL]) -> bytes:
     """The records one after another, as in a reply but without their count."""
-    return b"".join([entry.encode() for entry in acl])
+    if type(acl) is LongAcl and acl.packed:
+        return acl.packed
+    out = BytesWriter()
+    for entry in acl:
+        entry.write(out)
+    packed = out.getvalue()
+    if type(acl) is LongAcl:
+        acl.packed = packed
+    return packed
 
 
 def unpack(packed: bytes) -> AclList:
@@ -152,7 +241,7 @@ def unpack(packed: bytes) -> AclList:
     while at < end:
         entry, at = ACL.decode(packed, at, end)
         entries.append(entry)
-    return tuple(entries)
+    return _list_of(entries)
 
 
 @dataclass(eq=False, repr=False, slots=True)
@@ -173,8 +262,13 @@ class AclPool:
     def take(self, packed: bytes, acl: Sequence[ACL]) -> AclList:
         """The shared tuple equal to `acl`, whose packed form is `packed`."""
         self._uses[packed] = uses = self._uses.get(packed, 0) + 1
-        self.size += _USE_BYTES + (_size_of(packed, acl) if uses == 1 else 0)
-        return self._shared.setdefault(packed, tuple(acl))
+        self.size += _USE_BYTES
+        if uses == 1:
+            self.size += _size_of(packed, acl)
+            self._shared[packed] = shared = _list_of(acl)
+            if type(shared) is LongAcl:  # now, because one multi may check thousands of lists
+                shared.packed, shared.grants = packed, shared.grants or grants.index(shared)
+        return self._shared[packed]
 
     def drop(self, packed: bytes) -> None:
         """Note that one znode fewer carries this list."""
@@ -186,85 +280,8 @@ class AclPool:
 
 
 def _size_of(packed: bytes, acl: Sequence[ACL]) -> int:
-    return 2 * len(packed) + _ENTRY_BYTES * (1 + len(acl))
-
-
-@lru_cache(maxsize=1024)
-def _address_within(address: str, network: str) -> bool:
-    """Whether an address lies in `network`: an address, or one with `/bits`."""
-    own, parsed = _parse_address(address), _parse_network(network)
-    if own is None or parsed is None:
-        return False
-    octets, bits = parsed
-    shift = 8 * len(octets) - bits
-    return len(own) == len(octets) and _number(own) >> shift == _number(octets) >> shift
-
-
-def _number(octets: bytes) -> int:
-    return int.from_bytes(octets, "big")
-
-
-def _is_ip_id(name: str) -> bool:
-    return _parse_network(name) is not None
-
-
-def _parse_network(text: str) -> tuple[bytes, int] | None:
-    """An address, and how many of its bits count: all, or as many as `/bits` says."""
-    address, slash, tail = text.partition("/")
-    octets = _parse_address(address)
-    if octets is None:
-        return None
-    bits = _parse_int(tail, 10) if slash else 8 * len(octets)
-    return (octets, bits) if bits is not None and 0 <= bits <= 8 * len(octets) else None
-
-
-def _parse_address(text: str) -> bytes | None:
-    """The bytes of an address, None if it is invalid.
-
-    Follows ZooKeeper, not `ipaddress`: numbers may have leading zeros and signs, but IPv6 with
-    IPv4 at its end, or with a scope, is refused."""
-    if ":" in text:
-        return _parse_ipv6(text)
-    numbers = [_parse_int(part, 10) for part in text.split(".", 4)]
-    octets = [each for each in numbers if each is not None and 0 <= each <= 0xFF]
-    return bytes(octets) if len(octets) == len(numbers) == 4 else None
-
-
-def _parse_ipv6(text: str) -> bytes | None:
-    """Eight segments, or fewer around one `::`; longer texts are refused unread."""
-    if text.count(":") > _COLONS_MAX:
-        return None
-    before, gap, after = text.partition("::")
-    head, tail = _parse_segments(before), _parse_segments(after)
-    if head is None or tail is None:
-        return None
-    missing = 16 - len(head) - len(tail)
-    return head + bytes(missing) + tail if (missing > 0 if gap else missing == 0) else None
-
-
-def _parse_segments(text: str) -> bytes | None:
-    """Two octets for each segment; -1 is ffff, which ZooKeeper accepts."""
-    packed = b""
-    for each in text.split(":") if text else ():
-        value = _parse_int(each, 16) if len(each) <= 4 else None
-        if value is None:
-            return None
-        packed += (value & 0xFFFF).to_bytes(2, "big")
-    return packed
-
-
-def _parse_int(text: str, base: int) -> int | None:
-    """The number that Java's `Integer.parseInt` reads: a sign and ASCII digits; no blanks, `_` or
-    `0x`."""
-    digits = text[1:] if text[:1] in ("+", "-") else text
-    if len(digits) > _DIGITS_MAX or not digits.isascii() or not digits.isalnum():
-        return None
-    if digits[1:2] in ("x", "X"):
-        return None
-    try:
-        return int(text, base)
-    except ValueError:
-        return None
+    index = _INDEX_BYTES + _INDEXED_BYTES * len(acl) if len(acl) > FEW else 0
+    return 2 * len(packed) + _ENTRY_BYTES * (1 + len(acl)) + index
 
 
 def _is_digest_id(name: str) -> bool:
@@ -282,7 +299,7 @@ def _is_sasl_id(name: str) -> bool:
 
 _VALID_ID: Final[ValidIds] = {
     "world": lambda name: name == "anyone",
-    "ip": _is_ip_id,
+    "ip": lambda name: range_of(name) is not None,
     "digest": _is_digest_id,
     "sasl": _is_sasl_id,
     "x509": is_name,

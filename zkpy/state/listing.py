@@ -24,7 +24,11 @@ WIDE: Final = 1024
 NARROW: Final = 512
 """A listing becomes a dictionary again below this size.  The gap between the two numbers keeps
 alternate creates and deletes from rebuilding it each time."""
+LONG_NAME: Final = 512
+"""A set with a longer name is a listing at any size, because it would take long to encode."""
 _BLOCK: Final = 256
+_BLOCK_CHARACTERS: Final = 32 * 1024
+"""A delete copies the block of its name, so a block with several names is no longer than this."""
 
 
 def encode_names(names: Iterable[str]) -> bytes:
@@ -48,9 +52,9 @@ def _decode_names(block: bytes) -> list[str]:
 
 
 class Listing:
-    """A large set of names, with at least `NARROW` of them."""
+    """A large set of names, with at least `NARROW` of them or a long one."""
 
-    __slots__ = ("_blocks", "_count", "_fresh", "_number", "_numbers")
+    __slots__ = ("_blocks", "_count", "_fresh", "_fresh_size", "_number", "_numbers", "long_names")
 
     def __init__(self, names: Iterable[str]) -> None:
         self._numbers: ShardedDict[int] = ShardedDict()
@@ -58,6 +62,8 @@ class Listing:
         self._blocks: dict[int, bytes] = {}
         self._fresh: dict[str, None] = {}
         """The newest names, not encoded yet.  They will be block `_number`."""
+        self._fresh_size = 0
+        self.long_names = 0
         self._number = 0
         self._count = 0
         for name in names:
@@ -74,20 +80,29 @@ class Listing:
         yield from fresh
 
     def add(self, name: str) -> None:
+        if self._fresh and self._fresh_size + len(name) > _BLOCK_CHARACTERS:
+            self._end_block()
         self._numbers[name] = self._number
         self._count += 1
+        self.long_names += len(name) > LONG_NAME
         self._fresh[name] = None
+        self._fresh_size += len(name)
         if len(self._fresh) >= _BLOCK:
-            self._blocks[self._number] = encode_names(self._fresh)
-            self._fresh = {}
-            self._number += 1
+            self._end_block()
+
+    def _end_block(self) -> None:
+        self._blocks[self._number] = encode_names(self._fresh)
+        self._fresh, self._fresh_size = {}, 0
+        self._number += 1
 
     def remove(self, name: str) -> None:
         number = self._numbers[name]
         del self._numbers[name]
         self._count -= 1
+        self.long_names -= len(name) > LONG_NAME
         if number == self._number:
             del self._fresh[name]
+            self._fresh_size -= len(name)
             return
         block = self._blocks[number]
         encoded = encode_names((name,))
@@ -145,14 +160,14 @@ def add_name(names: Names, name: str) -> Names:
         names.add(name)
         return names
     names[name] = None
-    return names if len(names) < WIDE else Listing(names)
+    return names if len(names) < WIDE and len(name) <= LONG_NAME else Listing(names)
 
 
 def remove_name(names: Names, name: str) -> Names:
     """Remove a name; returns the set, which may be another one now."""
     if isinstance(names, Listing):
         names.remove(name)
-        return names if len(names) >= NARROW else dict.fromkeys(names)
+        return names if len(names) >= NARROW or names.long_names else dict.fromkeys(names)
     del names[name]
     return names
 

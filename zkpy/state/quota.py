@@ -21,6 +21,7 @@ from typing import Final
 
 from zkpy.state import paths
 from zkpy.state import znode as zn
+from zkpy.state.ancestors import PathSet
 from zkpy.state.digest import Change
 from zkpy.state.tree import DataTree
 
@@ -43,6 +44,10 @@ class Quota:
     bytes_hard: int = -1
     used_count: int = 0
     used_bytes: int = 0
+
+    def use(self, count: int, size: int) -> None:
+        self.used_count += count
+        self.used_bytes += size
 
     def usage_text(self) -> bytes:
         """The data of `zookeeper_stats`."""
@@ -79,15 +84,18 @@ class QuotaTable:
     """Quotas by the path they are set on."""
 
     quotas: dict[str, Quota] = field(default_factory=dict)
-    _inner: dict[str, list[str]] | None = None
-    """Path of a quota -> paths of the next quotas below it; None when it must be rebuilt."""
+    generation: int = 0
+    """Grows whenever a quota is added or removed."""
+    _roots: PathSet = field(default_factory=PathSet)
+    _inner: dict[str, Quota] | None = None
+    """Path of a quota -> the usage of the next quotas below it; None when it must be rebuilt."""
     _counted: dict[str, tuple[int, int]] = field(default_factory=dict)
     """The znodes and bytes that `rebuild` has counted for a branch."""
 
-    def _above(self, path: str) -> list[str]:
-        if not self.quotas:
-            return []
-        return [above for above in paths.lineage(path) if above in self.quotas]
+    def nearest(self, path: str) -> str:
+        """The path of the quota that applies at `path`; "" if none does."""
+        above = self._roots.above(path)
+        return above[0] if above else ""
 
     def excesses(
         self, path: str, count: int, size: int, pending: Callable[[str], tuple[int, int]]
@@ -97,10 +105,10 @@ class QuotaTable:
         As in ZooKeeper, only the nearest quota above `path` applies, a hard limit replaces the
         soft one, and znodes below a further quota do not count.  A branch that exceeds its limit
         can still shrink.  `pending(root)` gives the znodes and bytes that are prepared and not yet
-        applied, at `root` and below.
+        applied, where the quota of `root` applies.
         """
-        root = next(iter(self._above(path)), None)
-        if root is None:
+        root = self.nearest(path)
+        if not root:
             return []
         quota = self.quotas[root]
         wanted = (
@@ -118,23 +126,15 @@ class QuotaTable:
 
     def _usage(self, root: str, pending: Callable[[str], tuple[int, int]]) -> tuple[int, int]:
         """The znodes and bytes that belong to this quota and to no other below it."""
-        quota = self.quotas[root]
-        count, size = pending(root)
-        count, size = count + quota.used_count, size + quota.used_bytes
-        for inner in self._quotas_below(root):
-            held = self.quotas[inner]
-            more_count, more_size = pending(inner)
-            count -= held.used_count + more_count
-            size -= held.used_bytes + more_size
-        return count, size
-
-    def _quotas_below(self, root: str) -> list[str]:
         if self._inner is None:
-            self._inner = {}
-            for path in self.quotas:
-                for above in self._above(path)[1:2]:
-                    self._inner.setdefault(above, []).append(path)
-        return self._inner.get(root, [])
+            self._inner = {path: Quota() for path in self.quotas}
+            for path, quota in self.quotas.items():
+                for above in self._roots.above(path)[1:2]:
+                    self._inner[above].use(quota.used_count, quota.used_bytes)
+        whole, inner = self.quotas[root], self._inner[root]
+        count, size = pending(root)
+        count += whole.used_count - inner.used_count
+        return count, size + whole.used_bytes - inner.used_bytes
 
     def by_namespace(self) -> dict[str, Quota]:
         """First element of a path -> limits and usage of all quotas there, added up as in
@@ -144,9 +144,8 @@ class QuotaTable:
             total = found.setdefault(root.split("/")[1], Quota(0, 0, 0, 0))
             total.count_hard += quota.count_hard if quota.count_hard >= 0 else quota.count_soft
             total.bytes_hard += quota.bytes_hard if quota.bytes_hard >= 0 else quota.bytes_soft
-            if len(self._above(root)) == 1:  # an outer quota counts what is below an inner one
-                total.used_count += quota.used_count
-                total.used_bytes += quota.used_bytes
+            if len(self._roots.above(root)) == 1:  # an outer quota counts what is below inner ones
+                total.use(quota.used_count, quota.used_bytes)
         return found
 
     def follow(self, changes: list[Change], tree: DataTree) -> int:
@@ -168,10 +167,10 @@ class QuotaTable:
         if self.quotas:
             for path, before, after in changes:
                 self._count(path, before, after, touched)
-        for path, _, _ in changes:
-            if path.startswith(_PREFIX) and path.endswith((_SUFFIX, _STATS_SUFFIX)):
-                if path.endswith(_SUFFIX):
-                    self._set_limits(path, tree)
+        for path in {path: None for path, _, _ in changes if path.startswith(_PREFIX)}:
+            if path.endswith(_SUFFIX):
+                self._set_limits(path, tree)
+            if path.endswith((_SUFFIX, _STATS_SUFFIX)):
                 touched[_root_of(path)] = None
         return self._tell(touched, tree, changes) if touched else 0
 
@@ -186,7 +185,7 @@ class QuotaTable:
     def rebuild(self, tree: DataTree) -> Iterator[None]:
         """Find the quotas in a tree that came by snapshot, and count, with pauses."""
         for path in tree.walk(paths.QUOTA):
-            if path.endswith(_SUFFIX) and (root := _root_of(path)):
+            if root := limited_by(path):
                 for counted in tree.measure(root):
                     self._counted[root] = counted
                     yield
@@ -200,27 +199,39 @@ class QuotaTable:
         self, path: str, before: bytes | None, after: bytes | None, touched: dict[str, None]
     ) -> None:
         count = (after is not None) - (before is not None)
-        size = _size(after) - _size(before)
+        size = data_bytes_of(after) - data_bytes_of(before)
         if count or size:
-            for root in self._above(path):
-                self.quotas[root].used_count += count
-                self.quotas[root].used_bytes += size
+            roots = self._roots.above(path)
+            for root in roots:
+                self.quotas[root].use(count, size)
                 touched[root] = None
+            if self._inner is not None:
+                for root in roots[1:]:
+                    self._inner[root].use(count, size)
 
     def _set_limits(self, path: str, tree: DataTree) -> None:
         """Read a limits znode.  Only a new quota counts its branch: new limits keep the usage."""
         root = _root_of(path)
         znode = tree.nodes.get(path)
         before = self.quotas.pop(root, None)
-        self._inner = None
         if znode is None or not root:  # as in ZooKeeper, the whole tree has no quota
+            if before is not None:
+                self._roots.remove(root)
+                self._inner, self.generation = None, self.generation + 1
             return
         self.quotas[root] = quota = parse_limits(zn.data_of(znode))
         if before is not None:
             quota.used_count, quota.used_bytes = before.used_count, before.used_bytes
             return
+        self._roots.add(root)
+        self._inner, self.generation = None, self.generation + 1
         used = self._counted.pop(root, None) or list(tree.measure(root))[-1]
         quota.used_count, quota.used_bytes = used
+
+
+def limited_by(path: str) -> str:
+    """The branch whose limits a znode at `path` holds; "" for any other znode."""
+    return _root_of(path) if path.startswith(_PREFIX) and path.endswith(_SUFFIX) else ""
 
 
 def _root_of(path: str) -> str:
@@ -228,5 +239,5 @@ def _root_of(path: str) -> str:
     return path[len(paths.QUOTA) : path.rindex("/")]
 
 
-def _size(znode: bytes | None) -> int:
+def data_bytes_of(znode: bytes | None) -> int:
     return 0 if znode is None else zn.data_length(znode)

@@ -52,7 +52,7 @@ from zkpy.state.tree import DataTree
 from zkpy.wire.errors import RemoteProtocolError
 
 CHUNK_BYTES_MAX: Final = 1 << 20
-"""A chunk ends with the row that reaches this many bytes of values."""
+"""A chunk ends with the row that reaches this many bytes of paths and values."""
 
 COPIED_PER_ENCODED: Final = 10
 """Znodes that a slice copies for each one that it encodes.  The copy takes a little longer than
@@ -276,7 +276,7 @@ def _take(rows: Iterator[Row], limit: int) -> list[Row]:
     size = 0
     for row in islice(rows, limit):
         taken.append(row)
-        size += len(row[1])
+        size += len(row[0]) + len(row[1])
         if size >= CHUNK_BYTES_MAX:
             break
     return taken

@@ -20,7 +20,7 @@ from zkpy.state import digest, lifetimes, paths
 from zkpy.state import znode as zn
 from zkpy.state.acl import READ_ONLY_ACL, AclList, AclPool
 from zkpy.state.digest import Change
-from zkpy.state.listing import Names, add_name, remove_name, vector_of
+from zkpy.state.listing import Names, add_name, remove_name
 from zkpy.state.table import ShardedDict, ZnodeTable
 from zkpy.wire.records import ACL, OPEN_ACL
 from zkpy.wire.txn import CreateTxn, SetACLTxn, SetDataTxn
@@ -85,10 +85,6 @@ class DataTree:
         """The names below `path`, oldest first; not to be changed by the caller."""
         return self.children.get(path) or _NO_CHILDREN
 
-    def encode_children_of(self, path: str, behind: bytes) -> bytes:
-        """The names below `path` as a jute vector, oldest first, followed by `behind`."""
-        return b"".join(vector_of(self.children_of(path), behind))
-
     @property
     def acl_bytes(self) -> int:
         """An estimate of the memory that all ACLs take."""
@@ -101,6 +97,25 @@ class DataTree:
     def owner_of(self, path: str) -> int:
         """The real owner, of containers and TTL znodes too (see `lifetimes`)."""
         return self.owners.get(path) or zn.ephemeral_owner(self.nodes[path])
+
+    def nearest(self, path: str) -> str:
+        """The path if there is such a znode, otherwise its nearest ancestor that exists.
+
+        Each ancestor of a znode exists, so a bisection finds it, however deep the path is."""
+        if path in self.nodes:
+            return path
+        found, low, high = paths.ROOT, 0, len(path)
+        end = path.rfind("/")  # the parent is the most likely one
+        while end > low:
+            if path[:end] in self.nodes:
+                found, low = path[:end], end
+            else:
+                high = end
+            middle = (low + high + 1) // 2
+            end = path.find("/", middle, high)
+            if end < 0:
+                end = path.rfind("/", low, middle)
+        return found
 
     def walk(self, path: str) -> Iterator[str]:
         """`path`, if it exists, and everything below it, parents first."""

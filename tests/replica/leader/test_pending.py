@@ -8,6 +8,7 @@ from tests.replica import lone_leader as ask
 from tests.replica.lone_leader import ANN, BOB, JANE, Preparing
 from zkpy.replica.leader.pending import NodeView, Pending
 from zkpy.state import lifetimes
+from zkpy.state.quota import QuotaTable
 from zkpy.state.tree import DataTree
 from zkpy.wire.codes import Perm
 from zkpy.wire.records import ACL, OPEN_ACL
@@ -17,7 +18,7 @@ NEW = NodeView(0, 0, 0, 0, 3, 0, OPEN_ACL)
 
 @pytest.fixture
 def pending():
-    return Pending(DataTree.founded())
+    return Pending(DataTree.founded(), QuotaTable())
 
 
 def change(pending, zxid, **views):
@@ -170,6 +171,9 @@ def test_growth_is_the_same_however_often_it_is_asked_for():
     leader = Preparing()
     for name in ("/a", "/a/old", "/b"):
         leader.run(ask.create(name, data=b"12"))
+    for root in ("/a", "/b"):
+        leader.run(ask.create(f"/zookeeper/quota{root}"))
+        leader.run(ask.create(f"/zookeeper/quota{root}/zookeeper_limits"))
     steps = (
         ("a/new", NEW),
         ("a/old", None),

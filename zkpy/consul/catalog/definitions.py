@@ -34,6 +34,8 @@ TOLD: Final = ""
 PORT_MAX: Final = 65_535
 CHECKS_MAX: Final = 64
 """Checks of one service."""
+ENTITY_CHECKS_MAX: Final = 4096
+"""Checks of one `catalog/register`, which may be those of several services."""
 OUTPUT_MAX: Final = 4096
 """Characters that are kept of a check's output."""
 DEREGISTER_MIN_MS: Final = 60_000
@@ -420,6 +422,8 @@ def parse_entity(fields: Fields, known: Service | None) -> Entity:
     address = known.address if skips_node and known else _address(fields)
     if not address and not skips_node:
         raise bad_request("Must provide address if SkipNodeUpdate is not set")
+    if len(fields.items("Checks")) > ENTITY_CHECKS_MAX:
+        raise bad_request(f"a registration may have {ENTITY_CHECKS_MAX} checks: send several")
     checks: dict[str, list[Check]] = {}
     for each in [*fields.items("Checks"), *filter(None, [fields.get("Check")])]:
         check = Fields(each, "the check")

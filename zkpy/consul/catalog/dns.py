@@ -22,6 +22,7 @@ Only the header and the few bytes before each record's data are written here.
 
 import ipaddress
 import random
+import re
 import struct
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import lru_cache
@@ -64,6 +65,8 @@ _MESSAGE: Final = struct.Struct(">HHHHHH")
 _AUTHORITATIVE: Final = int(dns.flags.AA)
 _TRUNCATED: Final = int(dns.flags.TC)
 _KINDS: Final = ("service", "node", "addr")
+_ADDRESS: Final = re.compile(r"[0-9.]+|.*:.*", re.DOTALL)
+"""What may be an address.  To parse each of thousands would take too long."""
 
 
 class NoSuchNameError(Exception):
@@ -288,11 +291,12 @@ def _show(entries: Iterable[Entry], kind: RdataType, datacenter: str) -> Iterabl
     """Records are made when they are taken: only a few of thousands may fit."""
     if kind != RdataType.SRV:
         return _show_addresses((each.service.address for each in entries), kind)
-    found = {}
-    for each in entries:
-        if _is_short(each.service.address) and _name_of(each.service.address, datacenter):
-            found[each.service.address, each.service.port] = each
-    return map(_point_to, _shuffle(found.values()))
+    found = {(each.service.address, each.service.port): each for each in entries}
+    return (
+        _point_to(each)
+        for each in _shuffle(found.values())
+        if _is_short(each.service.address) and _name_of(each.service.address, datacenter)
+    )
 
 
 def _point_to(entry: Entry) -> Record:
@@ -306,11 +310,12 @@ def _show_addresses(hosts: Iterable[str], kind: RdataType) -> Iterable[Record]:
     """A host name is shown as an alias if there is no address: a name may have one alias, and
     nothing beside it."""
     distinct = dict.fromkeys(filter(_is_short, hosts))
-    addresses = [record for each in distinct if (record := _address(each)) is not None]
-    if addresses:
-        return _shuffle(each for each in addresses if kind in (each.kind, RdataType.ANY))
-    names = [name for each in distinct if (name := _name_of(each))]
-    return [_record(RdataType.CNAME, random.choice(names))] if names else []
+    addresses = [each for each in distinct if _ADDRESS.fullmatch(each)]
+    if any(map(is_address, addresses)):
+        wanted = _shuffle(each for each in addresses if kind in (_kind_of(each), RdataType.ANY))
+        return filter(None, map(_address, wanted))
+    name = next(filter(None, map(_name_of, _shuffle(distinct))), "")
+    return [_record(RdataType.CNAME, name)] if name else []
 
 
 def _is_short(host: str) -> bool:
@@ -326,7 +331,9 @@ def _shuffle(items: Iterable[_T]) -> Iterator[_T]:
     """Each is drawn when it is asked for."""
     left = [*items]
     while left:
-        yield left.pop(int(random.random() * len(left)))
+        at = int(random.random() * len(left))
+        left[at], left[-1] = left[-1], left[at]
+        yield left.pop()
 
 
 @lru_cache(RECORDS_KEPT)

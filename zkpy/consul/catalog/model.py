@@ -32,7 +32,7 @@ from urllib.parse import unquote
 import attrs
 
 from zkpy.base.hosts import is_loopback
-from zkpy.base.steps import Steps
+from zkpy.base.steps import Steps, finish
 from zkpy.consul.catalog import definitions, footprint, instances
 from zkpy.consul.catalog.definitions import CRITICAL, PASSING, TTL, Service
 from zkpy.consul.catalog.entries import ALIVE, Entry, Health, Node, health_of, service_of, worst
@@ -40,6 +40,7 @@ from zkpy.consul.ensemble import DATACENTER
 from zkpy.formats.instances import DUBBO
 from zkpy.state import paths, registration_paths
 from zkpy.state import znode as zn
+from zkpy.state.acl import are_equal
 from zkpy.state.registration_paths import RECORDS, record_path
 from zkpy.state.tree import DataTree
 
@@ -50,6 +51,7 @@ _Scope = tuple[str, str]
 """What has an id, _SERVICE or _CHECK, and where the id is unique."""
 _OWNERLESS: Final = ""
 """The scope of what a release without owners has stored."""
+_INSTANCE_BYTES: Final = 1024
 
 
 @attrs.define(eq=False)
@@ -76,7 +78,7 @@ class Catalog:
         self.latest = 1
         """The largest zxid of a noted znode."""
         self.notes = 0
-        """How often `note` was called."""
+        """Grows with each change that is noted."""
         self.statuses = Counter[str]()
         """The number of checks in each status."""
         self.machines: dict[str, Node] = {}
@@ -125,24 +127,35 @@ class Catalog:
             known += [path for each in group.spellings or [name] for path in self._parents_of(each)]
         for path in known:
             if path not in tree.nodes:
-                self.note(tree, path)
+                yield from self.note_in_steps(tree, path)
                 yield
         for top in (RECORDS, self.base):
             self._advance(tree, top)
             for path in tree.walk(top):
-                self.note(tree, path)
+                yield from self.note_in_steps(tree, path)
                 yield
 
     def note(self, tree: DataTree, path: str) -> list[str]:
         """A znode at or below `base` or RECORDS was created, changed or deleted.  Returns the names
         of the services whose answers may have changed, in lower case."""
+        return finish(self.note_in_steps(tree, path))
+
+    def note_in_steps(self, tree: DataTree, path: str) -> Steps[list[str]]:
+        """As `note`.  It pauses only for a node, whose change concerns all of its instances."""
         self.notes += 1
-        names = self._follow(tree, path)
+        names = yield from self._follow(tree, path)
         self._sum_of_sizes -= self._sizes.pop(path, 0)
         if path in tree.nodes:
             self._sizes[path] = size = self._measure(path)
             self._sum_of_sizes += size
         return names
+
+    def work_of(self, tree: DataTree, path: str) -> int:
+        """About how many ordinary instances take as long to note as this znode."""
+        work = 1 + (len(path) + len(tree.nodes.get(path) or b"")) // _INSTANCE_BYTES
+        if registration_paths.is_of_service(path) and not registration_paths.service_of(path):
+            work += len(self.at_node.get(_machine_at(registration_paths.record_of(path)), ()))
+        return work
 
     def _measure(self, path: str) -> int:
         size = footprint.PATH_BYTES + 2 * len(path)
@@ -154,14 +167,14 @@ class Catalog:
             return size
         return size + footprint.size_of_instance(entry.service)
 
-    def _follow(self, tree: DataTree, path: str) -> list[str]:
+    def _follow(self, tree: DataTree, path: str) -> Steps[list[str]]:
         zxid = self._advance(tree, path)
         if path.startswith(RECORDS + "/"):
             name = registration_paths.service_of(path)
             if registration_paths.is_of_service(path):
                 record = registration_paths.record_of(path)
                 if not name:
-                    return self._note_machine(tree, record, zxid)
+                    return (yield from self._note_machine(tree, record, zxid))
                 self._note_record(tree, record)
                 self._place(tree, name, self._instance_of(name, record))
         elif path.startswith(self.base + "/"):
@@ -237,10 +250,10 @@ class Catalog:
                 if after.has_agent and after.name:
                     self._holders.setdefault((scope[0], id), {})[path] = None
 
-    def _note_machine(self, tree: DataTree, path: str, zxid: int) -> list[str]:
+    def _note_machine(self, tree: DataTree, path: str, zxid: int) -> Steps[list[str]]:
         """The entries of a node show its description and its checks, so they change with it."""
         self._note_record(tree, path)
-        name = unquote(paths.name(path)).removesuffix("/")
+        name = _machine_at(path)
         before, after = self.machines.pop(name, None), self.machine(tree, name)
         self.failing_machines.pop(name, None)
         _discard(self._node_spellings, name.lower(), name)
@@ -256,9 +269,12 @@ class Catalog:
             return []
         changed = {}
         for instance, entry in [*self.at_node.get(name, {}).items()]:
-            self._place(tree, entry.service.name, instance)
-            group = changed[entry.service.name.lower()] = self._group(entry.service.name)
-            group.changed = max(group.changed, zxid)
+            if instance in self.at_node.get(name, ()):
+                self._place(tree, entry.service.name, instance)
+                group = changed[entry.service.name.lower()] = self._group(entry.service.name)
+                group.changed = max(group.changed, zxid)
+                self.notes += 1
+            yield
         return [*changed]
 
     def _place(self, tree: DataTree, name: str, path: str) -> None:
@@ -437,6 +453,10 @@ class Catalog:
         return name in self._suffixes
 
 
+def _machine_at(record: str) -> str:
+    return unquote(paths.name(record)).removesuffix("/")
+
+
 def _last_change_of(tree: DataTree, node: Node) -> int:
     """A check of the node may have expired while no events came.  That leaves no trace but the
     pzxid of the znode above all nodes."""
@@ -492,7 +512,7 @@ def _is_subject(tree: DataTree, path: str, node: str) -> bool:
     """Whether the checks of a node count for the instance at this path.  Any client may describe a
     node, and must not take away another user's service by a critical check."""
     acl = tree.acls.get(path)
-    return acl is None or acl == tree.acls.get(registration_paths.machine_path(node))
+    return acl is None or are_equal(acl, tree.acls.get(registration_paths.machine_path(node)))
 
 
 def _holds_instances(tree: DataTree, path: str) -> bool:
@@ -508,6 +528,4 @@ def _mzxid(tree: DataTree, path: str) -> int:
 
 def find_pzxid(tree: DataTree, path: str) -> int:
     """The pzxid of a znode, or of the nearest one above it."""
-    while (znode := tree.nodes.get(path)) is None:
-        path = paths.parent(path)
-    return zn.pzxid(znode)
+    return zn.pzxid(tree.nodes.get(path) or tree.nodes[tree.nearest(path)])

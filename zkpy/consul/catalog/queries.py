@@ -6,19 +6,21 @@ instances, because the catalog may change between two steps.
 """
 
 import hashlib
+import heapq
 import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from http import HTTPStatus
+from itertools import chain, groupby
 from typing import Any, Final
 
 import attrs
 
 from zkpy.base.hosts import join_address
-from zkpy.base.steps import Steps
+from zkpy.base.steps import Steps, batched
 from zkpy.base.web import Response
 from zkpy.consul import answers
-from zkpy.consul.answers import Answer, encode, join, member
+from zkpy.consul.answers import ITEMS_AT_ONCE, Answer, encode, join, member
 from zkpy.consul.catalog import consul_json
 from zkpy.consul.catalog.definitions import CRITICAL, PASSING, WARNING
 from zkpy.consul.catalog.entries import ALIVE, MAINTENANCE, Entry, Health, Node
@@ -35,6 +37,9 @@ _HTTP_STATUS: Final = {PASSING: 200, WARNING: 429, CRITICAL: 503, MAINTENANCE: 5
 """What load balancers get for a status, from the best to the worst."""
 _LABEL: Final = "__meta_consul_"
 _NOT_IN_LABELS: Final = re.compile("[^a-zA-Z0-9]")
+_TESTS: Final = ("filter", "tag", "node-meta")
+"""With one of these parameters, each item of a list may take long, and has a step of its own."""
+_SORTED_AT_ONCE: Final = 10_000
 
 
 # --- one service
@@ -52,7 +57,7 @@ def health(query: Query, view: View, name: str) -> Steps[Answer]:
     index = view.catalog.index_of(view.tree, name)
     found = _select(query, view, name)
     if query.flag("passing"):
-        found = [each for each in found if each.status == PASSING]
+        found = (each if each and each.status == PASSING else None for each in found)
     return (
         yield from _list(query, view, _encode(query, view, found, consul_json.show_health), index)
     )
@@ -60,7 +65,9 @@ def health(query: Query, view: View, name: str) -> Steps[Answer]:
 
 def checks_of_service(query: Query, view: View, name: str) -> Steps[Answer]:
     index = view.catalog.index_of(view.tree, name)
-    checks = _own_checks(_select(query, view, name))
+    checks = chain.from_iterable(
+        _own_checks([each]) if each else [None] for each in _select(query, view, name)
+    )
     return (yield from _list(query, view, _encode_checks(query, checks), index))
 
 
@@ -74,16 +81,22 @@ ABOUT_ONE_SERVICE: Final = (instances, health, checks_of_service, mesh_instances
 """Handlers whose blocking queries sleep through the changes of other services."""
 
 
-def _select(query: Query, view: View, name: str) -> list[Entry]:
-    """The instances of a service with the wanted tags, on the wanted nodes."""
+def _select(query: Query, view: View, name: str) -> Iterable[Entry | None]:
+    """The instances of a service with the wanted tags, on the wanted nodes, and None for each other
+    one."""
     found = view.instances(name)
-    if tags := {tag.lower() for tag in query.parameters.get("tag", ()) if tag}:
-        found = [each for each in found if tags <= {tag.lower() for tag in each.service.tags}]
-    if (is_wanted := _node_test(query)) is not None:
-        found = [each for each in found if is_wanted(each.node)]
     if nearest := _nearest(query, view):
         found.sort(key=lambda each: each.node.name != nearest)
-    return found
+    tags = {tag.lower() for tag in query.parameters.get("tag", ()) if tag}
+    is_wanted = _node_test(query)
+    if not tags and is_wanted is None:
+        return found
+
+    def fits(entry: Entry) -> bool:
+        has_tags = not tags or tags.issubset(map(str.lower, entry.service.tags))
+        return has_tags and (is_wanted is None or is_wanted(entry.node))
+
+    return (each if fits(each) else None for each in found)
 
 
 def _node_test(query: Query) -> Callable[[Node], bool] | None:
@@ -108,52 +121,86 @@ def _nearest(query: Query, view: View) -> str:
 def services(query: Query, view: View, rest: str) -> Steps[Answer]:
     index, test, is_wanted = view.catalog.index, filter_of(query), _node_test(query)
 
-    def show(entries: list[Entry]) -> bytes | None:
-        if is_wanted is not None:
-            entries = [each for each in entries if is_wanted(each.node)]
-        if test is not None:
-            entries = [each for each in entries if test(consul_json.show_instance(each))]
-        if not entries:
-            return None
-        if len(entries) > 1:
-            return _encode_tags(entries)
-        known = entries[0].encoded.get(_encode_tags)  # most services of a large catalog
-        return known or view.catalog.kept_json.keep(entries[0], _encode_tags, _encode_tags(entries))
+    def fits(entry: Entry) -> bool:
+        if is_wanted is not None and not is_wanted(entry.node):
+            return False
+        return test is None or test(consul_json.show_instance(entry))
 
-    return (yield from _list(query, view, map(show, view.services()), index, b"{", b"}"))
+    def show(entries: list[Entry]) -> Iterator[bytes | None]:
+        if test is not None or is_wanted is not None:
+            entries = yield from _keep(entries, fits)
+        if len(entries) == 1:  # most services of a large catalog
+            known = entries[0].encoded.get(services)
+            if known is None:
+                encoded = member(entries[0].service.name, (yield from _encode_tags(entries)))
+                known = view.catalog.kept_json.keep(entries[0], services, encoded)
+            yield known
+        elif entries:
+            yield member(entries[0].service.name, (yield from _encode_tags(entries)))
+        else:
+            yield None
+
+    shown = chain.from_iterable(map(show, view.services()))
+    return (yield from _list(query, view, shown, index, b"{", b"}"))
 
 
-def _encode_tags(entries: list[Entry]) -> bytes:
-    return member(entries[0].service.name, encode(_tags_of(entries)))
+def _keep(entries: list[Entry], fits: Callable[[Entry], bool]) -> Steps[list[Entry]]:
+    kept = []
+    for entry in entries:
+        if fits(entry):
+            kept.append(entry)
+        yield
+    return kept
 
 
-def _tags_of(entries: list[Entry]) -> list[str]:
-    return sorted({tag for each in entries for tag in each.service.tags})
+def _encode_tags(entries: list[Entry]) -> Steps[bytes]:
+    """The tags of all instances, each once and in order.  As an item of a list, each step stands
+    for no more work than an instance does."""
+    runs: list[list[str]] = []
+    tags: set[str] = set()
+    for entry in entries:
+        for some in batched(entry.service.tags):
+            tags.update(some)
+            if len(tags) >= _SORTED_AT_ONCE:
+                runs.append(sorted(tags))
+                tags = set()
+            yield
+    if not runs:
+        return encode(sorted(tags))
+    pieces = []
+    for some in batched((tag for tag, _ in groupby(heapq.merge(*runs, sorted(tags)))), 100):
+        pieces.append(encode(some)[1:-1])
+        yield
+    return b"[%b]" % b",".join(pieces)
 
 
 def summaries(query: Query, view: View, rest: str) -> Steps[Answer]:
     """The list of services in Consul's web page."""
     index, test = view.catalog.index, filter_of(query)
 
-    def show(entries: list[Entry]) -> bytes | None:
+    def show(entries: list[Entry]) -> Iterator[bytes | None]:
         if test is not None:
-            entries = [each for each in entries if test(consul_json.show_health(each))]
-        if not entries:
-            return None
-        nodes = {each.node.name: each.node for each in entries}
-        owners: list[Node | Entry] = [*nodes.values(), *entries]
-        counts = Counter(check.status for each in owners for check in each.checks)
-        shown = {
-            "Name": entries[0].service.name,
-            "Datacenter": view.ensemble.datacenter,
-            "Tags": _tags_of(entries),
-            "Nodes": [*nodes],
-            "InstanceCount": len(entries),
-            **{f"Checks{each.title()}": counts[each] for each in (PASSING, WARNING, CRITICAL)},
-        }
-        return encode(shown)
+            entries = yield from _keep(entries, lambda each: test(consul_json.show_health(each)))
+        yield (yield from _summarise(view, entries)) if entries else None
 
-    return (yield from _list(query, view, map(show, view.services()), index))
+    return (yield from _list(query, view, chain.from_iterable(map(show, view.services())), index))
+
+
+def _summarise(view: View, entries: list[Entry]) -> Steps[bytes]:
+    nodes = {each.node.name: each.node for each in entries}
+    counts = Counter[str]()
+    owners: list[Node | Entry] = [*nodes.values(), *entries]
+    for owner in owners:
+        counts.update([check.status for check in owner.checks])
+        yield
+    head = {"Name": entries[0].service.name, "Datacenter": view.ensemble.datacenter}
+    tail = {
+        "Nodes": [*nodes],
+        "InstanceCount": len(entries),
+        **{f"Checks{each.title()}": counts[each] for each in (PASSING, WARNING, CRITICAL)},
+    }
+    tags = member("Tags", (yield from _encode_tags(entries)))
+    return b",".join([encode(head)[:-1], tags, encode(tail)[1:]])
 
 
 def targets(query: Query, view: View, rest: str) -> Steps[Answer]:
@@ -164,10 +211,9 @@ def targets(query: Query, view: View, rest: str) -> Steps[Answer]:
     when it fails, and never report `up == 0`."""
     wanted = {each.lower() for each in query.parameters.get("service", ())}
     found = (
-        entry
+        entry if entry and entry.service.port and entry.path else None
         for name in (sorted(wanted) or view.catalog.names())
         for entry in _select(query, view, name)
-        if entry.service.port and entry.path
     )
     return (yield from _list(query, view, _encode(query, view, found, _show_target), 0))
 
@@ -269,10 +315,9 @@ def checks_in_state(query: Query, view: View, state: str) -> Steps[Answer]:
                 failing.setdefault(entry.node.name, []).append(entry)
         names, at_node = [*failing], failing.__getitem__
     checks = (
-        check if state in ("any", check[2].status) else None
+        check if check and state in ("any", check[2].status) else None
         for found in _select_nodes(query, view, names)
-        if found is not None
-        for check in _checks_at(found, at_node(found.name))
+        for check in (_checks_at(found, at_node(found.name)) if found else [None])
     )
     return (yield from _list(query, view, _encode_checks(query, checks), index))
 
@@ -332,16 +377,18 @@ def agents_health_by_id(query: Query, view: View, id: str) -> Steps[Answer]:
     entry = _find_registered(view, id)
     if entry is None:
         nothing = {"AggregatedStatus": CRITICAL, "Service": None, "Checks": None}
-        return (yield from _show_status(query, nothing, "", f"ServiceId {id} not found"))
-    return (yield from _show_status(query, _show_agents_health(entry), entry.shown_status))
+        return (yield from _show_status(query, [encode(nothing)], "", f"ServiceId {id} not found"))
+    pieces = [encode(_show_agents_health(entry))]
+    return (yield from _show_status(query, pieces, entry.shown_status))
 
 
 def agents_health_by_name(query: Query, view: View, name: str) -> Steps[Answer]:
     found = [each for each in view.registered() if each.service.name.lower() == name.lower()]
     if not found:
-        return (yield from _show_status(query, [], "", f"ServiceName {name} Not Found"))
+        return (yield from _show_status(query, [b"[]"], "", f"ServiceName {name} Not Found"))
     status = max((each.shown_status for each in found), key=[*_HTTP_STATUS].index)
-    return (yield from _show_status(query, [*map(_show_agents_health, found)], status))
+    pieces = yield from join(encode(_show_agents_health(each)) for each in found)
+    return (yield from _show_status(query, pieces, status))
 
 
 def _show_agents_health(entry: Entry) -> dict[str, Any]:
@@ -353,14 +400,16 @@ def _show_agents_health(entry: Entry) -> dict[str, Any]:
     }
 
 
-def _show_status(query: Query, content: object, status: str, missing: str = "") -> Steps[Answer]:
+def _show_status(
+    query: Query, pieces: list[bytes], status: str, missing: str = ""
+) -> Steps[Answer]:
     """The health of a service as an HTTP status.  `missing` says what was not found."""
     code = _HTTP_STATUS.get(status, HTTPStatus.NOT_FOUND)
     reason = (missing or status).encode("unicode_escape")
     headers = (("X-Consul-Reason", reason.decode()),)
     if query.first("format") == "text":
         return Answer(Response(code, "text/plain", reason, headers=headers))
-    answer = yield from answers.show(query, [encode(content)], 0, code)
+    answer = yield from answers.show(query, pieces, 0, code)
     return Answer(attrs.evolve(answer.response, headers=headers))
 
 
@@ -368,12 +417,12 @@ def _show_status(query: Query, content: object, status: str, missing: str = "") 
 
 
 def _encode(
-    query: Query, view: View, entries: Iterable[Entry], show: _Show
+    query: Query, view: View, entries: Iterable[Entry | None], show: _Show
 ) -> Iterator[bytes | None]:
     """The JSON of each instance, or None if the query's filter leaves the instance out."""
     test = filter_of(query)
     for entry in entries:
-        if test is not None and not test(show(entry)):
+        if entry is None or (test is not None and not test(show(entry))):
             yield None
             continue
         known = entry.encoded.get(show)
@@ -397,7 +446,8 @@ def _list(
     start: bytes = b"[",
     end: bytes = b"]",
 ) -> Steps[Answer]:
-    return (yield from _show(query, view, (yield from join(items, start, end)), index))
+    at_once = 1 if any(name in query.parameters for name in _TESTS) else ITEMS_AT_ONCE
+    return (yield from _show(query, view, (yield from join(items, start, end, at_once)), index))
 
 
 def _show(query: Query, view: View, pieces: list[bytes], index: int) -> Steps[Answer]:

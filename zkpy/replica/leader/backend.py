@@ -153,7 +153,7 @@ class LeaderBackend(Backend):
         self._counts = clients.counts
         self.since = now
         self._expiry = SessionExpiry(limits.tick_ms)
-        self._pending = Pending(state.tree)
+        self._pending = Pending(state.tree, state.quota)
         self._ends = LongEnds(state, self._pending.closing, limits.ephemerals_at_once)
         self._moves = Moves()
         ensemble = Membership(zab, membership, notices) if membership.enabled else None
@@ -167,6 +167,7 @@ class LeaderBackend(Backend):
             quota_refusals=clients.counts.quota_refusals,
             tell=notices.append,
             entry_bytes_max=limits.entry_bytes_max,
+            work_max=limits.request_work_max,
         )
         self._reconfigs: list[tuple[TxnHeader, object, Identities]] = []
         """Reconfigs that wait for the one before them, or for members to connect."""
@@ -451,7 +452,7 @@ class LeaderBackend(Backend):
             self._close_at_last(header)
             return
         self._expiry.forget(session)  # so no further write of the session is accepted
-        txn = self._preparer.remove_ephemerals(session, self._limits.ephemerals_at_once)
+        txn = self._preparer.remove_ephemerals(session, self._ends.next_step(session))
         if txn.txns:
             step = TxnHeader(session, 0, LEADER, 0, NO_NUMBER, self._read_clock())
             self._ends.step = self._propose(step, txn, txns.encode(step, txn))

@@ -15,7 +15,7 @@ from typing import Final
 from mypy_extensions import mypyc_attr
 
 from zkpy.state.digest import Change
-from zkpy.state.paths import is_within, lineage
+from zkpy.state.quota import QuotaTable, data_bytes_of
 from zkpy.state.tree import DataTree
 from zkpy.state.znode import data_length, facts_of
 from zkpy.wire.records import ACL
@@ -96,17 +96,20 @@ class Pending:
 
     `view` and `draft` read through it.  `put` adds a change to the transaction being prepared;
     `seal` gives that transaction its zxid, and `undo` drops it.  `applied` removes the changes of
-    an applied transaction.  If the tree may change without that call, call `hold`.
+    an applied transaction.
     """
 
-    def __init__(self, tree: DataTree) -> None:
+    def __init__(self, tree: DataTree, quotas: QuotaTable) -> None:
         self._tree = tree
+        self._quotas = quotas
         self._latest: dict[str, _Change] = {}
         """The last change of each path that outstanding transactions touch."""
         self._changes: list[_Change] = []
         """The changes of the transaction that is being prepared."""
-        self._growths: dict[str, tuple[int, int]] = {}
-        """What `growth` has found since the tree changed last: each write below a quota asks."""
+        self._growths: dict[str, tuple[int, int]] | None = None
+        """The answers of `growth`, which are kept current from its first call on."""
+        self._generation = 0
+        """The generation of the quotas that `_growths` is about."""
         self._owned: dict[int, dict[str, None]] = {}
         """Owner -> its paths in the overlay."""
         self.key_acls_zxid = 0
@@ -134,13 +137,14 @@ class Pending:
         """Record the znode's future state; None: it will be deleted."""
         before = self._latest.get(path)
         change = _Change(path, view, before)
-        if self._growths:
-            self._grow(path, before, change)
         self._changes.append(change)
         self._show(path, before, change)
 
     def _show(self, path: str, before: _Change | None, after: _Change | None) -> None:
         """Replace a path's last change and its entry in the owner index; None removes both."""
+        if self._growths is not None:
+            (less, shorter), (more, longer) = self._added_by(before), self._added_by(after)
+            self._grow(self._growths, path, more - less, longer - shorter)
         if before is not None and before.view is not None and before.view.owner:
             self._disown(path, before.view.owner)
         if after is None:
@@ -168,17 +172,15 @@ class Pending:
             del self._owned[owner]
 
     def growth(self, root: str) -> tuple[int, int]:
-        """Znodes and bytes that outstanding transactions add at `root` and below it."""
-        known = self._growths.get(root)
-        if known is None:
-            count = size = 0
+        """Znodes and bytes that outstanding transactions add where the quota of `root` applies."""
+        growths = self._growths
+        if growths is None or self._generation != self._quotas.generation:
+            growths = {}
             for path, change in self._latest.items():
-                if is_within(path, root):
-                    more, longer = self._added_by(change)
-                    count += more
-                    size += longer
-            self._growths[root] = known = count, size
-        return known
+                count, size = self._added_by(change)
+                self._grow(growths, path, count, size)
+            self._growths, self._generation = growths, self._quotas.generation
+        return growths.get(root, (0, 0))
 
     def _added_by(self, change: _Change | None) -> tuple[int, int]:
         """Znodes and bytes that this change adds to the tree."""
@@ -192,13 +194,18 @@ class Pending:
             size += change.view.data_bytes
         return count, size
 
-    def _grow(self, path: str, before: _Change | None, after: _Change) -> None:
-        less, shorter = self._added_by(before)
-        more, longer = self._added_by(after)
-        for root in lineage(path):
-            known = self._growths.get(root)
-            if known is not None:
-                self._growths[root] = known[0] + more - less, known[1] + longer - shorter
+    def _grow(self, growths: dict[str, tuple[int, int]], path: str, count: int, size: int) -> None:
+        if count or size:
+            root = self._quotas.nearest(path)
+            known = growths.get(root, (0, 0))
+            growths[root] = known[0] + count, known[1] + size
+
+    def _follow_tree(self, growths: dict[str, tuple[int, int]], changes: list[Change]) -> None:
+        """What the tree has gained, outstanding changes no longer add to it."""
+        for path, before, after in changes:
+            if path in self._latest:
+                count = (before is not None) - (after is not None)
+                self._grow(growths, path, count, data_bytes_of(before) - data_bytes_of(after))
 
     def prepared(self) -> list[tuple[str, NodeView | None, NodeView | None]]:
         """(path, the znode before, the znode after) for each step of the transaction that is being
@@ -210,7 +217,6 @@ class Pending:
 
     def undo(self) -> None:
         """Drop everything put since the last `seal`."""
-        self._growths.clear()
         for change in reversed(self._changes):
             self._show(change.path, change, change.before)
         self._changes.clear()
@@ -229,8 +235,8 @@ class Pending:
 
         `changes` names the same paths that were put for it.
         """
-        if self._growths:
-            self._growths.clear()
+        if self._growths is not None:
+            self._follow_tree(self._growths, changes)
         for path, _, _ in changes:
             change = self._latest.get(path)
             if change is not None and change.zxid == zxid:

@@ -13,21 +13,22 @@ import random
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from itertools import islice
 from typing import Any, Final, NoReturn, Protocol
 
 from zkpy.base import membership
 from zkpy.base.errors import ZkError
-from zkpy.base.limits import ENTRY_BYTES_CEILING
+from zkpy.base.limits import ENTRY_BYTES_CEILING, WORK_MAX
 from zkpy.base.membership import Configuration
 from zkpy.replica.leader import consul_znodes
 from zkpy.replica.leader.expiry import SessionExpiry
 from zkpy.replica.leader.pending import NodeView, Pending
 from zkpy.replica.leader.quotas import QuotaGuard
+from zkpy.replica.leader.work_limit import FEW_OPERATIONS, LOOKED_UP, TreeWork
 from zkpy.state import paths
-from zkpy.state.acl import SCHEMES_OFF, allowed, fix_up, valid_ids
+from zkpy.state.acl import SCHEMES_OFF, allowed, are_equal, fix_up, indexed, valid_ids
 from zkpy.state.apply import ReplicatedState
 from zkpy.state.lifetimes import CONTAINER_OWNER, TTL_MS_MAX, is_session, owner_of_ttl
+from zkpy.state.registration_paths import RECORDS
 from zkpy.state.sessions import PASSWORD_BYTES, password_of
 from zkpy.state.znode import COUNTER_MAX, next_version
 from zkpy.wire import operations, records
@@ -137,6 +138,7 @@ class Preparer:
         quota_refusals: dict[str, int] | None = None,
         tell: Callable[[str], None] = lambda notice: None,
         entry_bytes_max: int = ENTRY_BYTES_CEILING,
+        work_max: int = WORK_MAX,
     ) -> None:
         """`expiry` knows the server that each session's client is connected to.  Without an
         `ensemble` there is no reconfig.  `quota_refusals` and `tell`: see `QuotaGuard`."""
@@ -155,6 +157,10 @@ class Preparer:
         )
         self._rules = rules
         self._entry_bytes_max = entry_bytes_max
+        self._work_max = work_max
+        self._looked_up = 0
+        """How many registrations `_is_consuls` has looked for since they were last counted."""
+        self._tell = tell
         self._valid_ids = valid_ids(rules.schemes_off)
         self._rng = rng
         self._passwords: list[bytes] = []
@@ -250,11 +256,11 @@ class Preparer:
             return False
         return True
 
-    def remove_ephemerals(self, session: int, count: int) -> MultiTxn:
+    def remove_ephemerals(self, session: int, oldest: list[str]) -> MultiTxn:
         """Delete the session's oldest ephemerals: see `replica.leader.session_ends`."""
         deletes: list[Txn] = []
         size = 0
-        for path in islice(self._state.lifetimes.ephemerals.get(session, ()), count):
+        for path in oldest:
             view = self._pending.view(path)
             if view is not None and view.owner == session and size < STEP_BYTES:
                 size += len(path)
@@ -374,9 +380,12 @@ class Preparer:
         """Whether the znode belongs to Consul's API.  An instance has the ACL of its record."""
         if consul_znodes.is_consuls(path):
             return True
+        if self._pending.view(RECORDS) is None:
+            return False
         for each in consul_znodes.records_for(path):
+            self._looked_up += 1
             record = self._pending.view(each)
-            if record is not None and record.acl == acl:
+            if record is not None and are_equal(record.acl, acl):
                 return True
         return False
 
@@ -440,6 +449,9 @@ class Preparer:
             raise ZkError(ErrorCode.MARSHALLING_ERROR)  # a read among the writes
         txns: list[Txn] = []
         room = self._entry_bytes_max
+        identities = indexed(identities)
+        work = TreeWork(self._state.tree, self._work_max)
+        self._looked_up = 0
         for opcode, operation in body.ops:
             try:
                 txn = _PREPARE_IN_MULTI[opcode](self, header, operation, identities)
@@ -449,7 +461,23 @@ class Preparer:
             if type(txn) is CreateTxn:
                 room = _take_room(room, txn.acl)
             txns.append(txn)
+            if len(body.ops) > FEW_OPERATIONS:
+                self._take_work(work, txn, len(txns))
         return MultiTxn(tuple(txns))
+
+    def _take_work(self, work: TreeWork, txn: Txn, number: int) -> None:
+        """Count an operation of a multi.  The client gets only an error code, so the log says
+        why."""
+        work.add_txn(txn)
+        if self._looked_up:
+            work.add(LOOKED_UP * self._looked_up)
+            self._looked_up = 0
+        if work.is_too_much:
+            self._tell(
+                f"refusing a multi whose first {number:,} operations go through too much stored "
+                f"data: send shorter multis, or raise maxRequestWork, which is {self._work_max}"
+            )
+            raise ZkError(ErrorCode.BAD_ARGUMENTS)
 
     # --- membership ---
 

@@ -10,8 +10,17 @@ members know that by the transaction (`SessionTable.ending`), so the next leader
 that tries is answered only at the end: its old ephemerals would be in the way of its new ones.
 """
 
+from itertools import islice
+from typing import Final
+
+from zkpy.replica.leader.work_limit import TreeWork
 from zkpy.state.apply import ReplicatedState
 from zkpy.wire.txn import LEADER, NO_NUMBER, TxnHeader
+
+STEP_WORK: Final = 200_000
+"""The work at which a step ends before it has its number of ephemerals: 100 MB of data."""
+PATH_BYTES_A_UNIT: Final = 4
+"""A path counts for more than data, because each of its ancestors may have a watch or a quota."""
 
 
 class LongEnds:
@@ -40,7 +49,20 @@ class LongEnds:
         return begun and session not in self._closing
 
     def is_long(self, session: int) -> bool:
-        return len(self._state.lifetimes.ephemerals.get(session, ())) > self._at_once
+        count = len(self._state.lifetimes.ephemerals.get(session, ()))
+        return count > self._at_once or (count > 1 and count > len(self.next_step(session)))
+
+    def next_step(self, session: int) -> list[str]:
+        """The oldest ephemerals of a session, as many as one transaction may delete."""
+        work = TreeWork(self._state.tree, STEP_WORK)
+        oldest: list[str] = []
+        for path in islice(self._state.lifetimes.ephemerals.get(session, ()), self._at_once):
+            oldest.append(path)
+            work.add_delete(path)
+            work.add(len(path) // PATH_BYTES_A_UNIT)
+            if work.is_too_much:
+                break
+        return oldest
 
     def begin(self, header: TxnHeader) -> None:
         self._requests.setdefault(header.session, header)

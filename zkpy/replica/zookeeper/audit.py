@@ -30,6 +30,9 @@ from zkpy.wire.operations import MultiRequest
 from zkpy.wire.records import ACL
 from zkpy.wire.txn import LEADER, TxnHeader
 
+USER_REPEATED_MAX: Final = 512
+"""Only the first line of a multi has more characters of `user`.  Otherwise the lines of one request
+could take most of a gigabyte."""
 _MULTI: Final = "multiOperation"
 _SESSION_END: Final = "ephemeralZNodeDeletionOnSessionCloseOrExpire"
 _OPERATIONS: Final[dict[int, str]] = {
@@ -129,9 +132,11 @@ class Audit:
         if any(result.error for result in results):
             self._tell(asked, OpCode.MULTI, body, FAILURE, None)
             return
+        brief = _Asked(tuple(map(_cut_user, asked.who)), asked.request)
         for (opcode, record), result in zip(body.ops, results, strict=True):
             if opcode in _OPERATIONS:
                 self._tell(asked, opcode, record, SUCCESS, result.path)
+                asked = brief
 
     def _tell(
         self, asked: _Asked, opcode: int, body: object, result: str, made: str | None
@@ -147,6 +152,11 @@ class Audit:
 def _name(link: ClientLink) -> tuple[tuple[str, str], ...]:
     users = show_users(link.identities)
     return (("session", show(link.session)), ("user", users), ("ip", link.host))
+
+
+def _cut_user(pair: tuple[str, str]) -> tuple[str, str]:
+    key, value = pair
+    return (key, f"{value[:USER_REPEATED_MAX]}...") if len(value) > USER_REPEATED_MAX else pair
 
 
 def show_users(identities: Identities) -> str:

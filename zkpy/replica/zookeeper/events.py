@@ -7,15 +7,19 @@ from zkpy.base.compiled import COMPILED
 from zkpy.replica.zookeeper.counts import FRAME_HEAD
 from zkpy.replica.zookeeper.links import ClientLink, LinkTable
 from zkpy.replica.zookeeper.watches import Firing, WatchTable
-from zkpy.state.acl import AclList, allowed
+from zkpy.state.acl import FEW, AclList, allowed, indexed
 from zkpy.state.apply import Applied, ReplicatedState
 from zkpy.wire.client import encode_event
 from zkpy.wire.codes import EventType, Perm
+from zkpy.wire.forwarding import Identities
 
 WATCHES_AT_ONCE: Final = 1000
 """Watched paths that one pass adds for a client, or removes for closed ones: some 2 ms."""
 EVENT_WORK: Final = 2 if COMPILED else 4
 """What an event counts for, in the units of `maxRequestWork`."""
+CHECKED: Final = 3
+"""The check of an ACL counts as this many events."""
+_READ: Final = int(Perm.READ)
 
 
 class Events:
@@ -24,6 +28,8 @@ class Events:
     def __init__(self, links: LinkTable, work_max: int) -> None:
         self._links = links
         self._events_max = work_max // EVENT_WORK
+        self._lost: dict[str, AclList] = {}
+        """The ACLs of the znodes that the announced transaction has deleted."""
         self.watches = WatchTable()
         self.leaving: deque[int] = deque()
         """Closed connections that still have watches."""
@@ -51,12 +57,19 @@ class Events:
         A long multi below thousands of recursive watches could take minutes and gigabytes.  It is
         too late to refuse it, so the watchers beyond a limit lose their connections instead.  They
         keep their sessions, and catch up as after any lost connection."""
-        firings = self.watches.trigger(applied.changes, self._events_max)
+        self._lost = lost = applied.lost_acls or {}
+        is_long = len(applied.changes) > 2
+        firings = self.watches.trigger(
+            applied.changes, self._events_max, self._weigh if is_long else None
+        )
         if firings:
-            self.notify(firings, zxid, applied.lost_acls or {})
-        if len(firings) >= self._events_max:
+            self.notify(firings, zxid, lost)
+        if self.watches.flooded:
             self._close_flooded()
         return len(firings)
+
+    def _weigh(self, path: str) -> int:
+        return CHECKED * ((path in self._tree.acls) + (path in self._lost))
 
     def _close_flooded(self) -> None:
         links = self._links
@@ -66,7 +79,7 @@ class Events:
         if flooded:
             links.failures.append(
                 f"closing the connections of {len(flooded)} watchers, because one transaction has "
-                f"more than {self._events_max:,} events: send shorter multis, or raise "
+                f"more work than {self._events_max:,} plain events: send shorter multis, or raise "
                 "maxRequestWork"
             )
 
@@ -76,6 +89,7 @@ class Events:
         last_event, last_path = None, ""
         encoded = b""
         acls: list[AclList] = []
+        known: dict[int, Identities] = {}
         for link_id, event, path in firings:
             if event is not last_event or path != last_path:
                 last_event, last_path = event, path
@@ -84,7 +98,7 @@ class Events:
             link = links.by_id.get(link_id)
             if link is None:  # it is closed, and its watches wait for `forget_more`
                 continue
-            if acls and not all(allowed(acl, Perm.READ, link.identities) for acl in acls):
+            if acls and not _may_read(link, acls, known):
                 continue
             links.counts.watch_bytes += len(encoded) - FRAME_HEAD
             links.emit(link, encoded)
@@ -103,3 +117,13 @@ class Events:
         elif event is EventType.NODE_CREATED and path in self._tree.nodes:
             gone = None
         return [acl for acl in (gone, there) if acl is not None]
+
+
+def _may_read(link: ClientLink, acls: list[AclList], known: dict[int, Identities]) -> bool:
+    """`known` keeps the indexed identities of the connections that have many."""
+    identities = link.identities
+    if len(identities) > FEW:
+        identities = known[link.id] = known.get(link.id) or indexed(identities)
+    return allowed(acls[0], _READ, identities) and (
+        len(acls) == 1 or allowed(acls[1], _READ, identities)
+    )

@@ -17,9 +17,9 @@ from zkpy.replica.zookeeper.links import Body, body_of, size_of
 from zkpy.replica.zookeeper.watches import ALL, Firing, Kind, WatchTable
 from zkpy.state import paths
 from zkpy.state import znode as zn
-from zkpy.state.acl import allowed, visible
+from zkpy.state.acl import allowed, pack_visible
 from zkpy.state.apply import ReplicatedState
-from zkpy.state.listing import WIDE, blocks_of, select, vector_of
+from zkpy.state.listing import Listing, blocks_of, select, vector_of
 from zkpy.wire import operations, records
 from zkpy.wire.codes import ErrorCode, EventType, OpCode, Perm, WatcherType, WatchMode
 from zkpy.wire.forwarding import Identities
@@ -97,7 +97,7 @@ class Reads:
             self._watches.add(Kind.CHILD, body.path, reader.id)
         return self._list(body.path, znode, True)
 
-    def get_acl(self, reader: Reader, body: records.GetACLRequest) -> bytes:
+    def get_acl(self, reader: Reader, body: records.GetACLRequest) -> Body:
         """The ACL, for clients with READ or ADMIN; without ADMIN the hashes of digest ids are
         masked."""
         path = body.path
@@ -105,8 +105,8 @@ class Reads:
         acl = self._tree.acl_of(path)
         if not allowed(acl, Perm.READ | Perm.ADMIN, reader.identities):
             raise ZkError(ErrorCode.NO_AUTH)
-        entries = [entry.encode() for entry in visible(acl, reader.identities)]
-        return _LENGTH.pack(len(entries)) + b"".join(entries) + zn.stat_of(znode)
+        entries = pack_visible(acl, reader.identities)
+        return body_of([_LENGTH.pack(len(acl)), entries, zn.stat_of(znode)])
 
     def who_am_i(self, reader: Reader, body: None) -> bytes:
         """The identities of the connection, without secrets."""
@@ -265,14 +265,15 @@ class Reads:
     def _list(self, path: str, znode: bytes, with_stat: bool) -> Body:
         """The body of a reply.  Clients that ask for the same long list share one."""
         stat = zn.stat_of(znode) if with_stat else b""
-        if zn.child_count(znode) < WIDE:
-            return self._tree.encode_children_of(path, stat)
+        names = self._tree.children_of(path)
+        if not isinstance(names, Listing):
+            return b"".join(vector_of(names, stat))
         kept = self._lists.get((path, with_stat))
         if kept is not None and kept[0] is znode:
             return kept[1]
         if kept is not None:
             self._lists_bytes -= size_of(kept[1])
-        encoded = body_of(vector_of(self._tree.children_of(path), stat))
+        encoded = body_of(vector_of(names, stat))
         if self._lists_bytes + size_of(encoded) > LISTS_BYTES_MAX:
             self.forget_lists()
         self._lists[path, with_stat] = znode, encoded

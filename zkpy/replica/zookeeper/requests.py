@@ -58,6 +58,9 @@ writes, and later requests wait for them, so that each is checked by the identit
 _LONG_READS: Final = tuple(opcode for opcode, op in OPS.items() if op.work is Work.LONG_READ)
 _LONG: Final = (int(OpCode.SET_WATCHES), int(OpCode.SET_WATCHES2), *_LONG_READS)
 """Requests that may take several passes; later requests of the connection wait for them."""
+_COSTLY: Final = (int(OpCode.GET_ACL), *_LONG)
+"""Requests of which a connection may have only one waiting for a write, since all that wait for a
+write are answered at once."""
 _WAIT: Final = 1 << 32
 """The opcode of `hold_back`'s requests, which no client can send.  Their xid is a zxid."""
 
@@ -337,7 +340,7 @@ class Requests:
             link.barred = (
                 op is None
                 or request.opcode in _BARRIERS
-                or request.opcode in _LONG
+                or request.opcode in _COSTLY
                 or len(link.queue) >= REQUESTS_AT_ONCE  # reads behind a write are answered at once
             )
         else:

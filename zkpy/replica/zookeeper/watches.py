@@ -14,14 +14,14 @@ A connection gets one event for each cell, however many watches match.  A one-sh
 when it fires; a persistent or recursive one stays.
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from enum import IntEnum
 from itertools import chain, islice
 from typing import Final
 
 from zkpy.base.summary import Summary
-from zkpy.state import paths
 from zkpy.state import znode as zn
+from zkpy.state.ancestors import PathSet
 from zkpy.state.digest import Change
 from zkpy.state.table import PART, ShardedDict
 from zkpy.wire.codes import EventType, WatcherType
@@ -34,6 +34,12 @@ ALL: Final = 1 << 62
 WATCH_BYTES: Final = 150
 PATH_BYTES: Final = 300
 """The memory of a watch beside its path, and of a watched path, which connections share."""
+EVENT_BYTES: Final = 256
+"""An event counts once more for each time that its path has this many characters."""
+SPENT: Final = 3
+"""The removal of a one-shot watch counts as this many events."""
+REPEATED: Final = 8
+"""This many further watches of connections that get an event anyway count as one event."""
 
 
 class Kind(IntEnum):
@@ -87,11 +93,27 @@ def _what_fires(before: bytes | None, after: bytes | None) -> _Fires:
     return ()  # a new ACL, for example, fires nothing
 
 
+def _unite(groups: list[dict[int, None]]) -> dict[int, None]:
+    """The connections of all groups, each once."""
+    if len(groups) == 1:
+        return groups[0]
+    told: dict[int, None] = {}
+    for watchers in groups:
+        told.update(watchers)
+    return told
+
+
+def _count_repeated(groups: list[dict[int, None]], told: dict[int, None]) -> int:
+    return 0 if len(groups) == 1 else sum(map(len, groups)) - len(told)
+
+
 class WatchTable:
     """path -> connections, for each kind of watch."""
 
     def __init__(self) -> None:
         self._tables: tuple[ShardedDict[dict[int, None]], ...] = tuple(ShardedDict() for _ in Kind)
+        self._recursive = PathSet()
+        """The paths in the table of recursive watches."""
         self._paths: dict[int, dict[str, int] | ShardedDict[int]] = {}
         """connection -> path -> the kinds of its watches there, a bit for each.  A connection gets
         a table when it has many: that takes the memory of three small dictionaries."""
@@ -105,7 +127,7 @@ class WatchTable:
         """How many pairs there are of a connection and a path that it watches."""
         self.told: dict[EventType, Summary] = {event: Summary() for event in _EVENTS}
         """How many connections got each event; events without a watch are left out."""
-        self._flooded: dict[tuple[Kind, str], None] = {}
+        self.flooded: dict[tuple[Kind, str], None] = {}
         """The kinds and paths of the watches whose events `trigger` has left out."""
 
     def add(self, kind: Kind, path: str, connection: int) -> None:
@@ -114,6 +136,8 @@ class WatchTable:
             if not self._is_watched(path):
                 self.path_count += 1
             watchers = self._tables[kind][path] = {}
+            if kind is Kind.RECURSIVE:
+                self._recursive.add(path)
         elif connection in watchers:
             return
         watchers[connection] = None
@@ -221,55 +245,51 @@ class WatchTable:
     def connection_count(self) -> int:
         return len(self._paths)
 
-    def trigger(self, changes: list[Change], events_max: int = ALL) -> list[Firing]:
+    def trigger(
+        self, changes: list[Change], room: int = ALL, weigh: Callable[[str], int] | None = None
+    ) -> list[Firing]:
         """The events for these changes, in their order; one-shot watches that fire are removed.
 
-        Beyond `events_max`, events are left out: see `take_flooded`."""
+        Beyond the work of `room` plain events, events are left out: see `take_flooded`.  `weigh`
+        says how many more each event of a path counts for."""
         firings: list[Firing] = []
         if self.count:
             for path, before, after in changes:
                 for kinds, event in _what_fires(before, after):
-                    if len(firings) < events_max:
-                        self._fire(firings, kinds, path, event)
-                    else:
+                    if room <= 0:
                         self._leave_out(kinds, path, event)
+                    elif groups := self._watchers_of(kinds, path, event):
+                        told = _unite(groups)
+                        weight = 1 + len(path) // EVENT_BYTES + (weigh(path) if weigh else 0)
+                        room -= len(told) * weight + _count_repeated(groups, told) // REPEATED
+                        room -= SPENT * self._spend(kinds, path)
+                        for connection in told:
+                            firings.append((connection, event, path))
+                        self.told[event].add(len(told))
         return firings
 
     def _leave_out(self, kinds: tuple[Kind, ...], path: str, event: EventType) -> None:
         for kind in kinds:
-            self._flooded[kind, path] = None
-        while event is not EventType.NODE_CHILDREN_CHANGED:
-            self._flooded[Kind.RECURSIVE, path] = None
-            if path == "/":
-                break
-            path = paths.parent(path)
+            self.flooded[kind, path] = None
+        if event is not EventType.NODE_CHILDREN_CHANGED:
+            for above in self._recursive.above(path):
+                self.flooded[Kind.RECURSIVE, above] = None
 
     def take_flooded(self) -> list[int]:
         """The connections for which `trigger` has left out events.  They have to be closed."""
-        flooded, self._flooded = self._flooded, {}
+        flooded, self.flooded = self.flooded, {}
         connections: dict[int, None] = {}
         for kind, path in flooded:
             connections.update(self._tables[kind].get(path) or {})
         return list(connections)
 
-    def _fire(
-        self, firings: list[Firing], kinds: tuple[Kind, ...], path: str, event: EventType
-    ) -> None:
-        told = self._find(kinds, path, event)
-        if told:
-            for kind in kinds:
-                if kind <= Kind.CHILD and path in self._tables[kind]:
-                    self._clear(kind, path)
-            for connection in told:
-                firings.append((connection, event, path))
-            self.told[event].add(len(told))
-
-    def _find(self, kinds: tuple[Kind, ...], path: str, event: EventType) -> dict[int, None]:
-        """The connections that get this event, each once."""
-        told: dict[int, None] = {}
-        for watchers in self._watchers_of(kinds, path, event):
-            told.update(watchers)
-        return told
+    def _spend(self, kinds: tuple[Kind, ...], path: str) -> int:
+        """Remove the one-shot watches of a path; returns their number."""
+        before = self.count
+        for kind in kinds:
+            if kind <= Kind.CHILD and path in self._tables[kind]:
+                self._clear(kind, path)
+        return before - self.count
 
     def _watchers_of(
         self, kinds: tuple[Kind, ...], path: str, event: EventType
@@ -281,13 +301,9 @@ class WatchTable:
             if watchers:
                 found.append(watchers)
         recursive = self._tables[Kind.RECURSIVE]
-        while recursive and event is not EventType.NODE_CHILDREN_CHANGED:
-            watchers = recursive.get(path)
-            if watchers:
-                found.append(watchers)
-            if path == "/":
-                break
-            path = paths.parent(path)
+        if recursive and event is not EventType.NODE_CHILDREN_CHANGED:
+            for above in self._recursive.above(path):
+                found.append(recursive[above])
         return found
 
     def _clear(self, kind: Kind, path: str) -> None:
@@ -305,6 +321,8 @@ class WatchTable:
         del watchers[connection]
         if not watchers:
             del self._tables[kind][path]
+            if kind is Kind.RECURSIVE:
+                self._recursive.remove(path)
             if not self._is_watched(path):
                 self.path_count -= 1
         self.count -= 1

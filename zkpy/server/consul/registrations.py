@@ -140,6 +140,7 @@ class Registrations:
     async def _mark_shared_ids(self, call: Call, service: Service) -> None:
         """Note it in both registrations if two machines have an id, so that neither one ever counts
         as unique.  Another user's registration stays unmarked, and its ACL protects it."""
+        await self._watch.until_noted()
         for id, is_check in ((service.id, False), *((each.id, True) for each in service.checks)):
             holders = [*self._catalog.find_holders(self._tree, id, is_check=is_check)]
             for each in holders if len(holders) > 1 else ():

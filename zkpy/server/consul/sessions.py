@@ -17,7 +17,7 @@ from zkpy.base.web import JSON, Response
 from zkpy.consul import answers, kv, sessions
 from zkpy.consul.answers import Answer
 from zkpy.consul.catalog.definitions import CRITICAL, read_json
-from zkpy.consul.catalog.entries import SERF_HEALTH, health_of
+from zkpy.consul.catalog.entries import SERF_HEALTH, health_of, is_expired
 from zkpy.consul.ensemble import Servers
 from zkpy.consul.errors import Refusal
 from zkpy.consul.query import Query
@@ -184,6 +184,8 @@ class Sessions:
         """Whether a check is critical, or gone."""
         tree = self._watch.tree
         service = self._watch.catalog.record(tree, path)
+        if service is not None and (check := service.check(id)) is not None:
+            return check.status == CRITICAL or is_expired(tree, service, check)
         found = () if service is None else health_of(tree, service)
         return not any(each.id == id and each.status != CRITICAL for each in found)
 

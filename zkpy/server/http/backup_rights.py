@@ -58,7 +58,7 @@ def _hides_something(path: str, acl: acls.AclList) -> bool:
     """Whether a stranger may not read the znode, or the hashes of passwords in its ACL."""
     if path in (check_signatures.ABOVE, check_signatures.PATH) and acl == check_signatures.NOBODY:
         return False
-    return not acls.allowed(acl, Perm.READ, ()) or acls.visible(acl, ()) != acl
+    return not acls.allowed(acl, Perm.READ, ()) or acls.pack_visible(acl, ()) != acls.pack(acl)
 
 
 def replace_secrets(tree: DataTree) -> dict[str, bytes]:
