@@ -7,6 +7,7 @@ from zkpy.base.steps import batched
 from zkpy.etcd.api import EtcdService
 from zkpy.etcd.calls import Call, Pass, Procedure, Stream, Tick, Waiter
 from zkpy.replica.keys.requests import LeaseTime
+from zkpy.replica.keys.work_limit import check_lease_keys
 from zkpy.state.keys.keyspaces import ETCD
 from zkpy.state.keys.refusals import Refusal
 from zkpy.state.keys.row import key_of
@@ -49,6 +50,7 @@ def time_to_live(api: EtcdService, call: Call, request: LeaseTimeToLiveRequest) 
     response = LeaseTimeToLiveResponse(ID=request.ID, TTL=time.ttl, grantedTTL=time.granted)
     api.sign(response)  # with the revision of these keys
     if request.keys:
+        check_lease_keys(time.blocks, api.keys.limits.request_work_max)
         response.keys = [key_of(row) for block in time.blocks for row in block]
     return response
 

@@ -21,7 +21,7 @@ from zkpy.state.keys.etcd_rules import end_of, first_key_needed, is_sorted, rows
 from zkpy.state.keys.history import size_of
 from zkpy.state.keys.keyspace import Keyspace
 from zkpy.state.keys.refusals import RESOURCE_EXHAUSTED, Refusal
-from zkpy.state.keys.row import SHARED_ROW_BYTES, key_of
+from zkpy.state.keys.row import SHARED_ROW_BYTES, key_length, key_of
 from zkpy.state.keys.table import ALL, BLOCK
 from zkpy.wire.consul import ConsulRequest, Operation, Verb
 from zkpy.wire.etcd import (
@@ -55,6 +55,8 @@ FEW_OPERATIONS: Final = 16
 """The size of a single value matters only beyond this many operations."""
 ROW_BYTES: Final = 100
 """The memory of a row in the answer to a transaction, besides its own bytes."""
+LONG_KEY_BYTES: Final = 1024
+"""The bytes of a key count from this length on, where it is copied without its value."""
 _NO_KEYS: Final = Keyspace()
 
 
@@ -85,6 +87,21 @@ def check_length(request: object, limit: int) -> None:
     the rights of its operations are checked, which would take a second for the longest ones."""
     if type(request) is TxnRequest:
         _Estimate(_NO_KEYS, limit).add_txn(request)
+
+
+def check_lease_keys(blocks: Sequence[list[bytes]], limit: int) -> None:
+    """Raise a Refusal if the keys in these rows of a lease are too long for one answer."""
+    if sum([_work_of_long_keys(rows) for rows in blocks]) > limit:
+        raise Refusal(
+            RESOURCE_EXHAUSTED,
+            "zkpy: the keys of this lease are too long for one answer: ask without them, or raise "
+            f"maxRequestWork, which is {limit}",
+        )
+
+
+def _work_of_long_keys(rows: list[bytes]) -> int:
+    lengths = [key_length(row) for row in rows if len(row) > LONG_KEY_BYTES]
+    return ENCODED * sum([each for each in lengths if each > LONG_KEY_BYTES]) // BYTES_A_UNIT
 
 
 def _check_room(keys: Keyspace, lease: int, key: bytes, keys_max: int) -> None:
@@ -186,6 +203,7 @@ class _Estimate:
         start, end = first_key_needed(keys, request), end_of(request.key, request.range_end)
         self._add(keys.table.number(request.key, start) // BLOCK)  # These keys are only counted.
         is_alone = not self._operations
+        copies_keys = request.keys_only or (is_sorted(request) and not request.sort_target)
         if request.sort_target == SortTarget.VALUE:
             self._add_rows(start, end, weight, 1 if is_alone else ENCODED, most)
         elif request.keys_only:
@@ -197,6 +215,8 @@ class _Estimate:
             self._add(sum([min(len(row), SHARED_ROW_BYTES) for row in rows]) // BYTES_A_UNIT)
         else:
             self._add_rows(start, end, weight, ENCODED, most)
+        if copies_keys:
+            self._add(_work_of_long_keys(keys.table.between(start, end, most)))
         if not is_alone:
             self._add_answer(start, end, most, request.keys_only, request.limit)
 

@@ -63,6 +63,11 @@ def key_of(row: bytes) -> bytes:
     return row[at : at + size]
 
 
+def key_length(row: bytes) -> int:
+    size, _ = read_varint(row, 1, len(row))
+    return size
+
+
 def number_of(row: bytes, tag: i64) -> i64:
     """One of the row's numbers: `CREATED`, `MODIFIED`, `VERSION` or `LEASE`."""
     end: i64 = len(row)
