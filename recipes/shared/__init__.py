@@ -2,6 +2,7 @@
 
 session     `Session`: whether a client's session is certain to be alive
 trust       the rules for that
+window      how much may be in flight, so that a heartbeat is not late
 hooks       kazoo's private parts
 wait        `Wait`: a call that waits for answers within a timeout
 watches     watches that end with the call or object that needs them

@@ -2,9 +2,10 @@
 
 kazoo tells neither when a server last answered nor which timeout it granted.  It also writes one
 byte for each request to a socket that wakes its connection's thread.  That socket takes about 270,
-and then blocks every sender, that thread included.  `Hooks` wraps four methods of one client, and
-replaces the writing end of that socket.  The requests stay in kazoo's own queue, so their order and
-their errors are kazoo's.  `poll` and `wake_when_ready` only save processor time.
+and then blocks every sender, that thread included.  `Hooks` wraps six methods of one client, and
+replaces the writing end of that socket.  Requests stay in kazoo's own queue until the `Window` has
+room, so their order and their errors are kazoo's.  `poll` and `wake_when_ready` only save processor
+time.
 
 A forked process shares the sockets of its parent's clients, and with gevent it even runs their
 greenlets.  So `Hooks.leave_to_parent` cuts it off from each client before any other code runs.
@@ -12,10 +13,12 @@ greenlets.  So `Hooks.leave_to_parent` cuts it off from each client before any o
 
 import contextlib
 import copy
+import math
 import os
 import select
 import socket
 import threading
+import time
 import weakref
 from abc import ABC, abstractmethod
 from collections.abc import Callable
@@ -26,14 +29,24 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import ConnectionClosedError, ConnectionDropped
 from kazoo.handlers.threading import AsyncResult, SequentialThreadingHandler
 from kazoo.protocol.paths import _prefix_root
-from kazoo.protocol.serialization import Auth, Create, Sync
+from kazoo.protocol.serialization import (
+    Auth,
+    Create,
+    GetACL,
+    GetChildren,
+    GetChildren2,
+    GetData,
+    Sync,
+)
 from kazoo.protocol.states import KeeperState
 from kazoo.security import OPEN_ACL_UNSAFE
 
+from zkpy.recipes.shared.window import Window
+
 CHECKED: Final = "2.11"
 """Read kazoo's `client.py` and `connection.py` before you raise this and the bound in setup.cfg."""
-MOST_IN_FLIGHT: Final = 100
-"""The number of requests that may lack their answer.  A heartbeat waits behind no more."""
+READS: Final = frozenset(each.type for each in (GetData, GetChildren, GetChildren2, GetACL))
+"""The requests whose answers may be large."""
 CREATE_CONTAINER: Final = 19
 CONTAINER_FLAG: Final = 4
 FORKED: Final = "the client was started before this process was forked: start another one here"
@@ -77,11 +90,16 @@ class Hooks(ABC):
         self.client = client
         self._is_urgent = False
         """Whether the next request is a heartbeat, which needs no room."""
+        self._window, self._timeout = Window(), math.inf
+        self._written = 0
+        """The size of the last request."""
         connection = self._connection = client._connection
         # The connection's thread is running, so the hook that sends heartbeats comes last.
         self._kazoos_change, client._session_callback = client._session_callback, self._change
         self._kazoos_connect, connection._connect = connection._connect, self._connect
         self._kazoos_read, connection._read_socket = connection._read_socket, self._read
+        self._kazoos_answer, connection._read_response = connection._read_response, self._answer
+        self._kazoos_write, connection._write = connection._write, self._write
         self._kazoos_send, connection._send_request = connection._send_request, self._send
         if type(client.handler) is SequentialThreadingHandler and hasattr(select, "poll"):
             connection.handler = copy.copy(client.handler)
@@ -137,6 +155,7 @@ class Hooks(ABC):
         self._connection._send_ping(timeout)
 
     def _connect(self, *address: object) -> Any:
+        self._window = Window()
         self.on_dial()
         # Before the handshake, since kazoo's listeners may send.
         self.ring()
@@ -145,9 +164,14 @@ class Hooks(ABC):
     def _send(self, read_timeout: float, connect_timeout: float) -> None:
         self._is_urgent = False
         # kazoo's read timeout is two thirds of the timeout that the server has granted.
-        self.on_turn(read_timeout * 1.5)
+        self._timeout = read_timeout * 1.5
+        self.on_turn(self._timeout)
         if self._is_urgent or self._may_send():
             self._kazoos_send(read_timeout, connect_timeout)
+            request, _, xid = self.client._pending[-1]
+            if not isinstance(request, Auth):
+                is_read = request.type in READS
+                self._window.send(time.monotonic(), xid, self._written, is_read=is_read)
         else:
             self._connection._read_sock.recv(1)
         # Reset before the look at the queue: a sender that finds the bell rung is in the queue.
@@ -155,6 +179,15 @@ class Hooks(ABC):
             bell.is_rung = False
         if self._may_send():
             self.ring()
+
+    def _write(self, message: bytes, timeout: float) -> None:
+        self._written = len(message)
+        self._kazoos_write(message, timeout)
+
+    def _answer(self, header: Any, message: bytes, offset: int) -> Any:
+        is_full = bool(self.client._queue)
+        self._window.answer(time.monotonic(), header.xid, len(message), is_full=is_full)
+        return self._kazoos_answer(header, message, offset)
 
     def _read(self, read_timeout: float) -> Any:
         while True:
@@ -171,9 +204,12 @@ class Hooks(ABC):
         queue = self.client._queue
         if not queue:
             return False
-        # The answer to a login overtakes others, and kazoo would take it for that of a heartbeat.
-        most = 1 if isinstance(queue[0][0], Auth) else MOST_IN_FLIGHT
-        return len(self.client._pending) < most
+        request = queue[0][0]
+        if isinstance(request, Auth):
+            # Its answer overtakes others, and kazoo would take it for that of a heartbeat.
+            return not self.client._pending
+        # kazoo's test harness queues objects without a type.
+        return self._window.has_room(self._timeout, is_read=getattr(request, "type", 0) in READS)
 
     def _change(self, state: str) -> None:
         with self.on_change(state):

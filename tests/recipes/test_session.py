@@ -2,6 +2,7 @@
 
 import asyncio
 import threading
+from functools import partial
 
 import pytest
 from kazoo.client import KazooClient
@@ -14,9 +15,9 @@ from zkpy.recipes.aio import AsyncClient
 from zkpy.recipes.election import Election, LeaderWatch
 from zkpy.recipes.locks import HoldState, Lock, LockLostError, LockSuspendedError, ReadLock
 from zkpy.recipes.shared import session as module
-from zkpy.recipes.shared.hooks import MOST_IN_FLIGHT
 from zkpy.recipes.shared.nodes import Removal
 from zkpy.recipes.shared.session import Session, State
+from zkpy.recipes.shared.window import BYTES_PER_S, FIRST_READS, MOST_IN_FLIGHT
 from zkpy.testing.proxy import LIMIT_S
 
 
@@ -218,6 +219,22 @@ def test_requests_in_flight_are_bounded(far, proxy):
     assert len(far._queue) >= 2 * MOST_IN_FLIGHT
     proxy.flow()
     assert all(each.get(timeout=LIMIT_S) for each in asked)
+
+
+@pytest.mark.parametrize("call", ["get", "get_children", "set"])
+def test_heartbeat_waits_behind_few_large_requests(call, far, proxy, root):
+    large = bytes(int(BYTES_PER_S * TIMEOUT_S))
+    far.create(root, large)
+    ask = partial(getattr(far, f"{call}_async"), root, *([large] if call == "set" else []))
+    proxy.stall()
+    asked = [ask() for _ in range(10)]
+    until(lambda: far._pending and not far._connection._write_sock.is_rung)
+    assert len(far._queue) >= len(asked) - FIRST_READS
+    proxy.flow()
+    for each in asked:
+        each.get(timeout=LIMIT_S)
+    if call == "get":
+        assert Session.of(far)._window._answer_size > len(large)
 
 
 def test_login_does_not_overtake_a_heartbeat(connect):

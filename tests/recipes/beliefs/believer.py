@@ -3,7 +3,8 @@
     believer.py HOSTS NUMBER [SEED]
 
 It has an idle client and a busy one, each with a chroot and all recipes.  It keeps what it gets
-until that is lost, or until a line arrives on its standard input, and ends with that input.
+until that is lost, or until a line arrives on its standard input, and ends with that input.  The
+line `load` instead makes the busy client write and read large znodes.
 With a seed, it also has the client of `tasks.py`.
 
 Each line of its output is a JSON list: the time before it asked the recipes, their answers, and the
@@ -12,6 +13,7 @@ got anew.  The file uses only names that were released, so that it also runs on 
 """
 
 import asyncio
+import contextlib
 import itertools
 import json
 import logging
@@ -19,6 +21,7 @@ import os
 import sys
 import threading
 import time
+from functools import partial
 from pathlib import Path
 
 import attrs
@@ -35,6 +38,8 @@ TIMEOUT_S = 4.0
 LOOK_S = 0.03
 GROUPS = ("idle", "busy")
 LEASES = 2
+LARGE, LOADED = 100_000, 50
+"""The bytes of a znode of the load, and their number."""
 EXPECTED = (LockError, ConnectionLoss, NotReadOnlyCallError, SessionExpiredError)
 RETRY = {"max_tries": -1, "delay": 0.05, "backoff": 1}
 
@@ -72,7 +77,7 @@ class Group:
     """One client with its recipes."""
 
     def __init__(self, client, number):
-        self.client = client
+        self.client, self._number = client, number
         self.orders = 0
         """How often it was told to give way."""
         self._terms = {}
@@ -120,6 +125,15 @@ class Group:
         for each in partitions:
             self._terms.pop(f"partition {each.partition}", None)
 
+    def load(self):
+        path = f"/large-{self._number}"
+        with contextlib.suppress(*EXPECTED):
+            self.client.ensure_path(path)
+            for ask in (partial(self.client.set_async, value=bytes(LARGE)), self.client.get_async):
+                for each in [ask(path) for _ in range(LOADED)]:
+                    each.get()
+        self._terms[f"loads of {self._number}"] = next(self._count), lambda: True
+
     def beliefs(self):
         for name, entry in list(self._terms.items()):
             if entry[1]() and self._terms.get(name) is entry:
@@ -162,7 +176,10 @@ def main(hosts, number, seed=None):
         groups["tasks"] = Tasks(connect(f"{hosts}/tasks"), f"{seed} {number}")
         repeat(lambda: asyncio.run(groups["tasks"].run()))
     repeat(look, groups)
-    for _ in sys.stdin:
+    for line in sys.stdin:
+        if line == "load\n":
+            threading.Thread(target=groups["busy"].load, daemon=True).start()
+            continue
         for name in GROUPS:
             groups[name].orders += 1
     os._exit(0)

@@ -9,9 +9,11 @@ have the times that users get.  The seed fixes faults and victims, but not the t
 """
 
 import argparse
+import asyncio
 import contextlib
 import json
 import logging
+import math
 import os
 import random
 import re
@@ -23,6 +25,7 @@ import tempfile
 import threading
 import time
 from pathlib import Path
+from types import SimpleNamespace
 
 from kazoo.exceptions import NoNodeError
 
@@ -57,6 +60,8 @@ class Link(Relay):
     """A believer's way to one server."""
 
     is_cut = False
+    bytes_per_s = math.inf
+    """For each direction of each connection."""
 
     def cut(self):
         """End its connections, and refuse new ones."""
@@ -67,6 +72,14 @@ class Link(Relay):
     async def _carry(self, reader, writer):
         if not self.is_cut:
             await super()._carry(reader, writer)
+
+    async def _pump(self, way, reader, writer):
+        async def read(most):
+            data = await reader.read(int(min(most, self.bytes_per_s / 50)))
+            await asyncio.sleep(len(data) / self.bytes_per_s)
+            return data
+
+        await super()._pump(way, SimpleNamespace(read=read), writer)
 
 
 class Program:
@@ -104,9 +117,15 @@ class Program:
     def has(self, names):
         return all(f"{group}/{name}" in self.beliefs for group in GROUPS for name in names)
 
-    def give_way(self):
+    def order(self, line):
         with contextlib.suppress(BrokenPipeError):  # the next wait says why it has ended
-            os.write(self.process.stdin.fileno(), b"\n")
+            os.write(self.process.stdin.fileno(), f"{line}\n".encode())
+
+    def load(self, bytes_per_s):
+        """Slow its links down, and have its busy client read and write large znodes."""
+        for link in self._links.values():
+            link.bytes_per_s = bytes_per_s
+        self.order("load")
 
     def block(self, *, requests=True, answers=True):
         ways = [(PROGRAM, each) for each in self._links if requests]
@@ -122,7 +141,7 @@ class Program:
         self.process.send_signal(signal.SIGCONT)
         self._thread.call(self._gates.heal)
         for link in self._links.values():
-            link.is_cut = False
+            link.is_cut, link.bytes_per_s = False, math.inf
 
 
 class Storm:
@@ -237,7 +256,7 @@ class Storm:
             if time.monotonic() > end:
                 raise Stuck(f"program {self.victim.number} does not get its turn")
             for each in self.others:
-                each.give_way()
+                each.order("give way")
             self.watch(0.2)
 
     def tie_victim_to(self, server):
@@ -313,6 +332,26 @@ def flicker(storm):
         storm.watch(storm.random.uniform(0, 0.5))
 
 
+def slow_links(storm):
+    """The load takes longer than a session's timeout in each direction, and must cost no term."""
+    victim, loads = storm.victim, f"busy/loads of {storm.victim.number}"
+    before = dict(victim.beliefs)
+    victim.load(1_000_000)
+    storm.wait("the load is over", lambda: victim.beliefs.get(loads) != before.get(loads))
+    held = (f"{group}/{name}" for group in GROUPS for name in HELD)
+    if lost := [
+        each for each in held if each in before and victim.beliefs.get(each) != before[each]
+    ]:
+        raise Stuck(f"program {victim.number} has lost {lost} behind its own load")
+
+
+def choke_links(storm):
+    """Bytes arrive all the time, but one znode takes longer than a session's timeout."""
+    storm.victim.load(believer.LARGE // (1.5 * TIMEOUT_S))
+    storm.publish()
+    storm.watch(2 * TIMEOUT_S)
+
+
 def pause_program(storm):
     """The victim wakes up without a network, so no server can tell it what has happened."""
     storm.victim.process.send_signal(signal.SIGSTOP)
@@ -385,6 +424,7 @@ FAULTS = {
     each.__name__: each
     for each in (
         *(silence_links, lose_requests, lose_answers, cut_links, flicker, pause_program),
+        *(slow_links, choke_links),
         *(freeze_follower, make_read_only, kill_leader, freeze_leader, isolate_leader, restore),
     )
 }

@@ -1,0 +1,92 @@
+"""The window and the trust together, on a simulated link that carries one message at a time."""
+
+import collections
+import itertools
+import math
+
+import pytest
+
+from zkpy.recipes.shared.trust import State, Trust
+from zkpy.recipes.shared.window import FIRST_READS, MOST_IN_FLIGHT, NEAR_READS, Window
+
+TIMEOUT_S, SMALL = 10, 100
+MBIT = 125_000
+
+
+def reads(count, size):
+    return [(SMALL, size, True)] * count
+
+
+def writes(count, size):
+    return [(size, SMALL, False)] * count
+
+
+def play(requests, bytes_per_s, round_trip=0.0002):
+    """Returns whether the session was confirmed throughout, and the time of the last answer."""
+    window, trust, xids = Window(), Trust(TIMEOUT_S), itertools.count()
+    queue, flying = collections.deque(requests), collections.deque()
+    now = free = 0.0
+    trust.dial(now)
+    trust.beat(now)
+    trust.answer(now, confirms=True)
+
+    def send(size, answer, is_read, is_heartbeat=False):
+        nonlocal free
+        free, xid = max(free, now) + (size + answer) / bytes_per_s, next(xids)
+        window.send(now, xid, size, is_read=is_read)
+        flying.append((free + round_trip, xid, answer, is_heartbeat))
+
+    while queue or flying:
+        if trust.is_due(now):
+            trust.beat(now)
+            send(SMALL, SMALL, False, is_heartbeat=True)
+        while queue and window.has_room(TIMEOUT_S, is_read=queue[0][2]):
+            send(*queue.popleft())
+        now = min(flying[0][0], trust._due if trust._sent is None else math.inf)
+        if trust.state(now) is not State.CONFIRMED or trust.is_silent(now):
+            return False, now
+        if now == flying[0][0]:
+            _, xid, answer, is_heartbeat = flying.popleft()
+            window.answer(now, xid, answer, is_full=bool(queue))
+            if is_heartbeat:
+                trust.answer(now, confirms=True)
+            trust.read(now)
+    return True, now
+
+
+@pytest.mark.parametrize("mbit", [1, 8, 16])
+@pytest.mark.parametrize("part", [1, 0.3, 0.02])
+@pytest.mark.parametrize("kinds", [[reads], [writes], [reads, writes]], ids=["r", "w", "rw"])
+def test_a_load_within_the_guides_limits_costs_no_trust(mbit, part, kinds):
+    size = int(part * mbit * MBIT * TIMEOUT_S / 20)
+    load = [each for kind in kinds for each in kind(1, size)] * int(100 / part)
+    is_confirmed, took = play(load, mbit * MBIT)
+    assert is_confirmed and took > 4 * TIMEOUT_S
+
+
+@pytest.mark.parametrize("before", range(0, 20_000, 1500))
+def test_large_reads_may_follow_small_ones_at_any_moment(before):
+    size = int(0.3 * TIMEOUT_S * 8 * MBIT / (NEAR_READS + 4))
+    assert play(reads(before, SMALL) + reads(100, size), 8 * MBIT)[0]
+
+
+def test_answers_that_keep_coming_confirm_nothing():
+    assert not play(reads(10, int(8 * MBIT * TIMEOUT_S * 0.3)), 8 * MBIT)[0]
+
+
+@pytest.mark.parametrize("kind", [reads, writes])
+def test_small_requests_fill_a_long_link(kind):
+    _, took = play(kind(20 * MOST_IN_FLIGHT, SMALL), 1000 * MBIT, round_trip=0.05)
+    assert took < (20 + 7) * 0.05
+
+
+def test_a_later_burst_begins_small_again():
+    window = Window()
+    for xid in range(50):
+        window.send(0, xid, SMALL, is_read=True)
+        window.answer(1, xid, SMALL, is_full=xid < 49)
+    for xid in range(FIRST_READS):
+        assert window.has_room(TIMEOUT_S, is_read=True)
+        window.send(2, xid, SMALL, is_read=True)
+    assert not window.has_room(TIMEOUT_S, is_read=True)
+    assert window.has_room(TIMEOUT_S, is_read=False)
