@@ -6,6 +6,7 @@ async with AsyncClient(KazooClient("zk1:2181")) as zk:
         print(found)
 """
 
+import collections
 import contextlib
 from collections.abc import AsyncIterator, Callable, Sequence
 from concurrent.futures import Future
@@ -14,7 +15,7 @@ from typing import Any, Final, Self, TypeVar
 
 from kazoo.client import KazooClient
 from kazoo.exceptions import AuthFailedError, ConnectionClosedError, NoNodeError
-from kazoo.protocol.states import KeeperState, ZnodeStat
+from kazoo.protocol.states import KazooState, KeeperState, ZnodeStat
 from kazoo.security import ACL
 
 from zkpy.recipes.shared.aio import NOTHING, Signal, run, start
@@ -96,6 +97,36 @@ class AsyncClient:
     async def __aexit__(self, *failure: object) -> None:
         await self.stop()
 
+    # --- the connection -------------------------------------------------------------------------
+
+    @property
+    def state(self) -> KazooState:
+        """The state of the connection: CONNECTED, SUSPENDED, or LOST without a session."""
+        return KazooState.LOST if is_closed(self.client) else self.client.state
+
+    async def watch_state(self) -> AsyncIterator[KazooState]:
+        """Yield the present state, and then each later one, in order.  Once the client is stopped,
+        the last state is LOST, and the iteration ends."""
+        untold = collections.deque[KazooState]()
+        shown = None
+        with Wait(self.client) as wait:
+            self.client.add_listener(untold.append)
+            try:
+                untold.appendleft(self.state)
+                while untold or shown != KazooState.LOST or not is_closed(self.client):
+                    await run(wait.until, lambda: untold or is_closed(self.client))
+                    state = untold.popleft() if untold else KazooState.LOST
+                    if state != shown:
+                        shown = state
+                        yield state
+            finally:
+                self.client.remove_listener(untold.append)
+
+    async def add_auth(self, scheme: str, credential: str) -> None:
+        """Log in, on this connection and all later ones.  Raises AuthFailedError if the server
+        refuses the login, which ends the session."""
+        await self._send(self.client.add_auth_async, scheme, credential)
+
     # --- reads ----------------------------------------------------------------------------------
 
     async def get(self, path: str) -> tuple[bytes, ZnodeStat]:
@@ -110,6 +141,11 @@ class AsyncClient:
     async def get_children(self, path: str) -> list[str]:
         """Return the names of a znode's children."""
         return list(await self._repeat(self.client.get_children_async, path))
+
+    async def get_acls(self, path: str) -> tuple[list[ACL], ZnodeStat]:
+        """Return the ACL and the stat of a znode."""
+        acls, stat = await self._repeat(self.client.get_acls_async, path)
+        return acls, stat
 
     async def sync(self, path: str) -> None:
         """Wait until the server has every write that was answered before this call."""
@@ -150,6 +186,10 @@ class AsyncClient:
     async def set(self, path: str, value: bytes, version: int = -1) -> ZnodeStat:
         """Write `value`, and return the new stat."""
         return await self._send(self.client.set_async, path, value, version)
+
+    async def set_acls(self, path: str, acls: Sequence[ACL], version: int = -1) -> ZnodeStat:
+        """Replace the ACL, and return the new stat.  `version` is compared with `aversion`."""
+        return await self._send(self.client.set_acls_async, path, list(acls), version)
 
     async def delete(self, path: str, version: int = -1, *, recursive: bool = False) -> None:
         """Delete a znode.  With `recursive`, its descendants are deleted first, one by one, and a

@@ -30,8 +30,11 @@ from zkpy.recipes.locks.lock import Lock
 from zkpy.recipes.locks.names import MUTEX_FAMILIES, Format, LockError, contenders_of
 from zkpy.recipes.shared.aio import NOTHING, Signal, awaitable, nothing, run
 from zkpy.recipes.shared.callbacks import awaited, is_async
+from zkpy.recipes.shared.hooks import is_closed, is_forked
 from zkpy.recipes.shared.listeners import tell
 from zkpy.recipes.shared.loop import Loop
+from zkpy.recipes.shared.running import Running
+from zkpy.recipes.shared.session import State
 from zkpy.recipes.shared.wait import Wait
 from zkpy.recipes.shared.watches import Watch
 
@@ -209,7 +212,7 @@ class Election:
             self._leading.resign()
 
 
-class LeaderWatch:
+class LeaderWatch(Running):
     """Calls `told` with each new leader, and with None when there is no leader.
 
     `told` runs in this object's own thread, and may block.  Without a connection `leader` keeps its
@@ -217,7 +220,8 @@ class LeaderWatch:
     same holds while the path has znodes of another format, because the order of the candidates is
     then undefined.
 
-    A task can read the leaders with `async for`, which ends at `close`."""
+    The watch begins when it is made, or with the start of its client if that is later.  A task can
+    read the leaders with `async for`, which ends at `close`."""
 
     def __init__(
         self,
@@ -227,7 +231,7 @@ class LeaderWatch:
         *,
         format: Format = "kazoo",
     ) -> None:
-        self._path, self._told = path.rstrip("/"), awaited(told)
+        self._path = path.rstrip("/")
         self._family = MUTEX_FAMILIES[format]
         self.leader: Leader | None = None
         """The last leader that this object has seen, or None while there is no leader."""
@@ -236,9 +240,32 @@ class LeaderWatch:
         """The number of breaks before the last read that had a result."""
         self._is_mixed = False
         """Whether the path has nodes of another format."""
-        self._loop = Loop(client, f"leader of {self._path}", self._step)
+        self._loop = Loop(client, f"leader of {self._path}", self._step, begin=self._begin)
+        self._told = self._loop.callbacks.awaited(told)
         self._watch = Watch(client, self._loop.wake)
-        self._loop.start()
+        self._is_closed = False
+        if is_closed(client) and not is_forked(client):
+            self._loop.session.add_listener(self._start_with_client)
+        else:
+            self._loop.start()
+
+    def start(self) -> None:
+        """Watch again after `close`, as a `with` block does.  Call it in a task if `told` is an
+        `async def`, and the object was made outside an event loop."""
+        self._is_closed = False
+        if self._loop.session.remove_listener(self._start_with_client) or self._loop.stopping:
+            self._loop.start()
+
+    def _start_with_client(self, state: State) -> None:
+        session = self._loop.session
+        can_start = state is State.CONFIRMED and self._loop.callbacks.can_run
+        if can_start and session.remove_listener(self._start_with_client):
+            self._loop.start()
+            if self._is_closed:  # meanwhile
+                self._loop.stop(0)
+
+    def _begin(self) -> None:
+        self._is_known = False
 
     @property
     def certain(self) -> bool:
@@ -247,21 +274,25 @@ class LeaderWatch:
 
     def close(self) -> None:
         """Stop watching.  `told` is not called any more."""
+        self._is_closed = True
+        self._loop.session.remove_listener(self._start_with_client)
         try:
             self._loop.stop()
         finally:
             self._watch.close()
 
+    start_async = awaitable(start)
     close_async = awaitable(close)
 
     def __aiter__(self) -> AsyncIterator[Leader | None]:
         return self._loop.changes(lambda: self.leader if self._is_known else NOTHING)
 
-    async def __aenter__(self) -> Self:
+    def __enter__(self) -> Self:
+        self.start()
         return self
 
-    async def __aexit__(self, *failure: object) -> None:
-        await self.close_async()
+    def __exit__(self, kind: type[BaseException] | None, *failure: object) -> None:
+        self.close()
 
     def _step(self, wait: Wait) -> None:
         breaks = self._loop.breaks

@@ -21,6 +21,7 @@ PARTS = (
     ("kerberos", "tests/kerberos/", None),
     ("console", "tests/console/test_browser", None),
     ("ensembles", "", "ensemble"),
+    ("hosts", "tests/hosts/", None),
     ("recipes", "tests/recipes/", None),
     ("servers", "", "served"),
     ("core", COMPUTING, "patches"),

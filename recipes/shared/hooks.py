@@ -223,32 +223,32 @@ class Hooks(ABC):
             # The next start makes a wake-up socket that the parent does not read.
             connection.connection_closed = happened(client)
             return
-        connection._zkpy_is_forked = True
-        # A greenlet of the connection ends at its next use of a socket, and tells no listener.
+        connection._zkpy_never = client.handler.event_object()
+        # A greenlet of the connection gets no further than its next use of a socket.
         connection.handler = copy.copy(connection.handler)
-        connection.handler.select = refusal(ConnectionDropped)
+        connection.handler.select = self._drop
         connection._socket = socket.socket()
         connection._socket.close()
         connection._read_sock = connection._write_sock = None
-        client._session_callback = lambda state: None
+        client._session_callback = lambda state: halt_if_forked(client)
         # Requests fail at once, `stop` has nothing to do, and `start` says what is wrong.
         client._state = KeeperState.CLOSED
         client._stopped, connection.connection_stopped = happened(client), happened(client)
         client.handler._running = False
-        client.start_async = refusal(ConnectionClosedError)
+        client.start_async = self._refuse_start
+
+    def _refuse_start(self) -> NoReturn:
+        raise ConnectionClosedError(FORKED)
+
+    def _drop(self, *ignored: object) -> NoReturn:
+        halt_if_forked(self.client)
+        raise ConnectionDropped(FORKED)
 
 
 def happened(client: KazooClient) -> Any:
     event = client.handler.event_object()
     event.set()
     return event
-
-
-def refusal(error: type[Exception]) -> Callable[..., NoReturn]:
-    def refuse(*ignored: object) -> NoReturn:
-        raise error(FORKED)
-
-    return refuse
 
 
 def leave_clients_to_parent() -> None:
@@ -325,13 +325,25 @@ def is_closed(client: KazooClient) -> bool:
 def is_forked(client: KazooClient) -> bool:
     """Whether the client was started before this process was forked.  Its threads are not in this
     process, so no request would ever be answered."""
-    if hasattr(client._connection, "_zkpy_is_forked"):
+    if hasattr(client._connection, "_zkpy_never"):
         return True
     # A client that had no recipe at the fork can be known only by its thread.
     thread = client._connection._connection_routine
     has_gone = isinstance(thread, threading.Thread) and not thread.is_alive()
     # A thread that ends in its own process sets this event first.
     return has_gone and not client._connection.connection_stopped.is_set()
+
+
+def is_patched() -> bool:
+    """Whether gevent or eventlet has turned threads into greenlets."""
+    return threading.get_ident.__module__ != "_thread"
+
+
+def halt_if_forked(client: KazooClient) -> None:
+    """For a thread of the client that is about to end.  If it is a greenlet in a forked process, it
+    waits for ever instead, since Python has forgotten the thread, and would print an error."""
+    if is_patched() and hasattr(client._connection, "_zkpy_never"):
+        client._connection._zkpy_never.wait()
 
 
 def threads_of(client: KazooClient, *, watches: bool) -> list[Any]:

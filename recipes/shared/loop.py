@@ -23,7 +23,7 @@ from kazoo.exceptions import CancelledError, ConnectionClosedError, NotReadOnlyC
 
 from zkpy.recipes.shared.aio import NOTHING, Signal, in_task, nothing, run
 from zkpy.recipes.shared.callbacks import POLL_S, Callbacks, waits_for_caller
-from zkpy.recipes.shared.hooks import FORKED, is_forked
+from zkpy.recipes.shared.hooks import FORKED, halt_if_forked, is_forked, is_patched
 from zkpy.recipes.shared.listeners import CALLBACK_ERRORS
 from zkpy.recipes.shared.session import Session, State
 from zkpy.recipes.shared.wait import (
@@ -50,7 +50,7 @@ Step = Callable[[Wait], float | None]
 def refuse_unpatched(client: KazooClient) -> None:
     """Raise RuntimeError if the client runs in greenlets, which a real thread cannot wake."""
     is_green = client.handler.name in ("sequential_gevent_handler", "sequential_eventlet_handler")
-    if is_green and threading.get_ident.__module__ == "_thread":
+    if is_green and not is_patched():
         raise RuntimeError("with gevent or eventlet, this recipe needs their monkey-patching")
 
 
@@ -299,6 +299,7 @@ class Loop:
                 self._event.clear()
         finally:
             ended.set()
+        halt_if_forked(self.client)
 
     def _turn(self) -> float | None:
         try:

@@ -18,6 +18,7 @@ from kazoo.protocol.states import KeeperState
 
 from zkpy.recipes.shared.hooks import (
     Hooks,
+    halt_if_forked,
     hookable,
     is_closed,
     is_forked,
@@ -178,13 +179,14 @@ class Session(Hooks):
             with self._mutex:
                 if is_closed(self.client):
                     self._timer = None
-                    return
+                    break
             moment = now()
             self._tell()
             if self._trust.is_due(moment) or self._trust.is_silent(moment):
                 self.ring(anew=True)
             pause = self._trust.pause(moment)
             self._alarm.wait(None if pause is None else max(0, moment + pause - now()))
+        halt_if_forked(self.client)
 
 
 __all__ = ["Session", "State"]

@@ -8,7 +8,14 @@ from functools import partial
 
 import pytest
 from kazoo.client import KazooClient
-from kazoo.exceptions import BadVersionError, ConnectionClosedError, ConnectionLoss, NoNodeError
+from kazoo.exceptions import (
+    BadVersionError,
+    ConnectionClosedError,
+    ConnectionLoss,
+    NoAuthError,
+    NoNodeError,
+)
+from kazoo.security import make_digest_acl
 
 from tests.recipes.conftest import QUICK
 from tests.recipes.faults import until, until_children
@@ -27,6 +34,31 @@ def take_away(client, path):
 
 
 # --- the client ------------------------------------------------------------------------------
+
+
+async def test_acls(client, root):
+    zk, secret = AsyncClient(client), [make_digest_acl("user", "secret", all=True)]
+    await zk.create(root)
+    assert (await zk.set_acls(root, secret, 0)).aversion == 1
+    with pytest.raises(NoAuthError):
+        await zk.get(root)
+    await zk.add_auth("digest", "user:secret")
+    with pytest.raises(BadVersionError):
+        await zk.set_acls(root, secret, 0)
+    acls, stat = await zk.get_acls(root)
+    assert (acls, stat.aversion) == (secret, 1)
+
+
+async def test_a_slow_task_misses_no_state_of_the_connection(connect, proxy):
+    zk = AsyncClient(connect(proxy.hosts))
+    states, session = zk.watch_state(), zk.client.client_id
+    assert await anext(states) == zk.state == "CONNECTED"
+    await asyncio.to_thread(proxy.expire)
+    await soon(lambda: zk.client.client_id not in (None, session) and zk.state == "CONNECTED")
+    await zk.stop(LIMIT_S)
+    assert [each async for each in states] == ["SUSPENDED", "LOST", "CONNECTED", "LOST"]
+    assert [each async for each in zk.watch_state()] == [zk.state] == ["LOST"]
+    assert not zk.client.state_listeners
 
 
 async def test_reads_writes_and_transactions(server, root):

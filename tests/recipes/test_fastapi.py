@@ -13,6 +13,7 @@ import pytest
 from tests.pages import ROOT, example
 from tests.waiting import LIMIT_S, until
 from zkpy.recipes.config import ConfigPublisher
+from zkpy.testing.proxy import Fault
 from zkpy.testing.realserver import HOST, free_ports
 
 STOP_S = 10
@@ -86,6 +87,24 @@ def test_service_works_outlives_its_session_and_leaves_in_order(
     shop.stop()
     for path in ("services/shop", "shop/leader", "locks/motto"):
         assert client.get_children(f"{root}/{path}") == []
+
+
+def test_service_does_without_its_motto(shop, client, root):
+    client.delete(f"{root}/motto")
+    assert until(lambda: {shop.http.get("/motto").status_code} - {503}) == {404}
+    assert shop.http.put("/motto/first").status_code == 200
+    assert client.get(f"{root}/motto")[0] == b"first"
+
+
+def test_service_is_unavailable_when_a_write_is_lost(shop, proxy):
+    def cut_at_the_write(link):
+        if any(each.seen and each.seen.operation == "multi" for each in faults):
+            link.cut()
+
+    faults = [proxy.arm(Fault(at, do=cut_at_the_write, cut=False)) for at in range(1, 30)]
+    assert shop.http.put("/motto/new").status_code == 503
+    for each in faults:
+        each.do = None
 
 
 @pytest.mark.parametrize("outage", ["cut", "silent"])

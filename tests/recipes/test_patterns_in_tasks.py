@@ -193,19 +193,27 @@ def test_async_callbacks_without_an_event_loop_are_refused(client, root):
     class Watching(Observer):
         on_call = callback
 
+    def listen_and_start(follower):
+        follower.add_listener(callback)
+        follower.start()
+
+    def start_and_listen(follower):
+        with follower:
+            follower.add_listener(callback)
+
     subscription = kafka.Subscription({"t": 1})
     for hand_over in (
         lambda: ConfigPublisher(client, root, Settings, check=callback),
-        lambda: ConfigSubscriber(client, root, Settings, accept=callback),
-        lambda: ConfigSubscriber(client, root, Settings).add_listener(callback),
-        lambda: ServiceRegistration(client, root, ORDERS, health=callback),
-        lambda: ServiceView(client, root, "orders").add_listener(callback),
+        lambda: ConfigSubscriber(client, root, Settings, accept=callback).start(),
+        lambda: listen_and_start(ConfigSubscriber(client, root, Settings)),
+        lambda: ServiceRegistration(client, root, ORDERS, health=callback).register(),
+        lambda: start_and_listen(ServiceView(client, root, "orders")),
         lambda: ServiceView(client, root, "orders").wait(callback, 0),
         lambda: Queue(client, root).take(0, on_change=callback),
         lambda: TaskWorker(client, root, "w", callback).start(),
-        lambda: kafka.BrokerRegistration(client, BROKER, on_rival=callback),
-        lambda: kafka.Consumer(client, "g", subscription, on_lost=callback),
-        lambda: kafka.Controller(client, 1, tell=callback),
+        lambda: kafka.BrokerRegistration(client, BROKER, on_rival=callback).start(),
+        lambda: kafka.Consumer(client, "g", subscription, on_lost=callback).start(),
+        lambda: kafka.Controller(client, 1, tell=callback).start(),
         lambda: kafka.Znodes(client).read(root, callback),
         lambda: Calls(observers=[Watching()]),
     ):

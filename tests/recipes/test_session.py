@@ -279,5 +279,5 @@ def test_recipe_with_a_thread_refuses_greenlets_without_patching(monkeypatch):
     client, before = KazooClient(), threading.active_count()
     monkeypatch.setattr(client.handler, "name", "sequential_gevent_handler")
     with pytest.raises(RuntimeError, match="monkey-patching"):
-        LeaderWatch(client, "/election")
+        LeaderWatch(client, "/election").start()
     assert threading.active_count() <= before

@@ -33,7 +33,8 @@ OF_OTHER_PACKAGES = {
     *dir(builtins),
     *dir(kazoo.exceptions),
     *typing.__all__,
-    *"Future Path KazooClient TransactionRequest ZnodeStat MeterProvider TracerProvider".split(),
+    *"Future Path KazooClient KazooState TransactionRequest ZnodeStat".split(),
+    *"MeterProvider TracerProvider".split(),
     *"ConnectError ClientConnectionError".split(),
 }
 """The types of Python, kazoo, OpenTelemetry and the HTTP clients."""

@@ -1,0 +1,1 @@
+"""The manual's programs under real hosts: `scripts/test -e hosts`, which installs them."""
