@@ -58,6 +58,7 @@ from zkpy.recipes.kafka.znodes import (
 log = logging.getLogger(__name__)
 
 UNCLEAN: Final = "unclean.leader.election.enable"
+UNKNOWN_EPOCH: Final = 0
 MOST_RACES: Final = 5
 """How often a write is refused or unanswered before its znode gets a pause."""
 Asked = Sequence[tuple["Callable[[ActiveController], Any]", Future[Any]]]
@@ -134,6 +135,7 @@ class ActiveController:
                 raise
             except ValueError as why:
                 answer.set_exception(why)
+        self.setbacks.report()
 
     def is_stuck(self, seconds: float) -> bool:
         """Whether for this time no order has got through, or no partition could be written."""
@@ -253,9 +255,11 @@ class ActiveController:
         alive = {}
         for each in ids:
             if paths.broker(each) not in found:  # An ACL hides its epoch, but it is alive.
-                alive[each] = self.cluster.brokers.get(each, 0)
+                alive[each] = self.cluster.brokers.get(each, UNKNOWN_EPOCH)
             elif node := found[paths.broker(each)]:
                 alive[each] = node.czxid
+                if self.cluster.brokers.get(each) == UNKNOWN_EPOCH:  # It has not restarted.
+                    self.cluster.brokers[each] = node.czxid
                 if self._courier is None and is_kafkas(each, node.data):
                     self.give_up()
         for brokers in self.cluster.changed_brokers(alive):
@@ -318,16 +322,20 @@ class ActiveController:
 
     def _read_deletions(self) -> None:
         names = self.zk.children(paths.DELETE_TOPICS, self._watch(paths.DELETE_TOPICS))
-        # The request may be newer than the list of topics.
-        self._read_topics(each for each in names if each not in self.cluster.topics)
+        self._look_for({each for each in names if each not in self.cluster.topics})
         self._read_states(self.cluster.set_deletions(names))
 
     def _read_request(self, path: str, decode: Callable[[bytes], Any]) -> tuple[Any, int]:
-        """A request for partitions, and its version.  The partitions may be new as well."""
+        """A request for partitions, and its version."""
         node = self.zk.read(path, self._watch(path))
         wanted = read_request(node, decode, {})
-        self._read_topics(each.topic for each in wanted if not self.cluster.replicas_of(each))
+        self._look_for({each.topic for each in wanted if not self.cluster.replicas_of(each)})
         return wanted, -1 if node is None else node.version
+
+    def _look_for(self, names: set[str]) -> None:
+        """Read the topics that a request names: the request may be newer than the known topics."""
+        if names:
+            self._read_topics(each for each in self.zk.children(paths.TOPICS) if each in names)
 
     def _read_moves(self) -> None:
         self.cluster.set_moves(*self._read_request(paths.REASSIGN_PARTITIONS, decode_reassignment))

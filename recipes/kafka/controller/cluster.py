@@ -305,6 +305,7 @@ class Cluster:
     def forget(self, name: str) -> None:
         """Forget a topic that is gone, with the request to delete it."""
         if name not in self.topics:
+            self._droppable[name] = None
             return
         self.told.call_off(name)
         for where in self.partitions_of(name):

@@ -19,6 +19,9 @@ class Replica:
     where: TopicPartition
     broker: int
 
+    def __str__(self) -> str:
+        return f"{self.where} on broker {self.broker}"
+
 
 @attrs.frozen
 class Role:

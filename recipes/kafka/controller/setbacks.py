@@ -13,6 +13,7 @@ log = logging.getLogger(__name__)
 
 FIRST_PAUSE_S: Final = 0.25
 LONGEST_PAUSE_S: Final = 10.0
+MOST_NAMED: Final = 10
 MEMORY_S: Final = 60.0
 """If a retry has not failed after this time, the next failure counts as a first one."""
 
@@ -32,17 +33,18 @@ class Setbacks:
         self._latest: dict[Hashable, Setback] = {}
         self._timers: list[tuple[float, int, Hashable, Setback]] = []
         self._numbers = count()
-        self._last_told = ""
+        self._unreported: dict[str, list[tuple[Hashable, BaseException]]] = {}
+        self.error: BaseException | None = None
+        """The latest error, as long as a key is held."""
 
     def fail(self, key: Hashable, why: BaseException) -> None:
-        """Hold a key for twice as long as the last time.  Its first error is logged."""
+        """Hold a key for twice as long as the last time."""
         if key in self.held:
             return
         before = self._latest.get(key)
         if before is None:
-            trace = None if repr(why) == self._last_told else why
-            log.error("%s is left alone, and tried again later: %r", key, why, exc_info=trace)
-            self._last_told = repr(why)
+            self._unreported.setdefault(repr(why), []).append((key, why))
+        self.error = why
         pause_s = min(2 * before.pause_s, LONGEST_PAUSE_S) if before else FIRST_PAUSE_S
         self.held[key] = self._latest[key] = Setback(why, pause_s)
         self._set_timer(pause_s, key)
@@ -70,7 +72,13 @@ class Setbacks:
         """The time until `take_due` has work; None if there is no limit."""
         return max(0, self._timers[0][0] - time.monotonic()) if self._timers else None
 
-    @property
-    def error(self) -> BaseException | None:
-        """The latest error of the keys that are held."""
-        return next(reversed(self.held.values())).why if self.held else None
+    def report(self) -> None:
+        """Log the keys that have failed for the first time, with one line for each error."""
+        for error, failures in self._unreported.items():
+            names = ", ".join(str(key) for key, _ in failures[:MOST_NAMED])
+            more = f" and {len(failures) - MOST_NAMED} more" if failures[MOST_NAMED:] else ""
+            message = "the work on %s%s is left alone, and tried again later: %s"
+            log.error(message, names, more, error, exc_info=failures[0][1])
+        self._unreported.clear()
+        if not self.held:
+            self.error = None

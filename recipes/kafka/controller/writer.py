@@ -116,7 +116,10 @@ class Writer:
         transaction, concerns = self._fenced(), []
         for write in step:
             before = len(transaction.operations)
-            add_write(transaction, write)
+            try:
+                add_write(transaction, write)
+            except ValueError as why:  # A topic of a later version can be read, but not written.
+                return Failure(path_of(write), why)
             concerns += [path_of(write)] * (len(transaction.operations) - before)
         # A server closes the connection after a larger request, and so fails all other steps.
         if (size := len(getattr(transaction.operations[-1], "data", b""))) > MOST_BYTES:

@@ -23,7 +23,6 @@ from zkpy.recipes.kafka import (
     paths,
     prepare,
     request_moves,
-    request_preferred,
 )
 from zkpy.recipes.kafka.controller import election, setbacks, writer
 from zkpy.recipes.kafka.controller.active import UNCLEAN
@@ -134,6 +133,31 @@ def test_move_that_makes_a_topic_too_large_is_not_sent(scene, start, monkeypatch
     controller = start()
     until(lambda: "at most" in str(controller.failure))
     scene.until_led(BAD, lambda led: led.leader == 1)
+
+
+def test_topic_of_a_later_version_holds_up_only_its_move(scene, start):
+    scene.witness.client.set(paths.topic("bad"), b'{"version":9,"partitions":{"0":[1,2]}}')
+    request_moves(scene.witness.zk, {BAD: (2,)})
+    controller = start()
+    until(lambda: "version" in str(controller.failure))
+    scene.until_led(BAD, lambda led: led.leader == 1)
+    assert controller.epoch == 1
+
+
+def test_request_with_impossible_names_is_dropped(scene, start):
+    names = [TopicPartition(each, 0) for each in ("", "..", "a/b", "\0")]
+    scene.witness.client.create(paths.PREFERRED_ELECTION, encode_partitions(names))
+    controller = start()
+    scene.until_gone(paths.PREFERRED_ELECTION)
+    assert controller.epoch == 1
+
+
+def test_broker_that_was_hidden_keeps_its_partitions(scene, start):
+    with protected(scene, paths.broker(1), HIDDEN):
+        controller = start()
+        first = scene.until_led(GOOD, lambda led: led.leader == 1)
+    until(lambda: controller.failure is None)
+    assert scene.until_led(GOOD, bool) == first
 
 
 def test_pause_doubles_up_to_a_limit_and_is_forgotten(monkeypatch):
@@ -279,7 +303,6 @@ def test_request_may_be_newer_than_the_known_topics(scene):
     for name in ("new", "old"):
         create_topic(zk, name, assignment={0: [1]})
     request_moves(zk, {new: (2,)})
-    request_preferred(zk, [new])
     delete_topic(zk, "old")
     controller.active.work([paths.REASSIGN_PARTITIONS, paths.DELETE_TOPICS], [])
     assert scene.replicas(new).target == (2,) and zk.read(paths.topic("old")) is None
