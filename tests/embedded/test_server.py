@@ -16,13 +16,15 @@ from kazoo.client import KazooClient
 from tests.pages import example
 from tests.testing.test_left_behind import lives
 from tests.waiting import LIMIT_S, until
+from zkpy.base.errors import ConfigError
+from zkpy.cli.embedded_server import build_config
+from zkpy.config import Setting
 from zkpy.embedded import EmbeddedServer, StartError
 from zkpy.embedded import server as supervising
 from zkpy.embedded.process import spawn
 from zkpy.testing.realserver import HOST, free_ports, opens_session
 
 pytestmark = pytest.mark.served
-NO_CONSOLE = {"admin.enableServer": False}
 
 
 @pytest.fixture
@@ -32,7 +34,7 @@ def port():
 
 @pytest.fixture
 def server(tmp_path, port):
-    return EmbeddedServer(tmp_path, port, NO_CONSOLE)
+    return EmbeddedServer(tmp_path, port)
 
 
 @pytest.fixture(autouse=True)
@@ -40,8 +42,8 @@ def processes(monkeypatch):
     """The processes that the test's servers start, none of which may be left."""
     started = []
 
-    def note(command):
-        started.append(spawn(command))
+    def note(command, **options):
+        started.append(spawn(command, **options))
         return started[-1]
 
     monkeypatch.setattr(supervising, "spawn", note)
@@ -64,7 +66,7 @@ def lonely_member(directory, **options):
     """A member whose peer never starts."""
     port, *peers = free_ports(5)
     lines = {f"server.{n}": f"{HOST}:{peers.pop()}:{peers.pop()}" for n in (1, 2)}
-    settings = {**NO_CONSOLE, **lines, "serverId": 1, "initLimit": 10, "syncLimit": 5}
+    settings = {**lines, "serverId": 1, "initLimit": 10, "syncLimit": 5}
     return EmbeddedServer(directory, port, settings, **options)
 
 
@@ -87,7 +89,7 @@ def test_a_file_is_read_and_variables_are_not(tmp_path, port, monkeypatch):
     monkeypatch.setenv("ZKPY_LOG_LEVEL", "loud")
     file = tmp_path / "zoo.cfg"
     file.write_text(f"dataDir={tmp_path}/data\nclientPort=1\nclientPortAddress={HOST}\n")
-    settings = {**NO_CONSOLE, "log.level": "error"}
+    settings = {"log.level": "error"}
     with EmbeddedServer(port=port, settings=settings, zoo_cfg=file) as server:
         assert server.hosts == f"{HOST}:{port}"
         assert opens_session(port)
@@ -104,6 +106,32 @@ def test_a_file_is_read_and_variables_are_not(tmp_path, port, monkeypatch):
 def test_a_refusal_has_the_message_of_the_server(tmp_path, settings, message):
     with pytest.raises(StartError, match=message):
         EmbeddedServer(tmp_path, settings=settings).start()
+
+
+@pytest.mark.parametrize(
+    ("line", "port"),
+    [
+        ("", None),
+        ("admin.enableServer=false", None),
+        ("admin.snapshot.enabled=false", None),
+        ("admin.enableServer=true", 8080),
+        ("admin.serverPort=8081", 8081),
+    ],
+)
+def test_the_admin_server_opens_only_on_request(line, port, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    lines = ["dataDir=data", "clientPort=2181", *line.split()]
+    Path("zoo.cfg").write_text("\n".join(lines))
+    settings = [Setting(*each.split("="), "settings") for each in lines]
+    for given in ((settings, None), ([], "zoo.cfg")):
+        address = build_config(*given, str(tmp_path)).admin.address
+        assert (address and address.port) == port
+
+
+def test_data_never_moves_because_the_current_directory_is_gone(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    with pytest.raises(ConfigError, match="dataDir.*give an absolute path"):
+        build_config([Setting("dataDir", "data", "settings")], None, str(tmp_path / "gone"))
 
 
 def test_bad_arguments_are_named(server):
@@ -125,7 +153,7 @@ def test_a_process_that_is_no_server_is_reported(server, monkeypatch):
 
 
 def test_a_start_that_takes_too_long_names_the_obstacle(tmp_path, port, caplog):
-    server = EmbeddedServer(tmp_path, port, NO_CONSOLE)
+    server = EmbeddedServer(tmp_path, port)
     with socket.create_server((HOST, port)):
         supervisor = server._supervise()
         until(lambda: "trying again" in caplog.text)
@@ -201,7 +229,7 @@ def test_the_server_ends_with_its_parent(tmp_path, port, how):
 def test_the_first_program_of_the_guide(tmp_path, port, monkeypatch):
     monkeypatch.chdir(tmp_path)
     changes = {
-        "port=2181": f"port={port}, settings={NO_CONSOLE}",
+        "port=2181": f"port={port}",
         "stop()": "stop(); client.close()",
     }
     exec(example("docs/guides/programs/embedding.md", "/starts", changes), {})
@@ -214,7 +242,7 @@ def test_three_copies_of_the_guide_elect_a_leader_and_then_another(tmp_path):
     changes = {
         f"shop{n}.example.org:2888:3888": f"{HOST}:{peers.pop()}:{peers.pop()}" for n in (1, 2, 3)
     }
-    changes["2181, settings"] = f"{first - 1} + int(number), settings | {NO_CONSOLE}"
+    changes["2181, settings"] = f"{first - 1} + int(number), settings"
     changes["timeout=10"] = "timeout=4"
     program = example("docs/guides/programs/embedding.md", "# shop.py", changes)
     printed = tmp_path / "printed"

@@ -97,8 +97,9 @@ def serve(
     run_and_leave(lambda: run_server(retry_start(build)))
 
 
-def run_and_leave(run: Callable[[], int]) -> NoReturn:
-    """Run a server that returns its exit code.  If it does not start, the last line says why."""
+def run_and_leave(run: Callable[[], int], told: Callable[[int], None] | None = None) -> NoReturn:
+    """Run a server that returns its exit code.  If it does not start, the last line says why.
+    `told` gets the code before the process ends."""
     from zkpy.embedded.process import end_with_parent  # here: its package imports asyncio
 
     try:
@@ -114,6 +115,8 @@ def run_and_leave(run: Callable[[], int]) -> NoReturn:
             raise
         tell_refusal(NO_THREAD)
         code = EXIT_NOT_YET
+    if told is not None:
+        told(code)
     leave(code)
 
 

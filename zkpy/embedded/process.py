@@ -10,7 +10,7 @@ import select
 import signal
 import subprocess
 import threading
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import IO, Final
 
@@ -19,7 +19,8 @@ TIED: Final = "ZKPY_ENDS_WITH_PARENT"
 LOOK_S: Final = 0.5
 STOP_S: Final = 15.0
 """A server hands over, and then waits up to 10 s for its disk."""
-_ROOT: Final = str(Path(__file__).resolve().parents[2])
+ROOT: Final = str(Path(__file__).resolve().parents[2])
+"""The directory from which this process has imported zkpy."""
 
 parent_ended: Final = threading.Event()
 """In the child: set before the server is told to stop for that reason."""
@@ -30,19 +31,22 @@ def spawn(
     output: IO[bytes] | int = subprocess.PIPE,
     handed: Sequence[int] = (),
     group: int | None = 0,
+    variables: Mapping[str, str] | None = None,
 ) -> subprocess.Popen[bytes]:
     """Start a server from the zkpy that this process runs.  `end` it in any case.
 
     `output` gets the log, and the process inherits the descriptors `handed`.  By default it has a
     process group of its own: Ctrl-C then reaches only the parent, whose clients still need their
-    server in order to stop."""
-    path = os.pathsep.join(filter(None, (_ROOT, os.environ.get("PYTHONPATH"))))
+    server in order to stop.  `variables` replaces its whole environment."""
+    if variables is None:
+        path = os.pathsep.join(filter(None, (ROOT, os.environ.get("PYTHONPATH"))))
+        variables = {**os.environ, "PYTHONPATH": path}
     return subprocess.Popen(
         command,
         stdin=subprocess.PIPE,
         stdout=output,
         stderr=subprocess.STDOUT,
-        env={**os.environ, "PYTHONPATH": path, "PYTHONSAFEPATH": "1", TIED: "1"},
+        env={**variables, "PYTHONSAFEPATH": "1", TIED: "1"},
         pass_fds=handed,
         process_group=group,
     )

@@ -2,6 +2,8 @@
 
 The process gets its settings as one line of JSON on its standard input, where other users cannot
 read them.  It answers with its log, in JSON; a record of the logger `SERVES` says that it serves.
+One of `ENDS` has its exit code, which the system does not tell a program that ignores SIGCHLD or
+collects its children itself.
 
 One thread owns the process and another reads its log, so `start` and `stop` only wait for a future,
 in a thread or in a task.
@@ -20,14 +22,16 @@ from collections.abc import Iterator, Mapping
 from concurrent.futures import Future
 from typing import Final, Self, TypeVar
 
+from zkpy.embedded import heritage
 from zkpy.embedded.process import end, spawn
 
 T = TypeVar("T")
 log = logging.getLogger("zkpy.embedded")
 
-COMMAND: Final = (sys.executable, "-m", "zkpy.cli.embedded_server")
+COMMAND: Final = (sys.executable, *heritage.ARGUMENTS)
 SERVES: Final = "zkpy.embedded.serves"
 """The message of this logger is the address for clients."""
+ENDS: Final = "zkpy.embedded.ends"
 FINAL_CODES: Final = (0, 1, 3)
 """The server was told to stop, refused to start, or halted: a new start would not help."""
 RESTART_S: Final = 2.0
@@ -43,6 +47,9 @@ class EmbeddedServer:
 
     It runs in a `with` or `async with` block, or from `start` to `stop`, and never outlives the
     program.  If it is killed, it is started again.  Its log goes to the loggers below `zkpy`.
+
+    It belongs to the process that started it: in a forked process, `stop` and the end of the block
+    leave it running.
     """
 
     def __init__(
@@ -56,6 +63,8 @@ class EmbeddedServer:
     ) -> None:
         """`settings` has keys of zoo.cfg.  They, `data_dir` and the clients' `port` win over the
         file `zoo_cfg`.  Without that file, the defaults are those of `zkpy serve` without one.
+        The admin server, with the console, opens only if a key such as `admin.serverPort` or
+        `admin.enableServer` asks for it.
 
         `timeout` limits the wait for the start, in seconds.  Without it, a member of an ensemble
         waits as long as there is no leader."""
@@ -64,8 +73,7 @@ class EmbeddedServer:
             given.append(("dataDir", os.path.abspath(data_dir), "data_dir"))
         if port is not None:
             given.append(("clientPort", str(port), "port"))
-        order = {"settings": given, "zoo_cfg": zoo_cfg and os.path.abspath(zoo_cfg)}
-        self._order = f"{json.dumps(order)}\n".encode()
+        self._order = {"settings": given, "zoo_cfg": zoo_cfg and os.path.abspath(zoo_cfg)}
         self._timeout = timeout
         self._supervisor: _Supervisor | None = None
 
@@ -95,7 +103,7 @@ class EmbeddedServer:
 
     def stop(self) -> None:
         """Stop the server in order, and wait until it has ended.  Its data stays."""
-        if self._supervisor is not None:
+        if self._supervisor is not None and self._supervisor.is_own:
             self._supervisor.stop().result()
 
     def __enter__(self) -> Self:
@@ -116,7 +124,7 @@ class EmbeddedServer:
         return self
 
     async def __aexit__(self, *failure: object) -> None:
-        if self._supervisor is not None:
+        if self._supervisor is not None and self._supervisor.is_own:
             await asyncio.wrap_future(self._supervisor.stop())
 
     def _supervise(self) -> "_Supervisor":
@@ -140,6 +148,12 @@ def _spell(key: str, value: object) -> str:
     raise TypeError(f"settings: {key} must be a str, an int, a bool or a path, not {kind}")
 
 
+def _describe(code: int | None) -> str:
+    if code is None:
+        return "abruptly"
+    return f"with signal {-code}" if code < 0 else f"with code {code}"
+
+
 def _promise() -> Future[T]:
     """A future that a cancelled task cannot cancel."""
     future: Future[T] = Future()
@@ -150,10 +164,15 @@ def _promise() -> Future[T]:
 class _Supervisor:
     """The processes of a server, from one `start` until it is stopped or has ended for good."""
 
-    def __init__(self, order: bytes) -> None:
+    def __init__(self, order: Mapping[str, object]) -> None:
         self.hosts: Future[str] = _promise()
         self.ended: Future[None] = _promise()
-        self._order = order
+        self._owner = os.getpid()
+        # Each process gets the same, whatever the program changes later.
+        directory = heritage.find_directory()
+        self._order = f"{json.dumps({**order, 'directory': directory})}\n".encode()
+        self._variables = heritage.find_variables(directory)
+        self._told_code: int | None = None
         self._stopping = threading.Event()
         self._woken = threading.Event()
         """Set by `stop`, and at the end of the process's log."""
@@ -161,6 +180,11 @@ class _Supervisor:
         """The critical records of the process, and what it wrote beside its log."""
         self._warning = "it has logged no warning"
         threading.Thread(target=self._run, name="zkpy-supervisor", daemon=True).start()
+
+    @property
+    def is_own(self) -> bool:
+        """False in a forked process.  With gevent, this object's threads go on there."""
+        return self._owner == os.getpid()
 
     def stop(self) -> Future[None]:
         self._stopping.set()
@@ -176,7 +200,7 @@ class _Supervisor:
 
     def _run(self) -> None:
         try:
-            while self._run_process() and not self._stopping.wait(RESTART_S):
+            while self._run_process() and not self._stopping.wait(RESTART_S) and self.is_own:
                 pass
         finally:
             if not self.hosts.done():
@@ -186,16 +210,18 @@ class _Supervisor:
     def _run_process(self) -> bool:
         """Run one process to its end, and return whether another one should follow."""
         self._reason.clear()
+        self._told_code = None
         try:
-            code = self._wait_for(spawn(COMMAND))
-            how = f"signal {-code}" if code < 0 else f"code {code}"
-            what, again = f"the server ended with {how}", code not in FINAL_CODES
+            with heritage.keeping_sigterm():
+                process = spawn(COMMAND, variables=self._variables)
+            code = self._wait_for(process)
+            what, again = f"the server ended {_describe(code)}", code not in FINAL_CODES
         except OSError as why:
             what, again = f"cannot start a process for the server: {why}", True
         if not self.hosts.done():
             self._reason.extend(() if self._reason else [what])
             return False
-        if self._stopping.is_set():
+        if self._stopping.is_set() or not self.is_own:
             return False
         if again:
             log.error("%s; starting it again in %.0f s", what, RESTART_S)
@@ -203,7 +229,8 @@ class _Supervisor:
             log.log(logging.CRITICAL if code else logging.WARNING, "%s, and stays down", what)
         return again
 
-    def _wait_for(self, process: subprocess.Popen[bytes]) -> int:
+    def _wait_for(self, process: subprocess.Popen[bytes]) -> int | None:
+        """The exit code, if it is known."""
         assert process.stdin is not None
         reader = threading.Thread(target=self._read, args=(process,), name="zkpy-log", daemon=True)
         try:
@@ -212,16 +239,20 @@ class _Supervisor:
                 os.write(process.stdin.fileno(), self._order)
             self._woken.wait()
         finally:
-            end(process)
+            if self.is_own:
+                end(process)
         reader.join()
         self._woken.clear()
-        return process.returncode
+        # Python reports 0 for a child whose code it cannot get.
+        return process.returncode or self._told_code
 
     def _read(self, process: subprocess.Popen[bytes]) -> None:
         assert process.stdout is not None
         try:
             with process.stdout:
                 for line in process.stdout:
+                    if not self.is_own:
+                        return
                     self._pass_on(line.decode(errors="replace").rstrip())
             process.wait()
         finally:
@@ -238,6 +269,9 @@ class _Supervisor:
         if name == SERVES:
             if not self.hosts.done():
                 self.hosts.set_result(text)
+            return
+        if name == ENDS:
+            self._told_code = int(text)
             return
         if "exception" in record:
             text = f"{text}\n{record['exception']}"
