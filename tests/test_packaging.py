@@ -2,6 +2,7 @@
 
 From an sdist it has the compiled core, as tox installs it; from the URL of a git repository, on a
 machine without a C compiler, the plain sources.  Both serve, and run the program of the README.
+The package `zkpy-recipes` has no server, and works with either zkpy or Apache ZooKeeper.
 """
 
 import os
@@ -17,7 +18,9 @@ import attrs
 import pytest
 import yaml
 
+import zkpy
 from tests.pages import commands, example
+from tests.recipes.servers import NAMES, command_of, make_server
 from tests.waiting import until
 from zkpy.base.compiled import COMPILED
 from zkpy.testing.realserver import HOST, RealServer, free_ports, opens_session
@@ -74,7 +77,7 @@ def checkout(tmp_path_factory):
     for name in BUILD_INPUTS:
         shutil.copy(ROOT / name, copy)
     leave_out = shutil.ignore_patterns("__pycache__")
-    for name in ("wire", "recipes", "zkpy"):
+    for name in ("wire", "recipes", "zkpy", "scripts"):
         shutil.copytree(ROOT / name, copy / name, symlinks=True, ignore=leave_out)
     git = ("git", "-c", "user.name=test", "-c", "user.email=test@localhost")
     run(*git, "init", "-q", cwd=copy)
@@ -138,6 +141,54 @@ def test_server_runs_the_program_of_the_readme(installed, tmp_path):
     assert "now b'green'" in printed
 
 
+@pytest.fixture(scope="module")
+def small(checkout, tmp_path_factory):
+    """`zkpy-recipes`, by the manual's lines: from a checkout, then with an extra from a git URL."""
+    directory = tmp_path_factory.mktemp("small")
+    venv.create(directory, with_pip=False)
+    python = directory / "bin" / "python"
+    url = {"https://git.example.com/zkpy": f"file://{checkout}"}
+    lines = example("docs/guides/operations/install.md", "subdirectory", url).splitlines()
+    pip = f'pip() {{ {sys.executable} -m uv pip "$@" --python {python}; }}\n'
+    run("bash", "-ec", pip + lines[0], cwd=checkout)
+    (site,) = directory.glob("lib/python3.*/site-packages")
+    names = sorted(each.name.split("-")[0] for each in site.glob("*.dist-info"))
+    assert names == ["attrs", "greenlet", "kazoo", "zkpy_recipes"]
+    run("bash", "-ec", f"{pip}pip uninstall zkpy-recipes\n{lines[1]}", cwd=directory)
+    return Installation(python, site)
+
+
+def test_the_small_package_has_all_recipes_and_no_server(small, tmp_path):
+    def files(folder):
+        found = (each for each in folder.rglob("*") if "__pycache__" not in each.parts)
+        return sorted(each.relative_to(folder) for each in found)
+
+    assert files(small.site / "zkpy/recipes") == files(ROOT / "recipes")
+    assert not (small.site / "zkpy/server").exists()
+    (about,) = small.site.glob(f"zkpy_recipes-{zkpy.__version__}.dist-info")
+    assert "Tag: py3-none-any" in (about / "WHEEL").read_text()
+    assert list(about.rglob("LICENSE"))
+    program = (
+        "import importlib, pkgutil, recipes.locks, zkpy.recipes.calls.httpx\n"
+        "assert recipes.locks is zkpy.recipes.locks\n"
+        "for each in pkgutil.iter_modules(zkpy.recipes.__path__, 'zkpy.recipes.'):\n"
+        "    importlib.import_module(each.name)"
+    )
+    run(small.python, "-c", program, cwd=tmp_path)
+
+
+@pytest.mark.parametrize("name", NAMES)
+def test_the_small_package_runs_the_program_of_the_readme(name, small, tmp_path):
+    if command_of(name) is None:
+        pytest.skip("Apache ZooKeeper is missing: apt-get install zookeeper")
+    program = "\n".join(EXAMPLE.findall((ROOT / "README.md").read_text(encoding="utf-8")))
+    assert "zkpy.recipes" in program
+    with make_server(name, tmp_path) as server:
+        moved = program.replace("127.0.0.1:2181", server.hosts)
+        assert moved != program
+        assert "now b'green'" in run(small.python, "-c", moved, cwd=tmp_path)
+
+
 def test_examples_of_the_testing_page_pass_under_tox(checkout, tmp_path):
     page = (ROOT / "docs/guides/programs/testing.md").read_text(encoding="utf-8")
     files = dict(NAMED_FILE.findall(page))
@@ -189,7 +240,6 @@ def test_the_first_start_of_the_readme_serves_in_a_fresh_clone(checkout, tmp_pat
     """With the sources: nothing compiles in the background."""
     clone = tmp_path / "clone"
     run("git", "clone", "-q", checkout, clone, cwd=tmp_path)
-    shutil.copytree(ROOT / "scripts", clone / "scripts")
     (port,) = free_ports(1)
     serve, test = commands("README.md", "scripts/test")
     assert "the quick tier" in run(*test, "--help", cwd=clone)
