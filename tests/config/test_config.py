@@ -922,6 +922,20 @@ def test_without_a_zoo_cfg_metrics_stay_on_loopback_like_clients(more, host):
     assert standalone("/data", options=options).admin.metrics == ClientAddress(host, 7000)
 
 
+@pytest.mark.parametrize(
+    ("more", "host"),
+    [
+        ("tickTime=2000", "127.0.0.1"),
+        ("clientPortAddress=0.0.0.0", ""),  # as in a container
+        ("secureClientPortAddress=10.0.0.1", "10.0.0.1"),
+    ],
+)
+def test_without_a_zoo_cfg_the_tls_port_stays_on_loopback_like_the_plain_one(more, host):
+    stores = "ssl.keyStore.location=/own.pem", "ssl.trustStore.location=/ca.pem"
+    options = map(option_setting, ("secureClientPort=2281", *stores, more))
+    assert standalone("/data", options=options).secure == ClientAddress(host, 2281)
+
+
 def test_port_0_never_clashes():
     found = read(f"clientPort=0\nadmin.serverPort=0\n{METRICS}metricsProvider.httpPort=0\n")
     assert found.admin.address is not None and found.admin.metrics is not None

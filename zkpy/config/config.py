@@ -76,7 +76,8 @@ class Config:
     limits: Limits = attrs.field(factory=Limits)
     secure: ClientAddress | None = listen("secureClientPort", "secureClientPortAddress")
     """The port and the address on which the server listens for ZooKeeper's clients over TLS.
-    Without an address, it listens on all addresses. See docs/guides/operations/tls.md."""
+    Without an address, it listens on all addresses, but on 127.0.0.1 if the server has neither a
+    zoo.cfg nor `clientPortAddress`. See docs/guides/operations/tls.md."""
     tls: Tls | None = None
     """TLS for clients."""
     port_unification: bool = key("client.portUnification", config_values.system_property, "false")

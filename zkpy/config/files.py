@@ -59,9 +59,13 @@ def standalone(data_dir: str, port: int = CLIENT_PORT, options: Iterable[Setting
         settings = [each for each in settings if not each.key.startswith("clientPort")]
     merged = {setting.key: setting for setting in settings} | given
     host, provider = merged.get("clientPortAddress"), merged.get("metricsProvider.className")
-    if host and host.where == "default" and provider and provider.value == PROMETHEUS:
-        metrics = Setting("metricsProvider.httpHost", LOOPBACK, "default")
-        merged.setdefault(metrics.key, metrics)
+    if host and host.where == "default":
+        is_open = {
+            "secureClientPortAddress": "secureClientPort" in merged,
+            "metricsProvider.httpHost": provider is not None and provider.value == PROMETHEUS,
+        }
+        for key in filter(is_open.get, is_open):
+            merged.setdefault(key, Setting(key, LOOPBACK, "default"))
     return from_settings(merged.values(), "the command line")
 
 
