@@ -247,6 +247,31 @@ async def test_requests_fail_soon_while_no_client_is_served(tmp_path, monkeypatc
         client.close()
 
 
+async def test_requests_succeed_as_soon_as_the_member_serves_again(tmp_path, monkeypatch):
+    async def serve(flag):
+        server.core.clients.enter(server.core.backend, flag)
+        monkeypatch.setattr(type(server.driver), "is_serving", flag)
+        passed = asyncio.Event()
+        server.driver.after_pass.append(passed.set)
+        server.driver.request_pass()
+        await passed.wait()
+        server.driver.after_pass.remove(passed.set)
+
+    async with serving(tmp_path) as server:
+        monkeypatch.setattr(in_process_client, "RETRY_S", 600)
+        client, hooks = InProcessClient(server.driver, "test"), list(server.driver.after_pass)
+        await client.request(OpCode.EXISTS, ExistsRequest("/", False))
+        with monkeypatch.context() as impatient:
+            impatient.setattr(in_process_client, "PATIENCE_S", 0)
+            await serve(False)
+            await until(lambda: not client.connected)
+            assert await refusal(client.request(OpCode.SYNC)) is ErrorCode.CONNECTION_LOSS
+        await serve(True)
+        assert await client.request(OpCode.EXISTS, ExistsRequest("/", False))
+        assert server.driver.after_pass == hooks
+        client.close()
+
+
 async def test_a_request_that_is_too_long_costs_no_other_request(tmp_path):
     async with serving(tmp_path) as server:
         client = InProcessClient(server.driver, "test")

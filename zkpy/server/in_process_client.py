@@ -52,7 +52,7 @@ WAITING_MAX: Final = 10_000
 """Requests that may wait; others are refused with THROTTLED_OP."""
 PATIENCE_S: Final = 5.0
 """How long requests wait for a server that serves no clients, which is longer than most elections.
-After that they fail with CONNECTION_LOSS, later ones at once."""
+After that they fail with CONNECTION_LOSS, and later ones at once, until the server serves again."""
 RETRY_S: Final = 0.05
 """The first pause before a new connection.  Each further one is twice as long, up to a second."""
 RETRY_S_MAX: Final = 1.0
@@ -121,6 +121,8 @@ class InProcessClient:
         """Set while requests wait for a connection."""
         self._hopeless = False
         """The patience is over, so requests fail at once."""
+        self._was_serving: bool | None = None
+        """Whether the member served after its last pass; None unless a connection is missing."""
         self._await_service()
         self._connect()
 
@@ -168,6 +170,7 @@ class InProcessClient:
         """End the session.  Requests without a reply fail with CONNECTION_LOSS."""
         self.on_event = self.on_state = _ignore
         self.state = KeeperState.CLOSED
+        self._stop_looking()
         for timer in (self._retry, self._ping, self._patience):
             if timer is not None:
                 timer.cancel()
@@ -214,6 +217,31 @@ class InProcessClient:
             self._await_service()
         self._retry = self._loop.call_later(self._pause_s, self._connect)
         self._pause_s = min(2 * self._pause_s, RETRY_S_MAX)
+        if self._was_serving is None:
+            self._was_serving = self._driver.is_serving
+            self._driver.after_pass.append(self._look)
+
+    def _look(self) -> None:
+        """Connect as soon as the member begins to serve, and let requests wait for that."""
+        was_serving, self._was_serving = self._was_serving, self._driver.is_serving
+        if was_serving or not self._was_serving:
+            return
+        self._pause_s, self._hopeless = RETRY_S, False
+        self._end_patience()
+        self._await_service()
+        if self._retry is not None:
+            self._retry.cancel()
+            self._retry = self._loop.call_later(0, self._connect)
+
+    def _stop_looking(self) -> None:
+        if self._was_serving is not None:
+            self._was_serving = None
+            self._driver.after_pass.remove(self._look)
+
+    def _end_patience(self) -> None:
+        if self._patience is not None:
+            self._patience.cancel()
+            self._patience = None
 
     def _await_service(self) -> None:
         if self._patience is None:
@@ -262,9 +290,8 @@ class InProcessClient:
         self._session = answer.session_id, answer.password or b""
         self._pause_s = RETRY_S
         self._hopeless = False
-        if self._patience is not None:
-            self._patience.cancel()
-            self._patience = None
+        self._end_patience()
+        self._stop_looking()
         if self._auth is not None:
             packet = AuthPacket(0, "digest", self._auth)
             self._say(Request(XID_AUTH, OpCode.AUTH, packet))
