@@ -63,7 +63,11 @@ def set_acl(context: Context, path: str, acl: str, stat: bool, subtree: bool, ve
     """Set the ACL of a znode: scheme:id:perms,..."""
     wanted = parse_acl(acl)
     paths = walk(context.client, path) if subtree else [path]
-    stats = [context.client.set_acls(each, wanted, version=version) for each in paths]
+    stats = []
+    for each in paths:
+        stats.append(context.client.set_acls(each, wanted, version=version))
+        if f"{each}/".startswith("/zkpy/calls/") and not stats[-1].aversion:
+            context.tell(f"{each} keeps its ACL, which hides the key that signs health checks")
     if stat:
         context.tell(show_stat(stats[0]))
 

@@ -7,6 +7,9 @@ and its caller.  Its key is in the tree, where only the servers themselves read 
 
     /zkpy/calls        its ACL lets no client create or delete the key
     /zkpy/calls/key    nor read it
+
+The leader lets no setAcl change these two.  The leaders of 0.2.0 did, so a key counts only while
+neither ACL has ever been set: a client may have read it, or made it, in between.
 """
 
 import hashlib
@@ -28,11 +31,17 @@ NOBODY: Final = (ACL(31, "digest", "nobody:-"),)
 
 
 def find_key(tree: DataTree) -> bytes:
-    """The key; b"" if none is secret."""
+    """The key; b"" if there is none that its ACL hides at present."""
     znode = tree.nodes.get(PATH)
     if znode is None or any(tree.acls.get(path) != NOBODY for path in (ABOVE, PATH)):
         return b""
     return zn.data_of(znode) or b""
+
+
+def find_trusted_key(tree: DataTree) -> bytes:
+    """The key; b"" if there is none that has always been secret."""
+    key = find_key(tree)
+    return key if key and not any(zn.aversion(tree.nodes[each]) for each in (ABOVE, PATH)) else b""
 
 
 def sign(check: Check, caller: str, key: bytes) -> Check:

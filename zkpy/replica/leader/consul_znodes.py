@@ -6,20 +6,32 @@ below parents that are open to all, so for these znodes a second ACL must agree:
 - To delete a rule for keys, a registration or its instance, a client also needs the right to delete
   or to administrate by the znode's own ACL.
 - To create the znode that stands for a heartbeat, it needs the right to write the registration.
+
+The key that signs health checks keeps its ACL, even for the superuser.  A setAcl still succeeds,
+since an error would end a recursive one halfway.
 """
 
 from typing import Final
 from urllib.parse import quote
 
 from zkpy.state import registration_paths
+from zkpy.state.acl import allowed
 from zkpy.state.registration_paths import NAME_MAX, RECORDS
+from zkpy.wire.codes import Perm
+from zkpy.wire.records import ACL
 
-_TOPS: Final = ("/zkpy/kv/", RECORDS + "/", "/zkpy/calls/")
+_KEY_TOP: Final = "/zkpy/calls/"
+_TOPS: Final = ("/zkpy/kv/", RECORDS + "/", _KEY_TOP)
 
 
 def is_consuls(path: str) -> bool:
     """Whether the znode holds rules, a registration, or the members' key."""
     return f"{path}/".startswith(_TOPS)
+
+
+def keeps_acl(path: str, acl: tuple[ACL, ...]) -> bool:
+    """Whether the znode, which has this ACL, hides the members' key."""
+    return f"{path}/".startswith(_KEY_TOP) and not allowed(acl, Perm.READ, ())
 
 
 def records_for(path: str) -> list[str]:

@@ -426,7 +426,10 @@ class Preparer:
         acl = fix_up(body.acl, identities, self._valid_ids)
         node = self._draft(path)
         self._check(node.acl, Perm.ADMIN, identities)
-        node.aversion = _next(node.aversion, body.version)
+        aversion = _next(node.aversion, body.version)
+        if consul_znodes.keeps_acl(path, node.acl):
+            acl, aversion = node.acl, node.aversion
+        node.aversion = aversion
         _take_room(self._entry_bytes_max, acl)
         node.acl = acl
         self._pending.put(path, node)

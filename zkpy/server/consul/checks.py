@@ -15,7 +15,7 @@ For the same reason, a redirect is followed only if it stays on the host.
 import asyncio
 import ipaddress
 import ssl
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from functools import cache
 from http import HTTPStatus
@@ -58,6 +58,9 @@ class CannotCallError(Exception):
     """The check cannot be carried out; the text says why."""
 
 
+UNSIGNED: Final = ", and the check's signature is not valid: register the service again"
+
+
 @attrs.frozen
 class _Target:
     host: str
@@ -67,7 +70,7 @@ class _Target:
 
 
 class Calls:
-    def __init__(self, networks: Sequence[str], find_key: Callable[[], bytes]) -> None:
+    def __init__(self, networks: Sequence[str], find_key: Callable[[], Awaitable[bytes]]) -> None:
         """`find_key` returns the key for signatures; b"" if calls need a network in the list."""
         self._networks = [ipaddress.ip_network(each) for each in networks]
         self._find_key = find_key
@@ -87,7 +90,7 @@ class Calls:
         if any(map(self._allows, found)):
             return check
         own = [each for each in found if _is_callers(each, caller)]
-        key = self._find_key()
+        key = await self._find_key()
         if key and caller.is_direct and (own or not found):
             elsewhere = [each for each in own if caller.is_here and not is_loopback(each)]
             return check_signatures.sign(check, [*elsewhere, caller.machines[0]][0], key)
@@ -132,7 +135,7 @@ class Calls:
         return CRITICAL, f"gRPC {check.target} serving status: {status}"
 
     async def _find_addresses(self, check: Check, target: _Target) -> list[str]:
-        is_signed = check_signatures.is_signed(check, self._find_key())
+        is_signed = bool(check.seal) and check_signatures.is_signed(check, await self._find_key())
         if self._networks or not is_signed:
             try:
                 found = await look_up(target.host)
@@ -144,7 +147,9 @@ class Calls:
             if allowed:
                 return allowed
             if not is_signed:
-                raise CannotCallError(f"consulCheckNetworks does not list {found[0]}")
+                raise CannotCallError(
+                    f"consulCheckNetworks does not list {found[0]}{UNSIGNED if check.seal else ''}"
+                )
         return await look_up(check.caller)
 
     def _allows(self, text: str) -> bool:

@@ -1,0 +1,69 @@
+"""The key that signs health checks stays secret, or is replaced."""
+
+import pytest
+
+from tests.server.consul.test_catalog import is_passing, is_refused, serving, target
+from zkpy.consul.catalog import definitions
+from zkpy.consul.catalog.changes import OPEN
+from zkpy.consul.catalog.check_signatures import ABOVE, NOBODY, PATH, find_key, find_trusted_key
+from zkpy.replica.leader import consul_znodes
+from zkpy.server.consul.signing_key import plan_replacement
+from zkpy.server.in_process_client import SUPER, InProcessClient
+from zkpy.wire.codes import OpCode
+from zkpy.wire.records import SetACLRequest
+
+LOOPS = ["uvloop"]
+
+
+@pytest.fixture(autouse=True)
+def quick(monkeypatch):
+    monkeypatch.setattr(definitions, "INTERVAL_MIN_MS", 10)
+
+
+async def as_superuser(port, opcode, body):
+    client = InProcessClient(port.driver, "test", identities=SUPER)
+    try:
+        return await client.request(opcode, body)
+    finally:
+        client.close()
+
+
+async def register(port, there):
+    check = {"TCP": f"127.0.0.1:{there.port}", "Interval": "10ms"}
+    await port.register(ID="a", Check=check)
+    await port.until(lambda: is_passing(port))
+
+
+async def test_not_even_the_superuser_changes_the_acl_of_the_key(tmp_path):
+    async with target() as there, serving(tmp_path) as port:
+        await register(port, there)
+        tree = port.replica.state.tree
+        key = find_trusted_key(tree)
+        for path in ("/zkpy", ABOVE, PATH):
+            await as_superuser(port, OpCode.SET_ACL, SetACLRequest(path, OPEN, -1))
+        assert find_trusted_key(tree) == key != b""
+
+
+@pytest.mark.patches
+@pytest.mark.parametrize("path", [ABOVE, PATH])
+@pytest.mark.parametrize("acl", [OPEN, list(NOBODY)], ids=["open", "repaired"])
+async def test_a_key_whose_acl_was_changed_is_replaced(tmp_path, monkeypatch, caplog, path, acl):
+    monkeypatch.setattr(consul_znodes, "keeps_acl", lambda path, acl: False)  # as in 0.2.0
+    async with target() as there, serving(tmp_path) as port:
+        await register(port, there)
+        tree = port.replica.state.tree
+        old, late = find_key(tree), plan_replacement(tree, b"of a slower member")
+        await as_superuser(port, OpCode.SET_ACL, SetACLRequest(path, acl, -1))
+        await port.until(lambda: is_refused(port))
+        new = find_trusted_key(tree)
+        assert new not in (b"", old)
+        assert f"{PATH} is replaced" in caplog.text
+        await as_superuser(port, OpCode.MULTI, late)
+        assert find_trusted_key(tree) == new
+        await register(port, there)
+
+
+async def test_a_server_that_checks_no_acls_makes_no_key(tmp_path):
+    async with serving(tmp_path, "skipACL=yes") as port:
+        await port.register(ID="a")
+        assert not port.has(PATH)
