@@ -15,7 +15,6 @@ from zkpy.recipes.shared.nodes import Removal, SessionNode
 from zkpy.recipes.shared.once import create_once, delete_once
 from zkpy.recipes.shared.wait import (
     TRY_S,
-    UNKNOWN_OUTCOME,
     Found,
     TimeUp,
     UnknownOutcomeError,
@@ -175,16 +174,19 @@ class DoubleBarrier:
 
     def _withdraw(self) -> None:
         """Delete this member's node, unless `ready` exists: the others may count on it then."""
-        if not self._node.name or not is_connected(self._client):
-            return
-        request = self._client.transaction()
-        request.create(self._ready)
-        request.delete(self._ready)
-        request.delete(self._node.path)
-        sent, ready = request.commit_async(), self._client.get_async(self._ready)
-        with Wait(self._client, TRY_S) as wait, suppress(TimeUp, *UNKNOWN_OUTCOME):
+
+        def attempt() -> None:
+            request = self._client.transaction()
+            request.delete(self._node.path)
+            request.create(self._ready)
+            request.delete(self._ready)
+            sent, ready = request.commit_async(), self._client.get_async(self._ready)
             if isinstance(first_error(wait.result(sent)), NodeExistsError):
                 self._join(wait.found(ready))
+
+        if self._node.name and is_connected(self._client):
+            with Wait(self._client, TRY_S) as wait, suppress(TimeUp):
+                wait.persist(attempt)
 
     def _delete_node(self) -> Removal:
         """Delete this member's node: at once, with the next connection, or with the session."""

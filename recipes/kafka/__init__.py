@@ -45,6 +45,7 @@ from zkpy.recipes.kafka.topics import (
     request_preferred,
 )
 from zkpy.recipes.kafka.znodes import SomebodyElse, Znodes
+from zkpy.recipes.shared.wait import UnknownOutcomeError
 
 __all__ = [
     "Broker",
@@ -74,6 +75,7 @@ __all__ = [
     "TopicExists",
     "TopicPartition",
     "UnequalSubscriptions",
+    "UnknownOutcomeError",
     "Znodes",
     "add_partitions",
     "change_isr",

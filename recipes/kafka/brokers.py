@@ -29,6 +29,7 @@ from zkpy.recipes.kafka.znodes import SomebodyElse, Znode, Znodes
 from zkpy.recipes.shared.aio import awaitable, nothing
 from zkpy.recipes.shared.running import LEAVE_S
 from zkpy.recipes.shared.session import State
+from zkpy.recipes.shared.wait import check_size
 
 log = logging.getLogger(__name__)
 
@@ -49,6 +50,7 @@ class BrokerRegistration(Worker):
         super().__init__(client, f"broker {broker.broker_id}")
         now_ms = int(time.time() * 1000)
         self.broker = attrs.evolve(broker, timestamp_ms=broker.timestamp_ms or now_ms)
+        check_size(encode_broker(self.broker))
         self.epoch: int | None = None
         """The epoch of the registration, or None while the broker is not registered."""
         self.rival: int | None = None

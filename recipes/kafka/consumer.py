@@ -49,7 +49,7 @@ from zkpy.recipes.shared.callbacks import POLL_S
 from zkpy.recipes.shared.listeners import tell
 from zkpy.recipes.shared.running import LEAVE_S
 from zkpy.recipes.shared.session import State
-from zkpy.recipes.shared.wait import Wait, first_error, is_closed, raise_first
+from zkpy.recipes.shared.wait import UnknownOutcomeError, Wait, first_error, is_closed, raise_first
 
 log = logging.getLogger(__name__)
 
@@ -194,8 +194,10 @@ class Consumer(Worker):
 
     def commit(self, where: TopicPartition, offset: int) -> None:
         """Commit the next offset to read.  Raises NotOwner if this consumer has lost the partition,
-        which another consumer may be reading already."""
+        which another consumer may be reading already.  Raises UnknownOutcomeError if the answer
+        was lost, and another offset has been written since."""
         path, exists, is_unsure = paths.offset(self.group, where), True, False
+        began = self.client.last_zxid
         while True:
             self._await_session(where)
             try:
@@ -203,6 +205,8 @@ class Consumer(Worker):
                     # The lost request must not be carried out after a later commit.
                     self.zk.sync(path)
                     self._await_session(where)
+                    if self._has_landed(path, offset, began):
+                        return
                 why = self._try_commit(path, offset, exists)
             except SessionExpiredError as ended:
                 raise NotOwner(f"{where}: {ended!r}") from ended
@@ -212,6 +216,16 @@ class Consumer(Worker):
             if why is None:
                 return
             exists = not isinstance(why, NoNodeError)
+
+    def _has_landed(self, path: str, offset: int, began: int) -> bool:
+        """Whether the offset has been written after the zxid `began`."""
+        try:
+            data, stat = self.zk.call(self.client.get_async, path)
+        except NoNodeError:
+            return False
+        if stat.mzxid > began and data != dump_number(offset):
+            raise UnknownOutcomeError(f"{path} has been written since the commit of {offset} began")
+        return bool(stat.mzxid > began)
 
     def _await_session(self, where: TopicPartition) -> None:
         """Wait until a commit can be sent.  Raises NotOwner."""

@@ -54,8 +54,11 @@ class SomebodyElse(Exception):
     """An ephemeral znode belongs to another live session."""
 
     def __init__(self, path: str, session: int) -> None:
-        super().__init__(f"{path} belongs to session 0x{session & (1 << 64) - 1:x}")
+        super().__init__(path, session)
         self.path, self.session = path, session
+
+    def __str__(self) -> str:
+        return f"{self.path} belongs to session 0x{self.session & (1 << 64) - 1:x}"
 
 
 class LostWrite(UnknownOutcomeError, SessionExpiredError):  # type: ignore[misc]

@@ -29,7 +29,7 @@ from kazoo.exceptions import BadVersionError, NodeExistsError, NoNodeError
 from zkpy.formats.instances import CLASS, DUBBO, MOST_PORT
 from zkpy.recipes.registry.instance import FormatError, ServiceInstance
 from zkpy.recipes.registry.payload import ENDPOINTS, with_metadata
-from zkpy.recipes.shared.wait import Wait
+from zkpy.recipes.shared.wait import Wait, check_size
 
 ROOT: Final = "/dubbo"
 PROTOCOL: Final = "dubbo"
@@ -94,6 +94,7 @@ def dubbo_instance(
         raise ValueError(f"{instance.id}: name the services that it offers")
     described = [describe(each, services[each], protocol, instance.port) for each in services]
     revision, text = metadata_text(instance.name, described)
+    check_size(text)
     with Wait(client, timeout) as wait:
         path = f"{root}/metadata/{instance.name}/{revision}"
         wait.persist(lambda: _publish(wait, path, text))
@@ -156,6 +157,7 @@ def _add(wait: Wait, path: str, application: str) -> None:
         if application in names:
             return
         text = ",".join([*filter(None, names), application]).encode()
+        check_size(text)
         # If another application is faster, the list is read again.
         with suppress(NodeExistsError, NoNodeError, BadVersionError):
             if found is None:
