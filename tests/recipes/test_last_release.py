@@ -14,7 +14,7 @@ from zkpy.recipes.registry.instance import encode
 from zkpy.recipes.registry.payload import form_of
 from zkpy.testing.proxy import LIMIT_S
 
-RELEASE = "c056f484"
+RELEASE = "2387c44d"
 HERE = Path(__file__).parent
 
 
@@ -76,6 +76,43 @@ def test_counters_queues_tasks_and_barriers(old, new, spawn):
     entered = spawn(barriers.DoubleBarrier(new, "/b", 2).enter, LIMIT_S)
     old("assert barriers.DoubleBarrier(client, '/b', 2).enter(30)")
     assert entered.result(LIMIT_S)
+
+
+@pytest.mark.parametrize("last", ["old", "new"])
+def test_rounds_of_a_barrier_that_either_release_opens(last, old, new, spawn):
+    old("b = barriers.DoubleBarrier(client, '/b', 2, 'old')")
+    ours = barriers.DoubleBarrier(new, "/b", 2, "new")
+    steps = {
+        "old": lambda: old("assert b.enter(30) and b.leave(30)") or True,
+        "new": lambda: ours.enter(LIMIT_S) and ours.leave(LIMIT_S),
+    }
+    assert not ours.enter(0)
+    for _ in range(2):
+        first = spawn(steps["new" if last == "old" else "old"])
+        until(lambda: new.get_children("/b"))
+        assert steps[last]() and first.result(LIMIT_S)
+        assert new.get_children("/b") == []
+
+
+def test_counter_with_a_line_and_barrier_of_kazoo(old, new, spawn):
+    new.create("/n/turn-x-", ephemeral=True, sequence=True, makepath=True)
+    old("assert counter.Counter(client, '/n').add(1) == 1; c = client.Counter('/n'); c += 1")
+    assert counter.Counter(new, "/n").value() == 2
+    barriers.Barrier(new, "/gate").put()
+    waited = spawn(barriers.Barrier(new, "/gate").wait)
+    old("assert client.Barrier('/gate').remove()")
+    assert waited.result(LIMIT_S)
+
+
+def test_controller_of_the_last_release_takes_new_requests(old, new):
+    old("kafka.BrokerRegistration(client, kafka.Broker.at(1, 'h', 1)).start()")
+    old("kafka.BrokerRegistration(client, kafka.Broker.at(2, 'h', 2)).start()")
+    old("kafka.Controller(client, 1).start()")
+    zk = kafka.Znodes(new)
+    kafka.create_topic(zk, "t", assignment={0: [1, 2]})
+    until(lambda: new.exists("/brokers/topics/t/partitions/0/state"))
+    kafka.request_moves(zk, {kafka.TopicPartition("t", 0): (2, 1)})
+    until(lambda: b"[2,1]" in new.get("/brokers/topics/t")[0])
 
 
 @pytest.mark.parametrize("cleanup", [False, True])

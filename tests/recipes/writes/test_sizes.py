@@ -1,0 +1,79 @@
+"""A write that a server would refuse for its size is not sent, and so not repeated for ever."""
+
+import re
+
+import attrs
+import pytest
+
+from tests.waiting import until
+from zkpy.recipes import config, kafka, locks, membership, registry
+from zkpy.recipes.barriers import DoubleBarrier
+from zkpy.recipes.election import Election
+from zkpy.recipes.queue import Queue
+from zkpy.recipes.tasks import TaskBoard
+
+LARGE = "x" * 1_100_000
+MANY = [kafka.TopicPartition("t" * 200, number) for number in range(6000)]
+INSTANCE = registry.ServiceInstance("s", "h", 1, "i")
+
+
+def register(client, instance):
+    with registry.ServiceRegistration(client, "/r", instance) as registration:
+        registration.update(INSTANCE.with_metadata(a=LARGE))
+
+
+def update_member(client):
+    with membership.ClusterMember(client, "/g", "m") as member:
+        member.update({"a": LARGE})
+
+
+def finish_item(client):
+    queue = Queue(client, "/q")
+    queue.put(b"")
+    queue.take().done(lambda writes: writes.create("/large", LARGE.encode()))
+
+
+def publish(client):
+    kind = attrs.make_class("Text", {"text": attrs.field(type=str)})
+    config.ConfigPublisher(client, "/c", kind).publish(kind(LARGE))
+
+
+CALLS = {
+    "Lock": lambda client: locks.Lock(client, "/l", LARGE).acquire(),
+    "Semaphore": lambda client: locks.Semaphore(client, "/l", identifier=LARGE, leases=1).acquire(),
+    "Election": lambda client: Election(client, "/l", LARGE).run(print),
+    "DoubleBarrier": lambda client: DoubleBarrier(client, "/b", 1, LARGE).enter(),
+    "Queue.put": lambda client: Queue(client, "/q").put(LARGE.encode()),
+    "Item.done": finish_item,
+    "TaskBoard.submit": lambda client: TaskBoard(client, "/t").submit(LARGE),
+    "ConfigPublisher.publish": publish,
+    "ClusterMember": lambda client: membership.ClusterMember(
+        client, "/g", "m", {"a": LARGE}
+    ).join(),
+    "ClusterMember.update": update_member,
+    "ServiceRegistration": lambda client: register(client, INSTANCE.with_metadata(a=LARGE)),
+    "ServiceRegistration.update": lambda client: register(client, INSTANCE),
+    "dubbo_instance": lambda client: registry.dubbo_instance(client, INSTANCE, {"G": {"a": LARGE}}),
+    "BrokerRegistration": lambda client: kafka.BrokerRegistration(
+        client, kafka.Broker.at(1, "h", 1, rack=LARGE)
+    ).start(),
+    "create_topic": lambda client: kafka.create_topic(
+        kafka.Znodes(client), "t", assignment={0: [1]}, config={"a": LARGE}
+    ),
+    "request_moves": lambda client: kafka.request_moves(
+        kafka.Znodes(client), dict.fromkeys(MANY, (1,))
+    ),
+    "request_preferred": lambda client: kafka.request_preferred(kafka.Znodes(client), MANY),
+}
+
+
+@pytest.mark.parametrize("name", CALLS)
+def test_write_that_is_too_large_is_refused(name, connect, server, root, spawn):
+    connect().create(root)
+    client, states = connect(server.hosts + root), []
+    client.add_listener(states.append)
+    call = spawn(CALLS[name], client)
+    until(lambda: call.done() or states)
+    assert not states
+    assert isinstance(call.exception(), ValueError | config.TooLargeError)
+    assert re.search("large|bytes", str(call.exception()))
