@@ -15,6 +15,7 @@ from zkpy.cli.main import zkpy
 from zkpy.config.etcd_members import number_members
 from zkpy.offline.backups import etcd_directory as wal
 from zkpy.offline.backups.sources import read_backup
+from zkpy.offline.member_directory import DATABASE
 from zkpy.offline.start import peek
 from zkpy.server.members import joining
 from zkpy.state.keys.keyspaces import ETCD
@@ -97,7 +98,7 @@ def imitate_etcdutl(home, term=1, urls=URLS):
             log.write(struct.pack("<Q", field) + record + bytes(padding))
         log.write(bytes(100))
     (home / "member/snap/1.snap").touch()
-    (home / wal.DATABASE).write_bytes((home.parent / "saved").read_bytes()[:-32])
+    (home / DATABASE).write_bytes((home.parent / "saved").read_bytes()[:-32])
 
 
 def run_etcdutl(home):
@@ -134,7 +135,7 @@ def test_a_directory_whose_log_may_have_more_is_refused_and_stays_as_it_is(is_cu
 def test_a_member_that_should_join_is_refused_before_its_directory_is_converted(tmp_path):
     home = tmp_path / "b.etcd"
     imitate_etcdutl(home, urls={"default": "http://localhost:2380"})
-    with pytest.raises(ConfigError, match="says that this member joins a cluster"):
+    with pytest.raises(ConfigError, match="says that this member joins one"):
         find_start((*START, BOTH, "--initial-cluster-state=existing"))
     assert [each.name for each in home.iterdir()] == ["member"]
 

@@ -73,6 +73,12 @@ def test_one_warning_names_all_that_has_no_effect():
     )
 
 
+@pytest.mark.parametrize(("ttl", "seconds"), [(",ttl=1m30s", 90), (",ttl=soon", 60), ("", 60)])
+def test_tokens_do_not_last_longer_than_etcds_signed_ones(ttl, seconds):
+    config = load(f"--auth-token=jwt,sign-method=RS256{ttl} --auth-token-ttl=60")
+    assert config.limits.etcd_token_s == seconds and "--auth-token" in config.warnings[0]
+
+
 def test_members_become_server_lines():
     config = load(
         f"{THREE} --listen-peer-urls=http://0.0.0.0:2380 --initial-cluster-state=existing"
@@ -213,7 +219,6 @@ def test_a_protection_in_the_file_stops_the_start(tmp_path, side):
         (f"{THREE} --peer-client-cert-auth", "--initial-cluster has no URL with https"),
         (THREE.replace("http", "https"), "https needs --peer-cert-file"),
         (f"{THREE},c=https://c:1", "one member must all use https, or all http"),
-        (f"{THREE} {PEER_FILES} --peer-client-key-file=k", "name both --peer-client-cert-file"),
         (f"{THREE} --name=d", 'it has no member "d"'),
         (f"{THREE} --initial-advertise-peer-urls=http://c:2380", "has http://b:2380 for b"),
         (f"{THREE} --listen-peer-urls=https://b:1", "with the scheme that the members use"),

@@ -54,7 +54,7 @@ def test_a_new_setting_does_not_move_the_log(used):
     with pytest.raises(ConfigError, match=r"is not there, but in .*: move the files log\.\* from"):
         start(base, "logs")
     home = base / "logs/gen-0001"
-    home.mkdir(exist_ok=True)
+    home.mkdir(parents=True)
     for file in (base / "data/gen-0001").glob("log.*"):
         shutil.move(file, home)
     start(base, "logs")

@@ -11,6 +11,7 @@ from zkpy.config.etcd_members import MemberList
 from zkpy.offline.markers import (
     FORCED,
     FRESH,
+    HAS_MEMBER,
     IMPORTING,
     INITIALIZE,
     MOVED,
@@ -34,7 +35,7 @@ from zkpy.offline.start_plan import (
     plan_start,
     stored_members,
 )
-from zkpy.replica.membership import founding_set
+from zkpy.replica.membership import alone_in, founding_set
 from zkpy.wire.peer import NO_CLUSTER
 from zkpy.zab.bootstrap import Permit
 from zkpy.zab.origin import id_with, origin_of
@@ -316,3 +317,43 @@ def test_the_flag_acts_once_until_it_is_left_out():
     assert plan(record(ALL), {FORCED: ""}, is_forced=False).markers == {FORCED: None}
     after_a_lost_disk = plan(autocreate=False, is_forced=True, has_list=True)
     assert after_a_lost_disk.markers == {FORCED: ""}
+
+
+def test_the_flag_lets_restored_data_serve_alone_unless_its_cluster_runs():
+    marked, alone = {RESTORED: f"2\n{THREE}"}, alone_in(THREE, 2)
+    assert plan(COPY, marked, is_forced=True, answers={A: "down"}) == MemberList(2, alone)
+    outcome = plan(COPY, marked, alone, is_forced=True, has_list=True)
+    assert not outcome.identity.founding and outcome.markers.keys() >= {FORCED, SEED}
+    running = {A: Answer(THREE, 1, id_with(BACKUP, b"a"))}
+    assert plan(COPY, marked, is_forced=True, answers=running) == MemberList(2, THREE)
+    assert plan(COPY, marked | {FORCED: ""}, is_forced=True, answers={}).identity.founding
+
+
+def test_an_empty_cluster_is_not_begun_in_place_of_a_snapshot():
+    assert says(plan(members=NONE, wants_snapshot=True), Refusal, "with `zkpy restore`")
+    assert isinstance(plan(record(ALL), wants_snapshot=True), Plan)
+    assert isinstance(plan(autocreate=False, has_list=True, wants_snapshot=True), Plan)
+
+
+@pytest.mark.parametrize(
+    ("identity", "had", "note", "data", "outcome"),
+    [
+        (record(ALL), OURS, OURS.hex(), EtcdData.NONE, Plan),
+        (record(ALL), OURS, None, EtcdData.NONE, Prepare.DISCARD),
+        (record(REMOVED), OURS, None, EtcdData.NONE, Prepare.DISCARD),
+        (record(ALL), OURS, "", EtcdData.RESTORED, Prepare.DISCARD),
+        (None, OURS, None, EtcdData.NONE, Prepare.DISCARD),  # the last start has crashed in it
+        (record(ALL), OURS, "", EtcdData.USED, Refusal),
+        (record(ALL), OURS, THEIRS.hex(), EtcdData.NONE, Refusal),
+        (None, None, OURS.hex(), EtcdData.NONE, Refusal),  # only `member` was copied
+        (None, OURS, OURS.hex(), EtcdData.NONE, Plan),  # the identity record is lost
+        (record(ALL), None, None, EtcdData.NONE, Plan),  # the data of 0.2.0
+        (record(ALL), THEIRS, None, EtcdData.NONE, Plan),  # data that has come since
+    ],
+)
+def test_what_the_directory_member_says_of_the_data(identity, had, note, data, outcome):
+    directory = Directory("DIR", identity, {HAS_MEMBER: had.hex()} if had else {}, note=note)
+    facts = Facts(directory, 2, THREE, None, 0, etcd=EtcdStart("b", data=data, answers={}))
+    found = plan_start(facts)
+    assert found is outcome or type(found) is outcome
+    assert isinstance(plan_start(attrs.evolve(facts, etcd=None)), Plan), "zoo.cfg ignores `member`"

@@ -59,6 +59,7 @@ def test_a_server_goes_on_where_zookeeper_stopped(tmp_path, config, seed):
     storage, recovered = open_storage(config)
     with closing(storage):
         assert recovered.identity is not None and recovered.identity.accepted_epoch == 3
+        storage.put_in_order()
         assert recovered.committed == expected.zxid == storage.last_zxid
         state = replayed(recovered)
         assert (state.digest, state.zxid) == (expected.digest, expected.zxid)

@@ -49,6 +49,12 @@ def parse_retention(text: str) -> str:
     return text
 
 
+def duration_ms(text: str) -> int:
+    """The length of a duration in Go's form, such as 1h30m; 0 for any other text."""
+    parts = _PART.findall(text) if _DURATION.fullmatch(text) else []
+    return round(sum(float(number) * _UNITS_MS[unit] for number, unit in parts))
+
+
 @section()
 @attrs.frozen
 class DataLimits:
@@ -78,8 +84,7 @@ class DataLimits:
         """The retention, if it is a time; otherwise 0."""
         if self.compaction_mode != PERIODIC:
             return 0
-        parts = _PART.findall(f"{self.retention}h" if self.retention.isdigit() else self.retention)
-        return round(sum(float(number) * _UNITS_MS[unit] for number, unit in parts))
+        return duration_ms(f"{self.retention}h" if self.retention.isdigit() else self.retention)
 
     @property
     def kept_revisions(self) -> int:

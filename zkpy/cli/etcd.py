@@ -12,7 +12,7 @@ from zkpy import __version__
 from zkpy.base.errors import ConfigError
 from zkpy.cli.serve import add_logins, run_and_leave, run_server
 from zkpy.config import Config
-from zkpy.config.etcd_flags import KEYS_OF_FLAGS, TRANSLATED, Flags, read_flags
+from zkpy.config.etcd_flags import KEYS_OF_FLAGS, TRANSLATED, Flags, read_flags, wants_snapshot
 from zkpy.config.etcd_members import MemberList
 from zkpy.config.etcd_settings import find_data_dir, is_forced, load_flags
 from zkpy.config.log import read_log_variables
@@ -80,6 +80,7 @@ def find_start(arguments: tuple[str, ...]) -> "tuple[Config, EtcdStart]":
         find_data_dir(flags),
         is_forced(flags),
         lambda listed: add_logins(load_members(flags, listed)),
+        wants_snapshot(os.environ),
     )
 
 
@@ -101,6 +102,7 @@ def read_arguments(arguments: tuple[str, ...]) -> Flags:
 def load_members(flags: Flags, listed: MemberList | None) -> Config:
     """The flags say where this member listens, and the list where the others look for it."""
     config = load_with_certificate(flags, listed)
+    config = close_unusable_port(config, flags, listed) or config
     spec = None if listed is None else listed.members.servers.get(listed.server_id)
     if spec is None or config.own is None or set(spec.addresses) == set(config.own.addresses):
         return config
@@ -131,6 +133,20 @@ def load_with_certificate(flags: Flags, listed: MemberList | None) -> Config:
         warning = f"this member cannot reach members with https: {why}"
         return attrs.evolve(config, warnings=(warning, *config.warnings))
     return config
+
+
+def close_unusable_port(config: Config, flags: Flags, listed: MemberList | None) -> Config | None:
+    """A single member starts without a published peer port that it cannot open, as in 0.1."""
+    if len(config.servers) != 1 or config.quorum_ports is None:
+        return None
+    from zkpy.server.resources import find_peer_obstacle
+
+    why = find_peer_obstacle(config)
+    if why is None:
+        return None
+    closed = load_flags(flags, listed, may_publish=False)
+    warning = f"the peer port stays closed, so no member can be added: {why}"
+    return attrs.evolve(closed, warnings=(warning, *closed.warnings))
 
 
 def show(config: Config) -> None:

@@ -47,7 +47,9 @@ def prepare(config: configs.Config, seed: bool) -> str:
     try:
         server_id = find_server_id(config, recovered)
         if not seed:
-            return bootstrap.allow(config, recovered)
+            said = bootstrap.allow(config, recovered)
+            storage.put_in_order()  # it keeps the directories that were made
+            return said
         voters = propose_voters(bootstrap.narrow(config, server_id), server_id)
         planted = bootstrap.plant(config, recovered, voters, os.urandom(16))
         if planted.steps is not None:

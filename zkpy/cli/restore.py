@@ -163,8 +163,10 @@ def restore(
         members = proposed if initial.own else None
         settings += (f"serverId={proposed.server_id}",)
         data_dir = data_dir or f"{initial.name}.etcd"
+    token = initial_cluster_token
+    is_for_etcd = zoo_cfg is None and bool(flags or name or token)
     options = RestoreOptions(
-        keep_revision, bump_epoch or 0, bump_revision or 0, members, initial_cluster_token
+        keep_revision, bump_epoch or 0, bump_revision or 0, members, token, is_for_etcd
     )
     try:
         config = load_config(zoo_cfg, None, data_dir, settings)

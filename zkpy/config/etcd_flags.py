@@ -195,6 +195,11 @@ def find_variables(variables: Mapping[str, str]) -> Iterator[tuple[str, Flag]]:
             yield name.removeprefix(PREFIX).lower().replace("_", "-"), Flag(value.strip(), name)
 
 
+def wants_snapshot(variables: Mapping[str, str]) -> bool:
+    """Whether the script of Bitnami's image would restore a snapshot into an empty directory."""
+    return variables.get("ETCD_START_FROM_SNAPSHOT", "").lower() in ("yes", *_ON)
+
+
 def is_service_link(name: str, value: str) -> bool:
     return bool(SERVICE_LINK.fullmatch(name)) or value.startswith(("tcp://", "udp://"))
 

@@ -9,6 +9,7 @@ from typing import Final
 
 import attrs
 
+from zkpy.base.data_limits import duration_ms
 from zkpy.base.hosts import ANY_IPV4
 from zkpy.config import volumes
 from zkpy.config.config import Config
@@ -42,9 +43,12 @@ _FILES: Final = {
 }
 
 
-def load_flags(flags: Flags, listed: MemberList | None = None) -> Config:
-    """`listed` replaces the members in the flags.  Raises ConfigError, which names the flag."""
-    translation = _Translation(dict(flags.known), listed)
+def load_flags(flags: Flags, listed: MemberList | None = None, may_publish: bool = True) -> Config:
+    """`listed` replaces the members in the flags.  Unless it `may_publish`, a single member leaves
+    a peer port closed that is published under another number.
+
+    Raises ConfigError, which names the flag."""
+    translation = _Translation(dict(flags.known), listed, may_publish)
     settings = {each.key: each for each in (*translation.to_settings(), *flags.options)}
     if not any(key.startswith("admin.") for key in settings):
         settings["admin.enableServer"] = Setting("admin.enableServer", "false", "default")
@@ -76,6 +80,7 @@ class _Translation:
     _left: dict[str, Flag]
     """The flags that have not become a setting yet."""
     _listed: MemberList | None
+    _may_publish: bool
     _for_all_ports: dict[str, Flag] = attrs.Factory(dict)
     """The flags of TLS that concern both clients and members."""
 
@@ -92,6 +97,7 @@ class _Translation:
         self._left.pop("force-new-cluster", None)  # it is no setting: see `is_forced`
         yield from self._serve_clients()
         yield from self._join_members(member)
+        yield from self._limit_tokens()
         for name, key in KEYS_OF_FLAGS.items():
             if name in self._left:
                 yield self._left.pop(name).to_setting(key)
@@ -99,6 +105,17 @@ class _Translation:
     def find_unused(self) -> list[str]:
         """Flags without a meaning here, and those for TLS or members that this server lacks."""
         return [flag.where for name, flag in self._left.items() if not flag.asks_for_nothing(name)]
+
+    def _limit_tokens(self) -> Iterator[Setting]:
+        """zkpy signs its own tokens, but they must not last longer than `jwt,ttl=...` says.  As in
+        etcd, that time replaces `--auth-token-ttl`."""
+        flag = self._left.get("auth-token")
+        options = [] if flag is None else flag.value.split(",")
+        ttl_ms = sum(duration_ms(each[4:]) for each in options if each.startswith("ttl="))
+        if flag is not None and options[0] == "jwt" and ttl_ms:
+            self._left["auth-token"] = Flag(flag.value, f"{flag.where} (except its ttl)")
+            self._left.pop("auth-token-ttl", None)
+            yield flag.to_setting("etcdTokenTtl", str(max(1, ttl_ms // 1000)))
 
     def _serve_clients(self) -> Iterator[Setting]:
         listen = self._left.pop("listen-client-urls", CLIENT_URLS)
@@ -144,20 +161,27 @@ class _Translation:
             return True
         asked = self._left.get("peer-client-cert-auth")
         fits = self._has_peer_files() if own[0].tls else asked is None or not asked.is_on
-        return fits and len(listen) == len(own) == 1 and _can_stand_for(listen, own)
+        return (
+            self._may_publish
+            and fits
+            and len(listen) == len(own) == 1
+            and _can_stand_for(listen, own)
+        )
 
     def _dial_securely(self) -> Iterator[Setting]:
         skips = self._left.pop("peer-skip-client-san-verification", None)
         if skips is not None and skips.is_on:
             yield skips.to_setting(f"{MEMBERS}.clientHostnameVerification", "false")
-        file = self._left.pop("peer-client-cert-file", None)
-        key = self._left.pop("peer-client-key-file", None)
-        if file is not None and key is not None:
+        names = "peer-client-cert-file", "peer-client-key-file"
+        if all(name in self._left for name in names):
+            file, key = map(self._left.pop, names)
             yield file.to_setting(f"{DIALLING}.location")
             yield file.to_setting(f"{DIALLING}.type", "PEM")
             yield key.to_setting(f"{DIALLING}.keyPath")
-        elif (alone := file or key) is not None:
-            raise alone.error("name both --peer-client-cert-file and --peer-client-key-file")
+            return
+        for name, other in (names, names[::-1]):
+            if (flag := self._left.get(name)) is not None:
+                self._left[name] = Flag(flag.value, f"{flag.where} (without --{other})")
 
     def _listen_for_members(self, listen: Flag | None, own: tuple[Url, ...]) -> Iterator[Setting]:
         urls = read_urls(listen)

@@ -4,6 +4,7 @@ data.py            opens the directory, also for a server that starts
 start_plan.py      decides how a server starts: the table of all cases
 start.py           reads the facts for that, and carries the plan out
 markers.py         files that commands leave for the next start
+member_directory.py  the directory `member`, which etcd's scripts look for
 bootstrap.py       `zkpy init`
 memory_limit.py    the memory that the process may use, and the limits that follow from it
 mounts.py          disks that belong below a directory and are not mounted

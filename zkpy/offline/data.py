@@ -28,7 +28,9 @@ def open_storage(
     on_full: Callable[[str], None] | None = None,
     wait_for_room: Callable[[], None] | None = None,
 ) -> tuple[Storage, Recovered]:
-    """Open the data directory, which no other process may use meanwhile."""
+    """Open the data directory, which no other process may use meanwhile.
+
+    The directory stays as it is until `Storage.put_in_order` or the first write."""
     if not config.data_dir_autocreate and not os.path.isdir(config.data_dir):
         raise MissingError(
             f"{config.data_dir}: no such directory, and datadir.autocreate is false: is its disk "
@@ -39,6 +41,7 @@ def open_storage(
         on_full=on_full,
         wait_for_room=wait_for_room,
         lock=threading.Lock(),
+        on_trial=True,
     )
     return Storage.open(OsFileSystem(), config.data_dir, config.log_dir, options)
 

@@ -31,8 +31,10 @@ MOVED: Final = "moved"
 """An import has ended.  The file has the time when ZooKeeper stopped, in ms since 1970."""
 TOKEN: Final = "cluster-token"
 """The `--initial-cluster-token` with which the cluster has begun.  Data without it matches any."""
-ALL: Final = (INITIALIZE, SEED, RESTORED, UNNUMBERED, FORCED, IMPORTING, MOVED, TOKEN)
-_WITH_TEXT: Final = (SEED, RESTORED, MOVED, TOKEN)
+HAS_MEMBER: Final = "has-member"
+"""The directory `member` stands for the data with this cluster id (`member_directory`)."""
+ALL: Final = (INITIALIZE, SEED, RESTORED, UNNUMBERED, FORCED, IMPORTING, MOVED, TOKEN, HAS_MEMBER)
+_WITH_TEXT: Final = (SEED, RESTORED, MOVED, TOKEN, HAS_MEMBER)
 DISK: Final = OsFileSystem()
 READ_ONLY: Final = OsFileSystem(read_only=True)
 

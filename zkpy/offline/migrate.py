@@ -251,6 +251,9 @@ def switch(config: Config, source: Source, has_stopped: bool) -> OpenData:
         if not has_stopped:
             this.wait()
         recovered = this.finish(is_newest=has_stopped)
+    except (ConfigError, StorageError):
+        target.give_up()
+        raise
     except BaseException:
         target.storage.close()
         raise

@@ -33,7 +33,7 @@ from zkpy.base.errors import StorageError
 from zkpy.base.membership import Configuration
 from zkpy.base.zxid import show
 from zkpy.config import Config
-from zkpy.offline import markers
+from zkpy.offline import markers, member_directory
 from zkpy.offline.data import SERVER_ID, open_storage
 from zkpy.replica.membership import alone_in, founding_set
 from zkpy.storage import Storage
@@ -137,6 +137,8 @@ def recover(
         assert data.storage is not None
         data.storage.execute(DiskBatch(1, steps_to(config.membership, data, cluster_id, time_ms)))
         markers.change(config.data_dir, {markers.SEED: ""})
+        if markers.exists(config.data_dir, markers.HAS_MEMBER):
+            member_directory.write(config.data_dir, cluster_id)
         return True
 
 

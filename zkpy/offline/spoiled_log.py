@@ -12,11 +12,12 @@ from pathlib import Path
 
 import attrs
 
+from zkpy.base.effects import Recovered
 from zkpy.base.errors import StorageError
 from zkpy.base.zxid import show
 from zkpy.config import Config
 from zkpy.offline.data import open_storage
-from zkpy.storage import OsFileSystem
+from zkpy.storage import OsFileSystem, Storage
 from zkpy.storage.fs import FileSystem, join, read_whole, write_new
 from zkpy.storage.inspect import find_segments, find_snapshots, open_segment, open_snapshot
 from zkpy.storage.record import SegmentHeader, encode_segment_header
@@ -81,10 +82,10 @@ def cut_spoiled_end(config: Config, confirm: Callable[[SpoiledEnd], bool]) -> bo
     """Cut off a spoiled end, if there is one; return False if `confirm` has refused that."""
     if find_spoiled_end(config) is None:
         return True
-    storage, _ = open_storage(config)  # it locks the directory against a server
+    storage, recovered = open_storage(config)  # it locks the directory against a server
     with closing(storage):
         end = find_spoiled_end(config)
-        if end is None:
+        if end is None or not _is_only_obstacle(end, storage, recovered):
             return True
         if not confirm(end):
             return False
@@ -97,6 +98,18 @@ def cut_spoiled_end(config: Config, confirm: Callable[[SpoiledEnd], bool]) -> bo
                 file.truncate(end.offset)
                 file.sync()
     return True
+
+
+def _is_only_obstacle(end: SpoiledEnd, storage: Storage, recovered: Recovered) -> bool:
+    """A recovery that will be refused in any case must not cut the log first."""
+    identity, damage = recovered.identity, recovered.suspect
+    if identity is None:
+        try:
+            storage.read_without_identity()
+        except StorageError as why:
+            damage = str(why)
+    is_member = identity is None or not identity.founding
+    return is_member and (end.new_beginning is not None or end.path.name in (damage or ""))
 
 
 def _begin_anew(fs: FileSystem, directory: str, header: SegmentHeader) -> None:

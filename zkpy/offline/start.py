@@ -10,6 +10,7 @@ from zkpy.base.membership import Configuration
 from zkpy.config import Config
 from zkpy.offline import markers
 from zkpy.offline.data import SERVER_ID
+from zkpy.offline.member_directory import read_note
 from zkpy.offline.start_plan import Directory, EtcdStart, Facts, Outcome, Plan, Refusal, Wait
 from zkpy.storage import Storage
 from zkpy.storage.fs import FileSystem
@@ -21,10 +22,11 @@ log = logging.getLogger("zkpy.server")
 
 def peek(data_dir: str, fs: FileSystem = markers.READ_ONLY) -> Directory:
     """The directory as far as it can be read without its lock and its log."""
+    found, note = markers.read(data_dir, fs), read_note(data_dir, fs)
     try:
-        return Directory(data_dir, read_identity(fs, data_dir), markers.read(data_dir, fs))
+        return Directory(data_dir, read_identity(fs, data_dir), found, note=note)
     except StorageError:  # the start reports the damage, and a leader may repair it
-        return Directory(data_dir, None, markers.read(data_dir, fs), is_damaged=True)
+        return Directory(data_dir, None, found, is_damaged=True, note=note)
 
 
 def describe_directory(
@@ -35,7 +37,8 @@ def describe_directory(
     sets = recovered_voters(identity, recovered.snapshot_zxid, recovered.entries)
     is_damaged = identity is None and recovered.suspect is not None
     newest = sets[-1] if sets else None
-    return Directory(data_dir, identity, markers.read(data_dir, fs), is_damaged, newest)
+    found, note = markers.read(data_dir, fs), read_note(data_dir, fs)
+    return Directory(data_dir, identity, found, is_damaged, newest, note)
 
 
 def gather_facts(config: Config, directory: Directory, etcd: EtcdStart | None = None) -> Facts:
@@ -68,6 +71,7 @@ def carry_out(
     plan: Plan, data_dir: str, storage: Storage, recovered: Recovered, fs: FileSystem = markers.DISK
 ) -> None:
     """After a crash between two of the steps, the next start plans the rest."""
+    storage.put_in_order()
     if plan.identity is not None:
         storage.execute(DiskBatch(0, [WriteIdentity(plan.identity)]))
         recovered.identity = plan.identity

@@ -3,6 +3,9 @@
 The first row that fits counts.  Rows with * are for `zkpy etcd`, which has to find its members.
 
     the directory       and                                     outcome
+    without `member` *  it had that directory                   DISCARD, and plan again
+                        ... and has another one in its place    refusal, unless it is etcdutl's
+    only `member` *     zkpy has written that directory         refusal
     half filled                                                 refusal
     etcd's *            etcdutl has restored it                 CONVERT, and plan again
                         etcd has run on it                      refusal
@@ -14,14 +17,16 @@ The first row that fits counts.  Rows with * are for `zkpy etcd`, which has to f
                         * a member has another backup           refusal
                         * a member has other data               wait
                         * a member has this backup's ensemble   joins it
+                        * --force-new-cluster, the first time   serves alone
                         otherwise                               founds with a majority
     no data             * `new`, and no majority has its token  wait
                         * a member has an ensemble              joins it; waits to be added
                         * `existing`, and no member answers     wait
+                        * ETCD_START_FROM_SNAPSHOT              refusal
                         `db.autocreate=true`, `new`, `zkpy init`  founds with a majority
                         `db.autocreate=false`                   joins; refusal if it is alone
                         otherwise                               founds with all voters
-    a member's *        it was removed                          refusal
+    a member's *        it was removed, even if added again     refusal
     the only voter's    * a member has another ensemble         wait
                         an operator has made it a seed          serves alone; the others join
                         otherwise                               serves once a majority has joined
@@ -51,6 +56,7 @@ from zkpy.config.urls import to_peer_urls
 from zkpy.offline.markers import (
     FORCED,
     FRESH,
+    HAS_MEMBER,
     IMPORTING,
     INITIALIZE,
     MOVED,
@@ -65,6 +71,10 @@ from zkpy.zab.bootstrap import Permit
 from zkpy.zab.origin import NO_ORIGIN, id_with, origin_for, origin_of
 from zkpy.zab.quorum import VoterSet
 
+JOIN_AGAIN: Final = (
+    "To join again, add the member with `etcdctl member add`, and start it with an empty data "
+    "directory"
+)
 DEFAULT_TOKEN: Final = "etcd-cluster"
 RETURN_MS: Final = 10_000
 RETURN_MS_MAX: Final = 120_000
@@ -81,6 +91,15 @@ class Directory:
     """There is data, but no sound identity record."""
     voters: VoterSet | None = None
     """The newest set in the log, once that has been read."""
+    note: str | None = None
+    """What `member_directory.read_note` finds."""
+
+    @property
+    def is_discarded(self) -> bool:
+        """Whether the directory `member` that stood for this data was deleted or replaced."""
+        had = self.markers.get(HAS_MEMBER)
+        is_current = self.identity is None or self.identity.cluster_id.hex() == had
+        return had is not None and is_current and self.note != had
 
     @property
     def is_restored(self) -> bool:
@@ -135,6 +154,8 @@ class EtcdStart:
     """Whether the settings have the list of members from an answer."""
     is_new: bool = False
     """Whether the flags say `new`.  The settings do not once they have such a list."""
+    wants_snapshot: bool = False
+    """`ETCD_START_FROM_SNAPSHOT`, a variable of Bitnami's image."""
 
 
 @attrs.frozen
@@ -188,6 +209,7 @@ class Ask:
 class Prepare(Enum):
     """Work on the directory, after which there is another plan."""
 
+    DISCARD = auto()
     CONVERT = auto()
     RECOVER = auto()
 
@@ -231,6 +253,8 @@ def stored_members(directory: Directory) -> MemberList | None:
 
 def plan_start(facts: Facts) -> Outcome:
     directory = facts.directory
+    if facts.etcd is not None and directory.is_discarded:
+        return _judge_discarded(facts)
     if directory.identity is None and IMPORTING in directory.markers and not _converts(facts):
         return Refusal(
             f"{directory.path}: `zkpy import` or `zkpy restore` did not finish; run it again (or "
@@ -247,7 +271,25 @@ def plan_start(facts: Facts) -> Outcome:
         outcome = _start_member(facts, directory.member)
     if not isinstance(outcome, Plan):
         return outcome
-    return _judge_standalone(facts) or _keep_token(facts, _tidy(facts, outcome))
+    return (
+        _judge_standalone(facts)
+        or _judge_snapshot(facts, outcome)
+        or _keep_token(facts, _tidy(facts, outcome))
+    )
+
+
+def judge_removal(directory: Directory) -> Refusal | None:
+    """Until its removal is committed, the other members may need this one's vote."""
+    identity = directory.member
+    if identity is None:
+        return None
+    sets = [VoterSet.decode(each) for each in (identity.voters, identity.proposed_voters)]
+    if not sets[0].decided or any(identity.server_id in each.everyone() for each in sets):
+        return None
+    return Refusal(
+        f"{directory.path} holds the data of a member that has been removed from its cluster. "
+        + JOIN_AGAIN
+    )
 
 
 def markers_when_serving(sid: int, members: Configuration, voters: VoterSet) -> dict[str, str]:
@@ -262,10 +304,26 @@ def _converts(facts: Facts) -> bool:
     return facts.etcd is not None and facts.etcd.data is EtcdData.RESTORED
 
 
+def _judge_discarded(facts: Facts) -> Outcome:
+    if facts.directory.note is None or _converts(facts):
+        return Prepare.DISCARD
+    return Refusal(
+        f"{facts.directory.path}: the directory `member` has been replaced, and does not belong to "
+        "the data beside it. To serve that data, remove `member` and the file `has-member`. To "
+        "serve other data, load it into an empty directory with `zkpy restore`"
+    )
+
+
 def _judge_etcd_data(facts: Facts) -> Outcome | None:
     """An empty server in etcd's directory would tell Kubernetes that all its objects are gone."""
     directory = facts.directory
     has_own = directory.identity is not None or directory.is_damaged
+    is_bare = not has_own and HAS_MEMBER not in directory.markers
+    if facts.etcd is not None and directory.note and is_bare:
+        return Refusal(
+            f"{directory.path} has zkpy's directory `member`, but not the data that lies beside "
+            "it. Bring the whole data directory, or remove `member` to start without data"
+        )
     if _converts(facts) and has_own:
         return Refusal(
             f"{directory.path} holds zkpy's data, and a snapshot that etcdutl has restored into "
@@ -282,12 +340,24 @@ def _judge_etcd_data(facts: Facts) -> Outcome | None:
     return None
 
 
-def _judge_force(facts: Facts) -> Outcome | None:
-    """The flag acts once.  If it acted at each start, a restart would split the grown cluster."""
-    directory, identity = facts.directory, facts.directory.member
-    if facts.etcd is None or not facts.etcd.is_forced or FORCED in directory.markers:
+def _judge_snapshot(facts: Facts, plan: Plan) -> Refusal | None:
+    directory, etcd = facts.directory, facts.etcd
+    if etcd is None or not etcd.wants_snapshot or not plan.may_found or directory.identity:
         return None
-    if identity is None and not directory.is_damaged:
+    return Refusal(
+        f"{directory.path} has no data, and ETCD_START_FROM_SNAPSHOT asks for that of a snapshot. "
+        "Load the snapshot with `zkpy restore`, or remove the variable to begin an empty cluster"
+    )
+
+
+def _is_forced(facts: Facts) -> bool:
+    """The flag acts once.  If it acted at each start, a restart would split the grown cluster."""
+    return facts.etcd is not None and facts.etcd.is_forced and FORCED not in facts.directory.markers
+
+
+def _judge_force(facts: Facts) -> Outcome | None:
+    directory, identity = facts.directory, facts.directory.member
+    if not _is_forced(facts) or (identity is None and not directory.is_damaged):
         return None
     if facts.answers is None and facts.others:
         return Ask(facts.others)
@@ -313,7 +383,8 @@ def _start_restored(facts: Facts) -> Outcome:
     is_seed = SEED in directory.markers and UNNUMBERED not in directory.markers
     if not facts.others or _has_list(facts):
         return _plan_restored(facts, identity, is_seed)
-    if facts.autocreate is False and named is None and not identity.founding:
+    is_joining = facts.autocreate is False and not _is_forced(facts)
+    if is_joining and named is None and not identity.founding:
         return _refuse_existing(directory)
     if facts.answers is None:
         return Ask(facts.others)
@@ -333,7 +404,11 @@ def _start_restored(facts: Facts) -> Outcome:
         for answer in _members_of_ensembles(facts).values()
         if origin_of(answer.cluster_id) and origin in (NO_ORIGIN, origin_of(answer.cluster_id))
     ]
-    return _find_place(facts, running) if running else _plan_restored(facts, identity, is_seed)
+    if running:
+        return _find_place(facts, running)
+    if _is_forced(facts) and not _is_under_way(identity):
+        return MemberList(facts.server_id, alone_in(facts.members, facts.server_id))
+    return _plan_restored(facts, identity, is_seed)
 
 
 def _is_under_way(identity: Identity) -> bool:
@@ -352,7 +427,8 @@ def _plan_restored(facts: Facts, identity: Identity, is_seed: bool) -> Plan:
     members = alone_in(facts.members, sid) if is_seed else facts.members
     is_alone = members.voters in ([], [sid])
     if is_alone:
-        plan = attrs.evolve(plan, markers={UNNUMBERED: None, RESTORED: None})
+        held = {SEED: ""} if _is_forced(facts) else {}
+        plan = attrs.evolve(plan, markers={**held, UNNUMBERED: None, RESTORED: None})
     elif UNNUMBERED in facts.directory.markers:
         plan = attrs.evolve(plan, markers={RESTORED: "", SEED: None, UNNUMBERED: None})
     if identity.founding and (identity.server_id, text_of(before)) == (sid, str(members)):
@@ -404,15 +480,8 @@ def _start_empty(facts: Facts) -> Outcome:
 def _start_member(facts: Facts, identity: Identity) -> Outcome:
     directory = facts.directory
     plan = Plan(may_found=False, permit=_permit_of(identity, directory.markers))
-    # Until its removal is committed, the other members may need this one's vote.
-    sets = [VoterSet.decode(each) for each in (identity.voters, identity.proposed_voters)]
-    is_named = any(identity.server_id in each.everyone() for each in sets)
-    if facts.etcd is not None and sets[0].decided and not is_named:
-        return Refusal(
-            f"{directory.path} holds the data of a member that has been removed from its cluster. "
-            "To join again, add the member with `etcdctl member add`, and start it with an empty "
-            "data directory"
-        )
+    if facts.etcd is not None and (refusal := judge_removal(directory)):
+        return refusal
     if stored_members(directory) is not None or not facts.others:
         return plan
     # The server has been alone, and invites the others in its flags.  The election cannot find a
@@ -471,8 +540,8 @@ def _tidy(facts: Facts, plan: Plan) -> Plan:
     elif facts.etcd is not None:
         changes |= {} if FORCED in markers else {FORCED: ""}
         warning = (
-            "--force-new-cluster acts only once, and only on the data of a member: remove the "
-            "flag. To force a new cluster again, start this server once without it"
+            "--force-new-cluster acts only once, and only on a server with data: remove the flag. "
+            "To force a new cluster again, start this server once without it"
         )
     changes |= {name: None for name in spent if name in markers}
     return_ms = _time_to_return(markers[MOVED], facts.now_ms) if MOVED in markers else 0

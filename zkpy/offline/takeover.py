@@ -11,6 +11,7 @@ The data belongs to an ensemble with one voter, a seed (see `start_plan`): serve
 directories join it.
 """
 
+from contextlib import closing, suppress
 from typing import Final, Self
 
 import attrs
@@ -57,6 +58,8 @@ class Takeover:
     server_id: int
     storage: Storage
     state: ReplicatedState = attrs.field(factory=ReplicatedState.founded, repr=False)
+    was_importing: bool = False
+    """Whether an earlier import has left the directory unfinished."""
     ended: int = 0
     """Ephemeral znodes that were left out, since their sessions have ended."""
     _loaded: Loaded | None = None
@@ -75,10 +78,20 @@ class Takeover:
                 )
             server_id = find_server_id(config, recovered)
             bootstrap.narrow(config, server_id)  # ConfigError now, not when clients wait
-            return cls(config, server_id, storage)
+            was_importing = markers.exists(config.data_dir, markers.IMPORTING)
+            return cls(config, server_id, storage, was_importing=was_importing)
         except BaseException:
             storage.close()
             raise
+
+    def give_up(self) -> None:
+        """Remove an unfinished copy, and close the storage."""
+        with closing(self.storage), suppress(OSError):  # the marker guards what remains
+            if not self._steps or self.storage.generation:
+                return
+            self.storage.drop_unadopted()
+            if not self.was_importing:
+                markers.change(self.config.data_dir, {markers.IMPORTING: None})
 
     def copy(self, loaded: Loaded, keep_sessions: bool = True) -> None:
         """Write the loaded tree, in place of an earlier copy."""
@@ -145,8 +158,8 @@ class Takeover:
         assert self._loaded is not None, "there is a copy"
         config, state = self.config, self.state
         epoch = max(self._loaded.read_epoch(), epoch_of(state.zxid))
-        seed = {markers.RESTORED: None, markers.UNNUMBERED: None, markers.SEED: markers.FRESH}
-        markers.change(config.data_dir, seed)
+        stale = dict.fromkeys((markers.RESTORED, markers.UNNUMBERED, markers.TOKEN))
+        markers.change(config.data_dir, {**stale, markers.SEED: markers.FRESH})
         identity = self.write_identity(cluster_id, epoch)
         markers.change(config.data_dir, {markers.MOVED: str(stopped_ms), markers.IMPORTING: None})
         return Recovered(

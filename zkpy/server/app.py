@@ -31,18 +31,16 @@ from zkpy.admin.commands import find_user
 from zkpy.admin.metrics import Metrics
 from zkpy.admin.view import ConnectionView, ServerView
 from zkpy.base.compiled import BUILD
-from zkpy.base.effects import Recovered
 from zkpy.base.errors import ConfigError, StorageError
 from zkpy.config import LOOPBACK, ClientAddress, Config
 from zkpy.config.member_lines import is_wildcard
-from zkpy.offline import markers
+from zkpy.offline import markers, member_directory
 from zkpy.offline.data import OpenData, open_storage
 from zkpy.offline.start_plan import EtcdStart, markers_when_serving
 from zkpy.replica.core import Replica
 from zkpy.replica.status import Status, Tables, status_of
 from zkpy.server import signals
 from zkpy.server.boot import (
-    build_replica,
     cannot_listen,
     limits_of,
     read_certificates,
@@ -121,15 +119,12 @@ def run(
     keys, mechanism = read_election_keys(config), read_member_logins(config)
     with ExitStack() as stack:
         own = acquire(config, stack, open_data, etcd)
-        for note in own.recovered.notes:
-            log.warning("%s: %s", config.data_dir, note)
         if own.plan.warning:
             log.warning("%s", own.plan.warning)
-        replica = build_replica(config, own.recovered, own.plan)
+        replica = own.replica
         metrics = Metrics()
         metrics.start.add(monotonic_ns() - own.opened_ns)
-        metrics.start_entries.add(len(own.recovered.entries))
-        own.recovered = Recovered()  # it had the whole log since the last snapshot
+        metrics.start_entries.add(own.entries)
         template = None
         if config.readers:
             from zkpy.server.readers.supervisor import (
@@ -172,6 +167,8 @@ def run(
             tasks = [asyncio.create_task(remind_of_acls())] if config.access.skip_acl else []
             if config.etcd.manages_members:
                 tasks.append(asyncio.create_task(stop_when_removed(replica, server.leave)))
+            if etcd is not None:
+                tasks.append(asyncio.create_task(write_member_directory(server, replica)))
             if companion is not None:
                 tasks.append(asyncio.create_task(companion(server)))
             code = await server.run()
@@ -181,6 +178,13 @@ def run(
 
         runner = stack.enter_context(asyncio.Runner(loop_factory=find_loop_factory()))
         return runner.run(serve())
+
+
+async def write_member_directory(server: "Server", replica: Replica) -> None:
+    """Not earlier: a script that finds `member` starts the server with `existing`, and servers
+    without data would then wait for each other."""
+    await server.serving.wait()
+    member_directory.write(server.config.data_dir, replica.hello().cluster_id)
 
 
 async def remind_of_acls() -> None:

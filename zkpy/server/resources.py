@@ -1,27 +1,44 @@
 """Takes what one server has for itself: its ports, and then its data directory.
 
-A port that is taken is found while nothing has been touched.
+Whatever can refuse the start does so before the directory is changed.
 """
 
+import logging
 import socket
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from functools import partial
+from typing import Final
 
 import attrs
 
-from zkpy.base.effects import Recovered
+from zkpy.base.errors import ConfigError
 from zkpy.config import Config
-from zkpy.offline import start
+from zkpy.offline import member_directory, start
 from zkpy.offline.data import OpenData, fit_volume, open_storage
 from zkpy.offline.start_plan import EtcdStart, Plan, plan_start
 from zkpy.offline.startup_checks import check_data, refuse_unmounted
-from zkpy.server.boot import bind_clients
+from zkpy.replica.core import Replica
+from zkpy.server.boot import (
+    bind_clients,
+    build_authenticator,
+    build_replica,
+    read_certificates,
+    read_election_keys,
+    read_member_logins,
+)
 from zkpy.server.clock import monotonic_ns
 from zkpy.server.disk.space import Space, measure_free, reserve_of
 from zkpy.server.http.admin_ports import Port, bind_http
 from zkpy.server.members.ports import Ports, bind_ports
 from zkpy.server.startup_retry import retry_start
 from zkpy.storage import Storage
+
+log = logging.getLogger("zkpy.server")
+
+HAD_NO_MEMBER: Final = (
+    "%s has data, but had no directory `member`. The server has made one, and serves that data. "
+    "From now on, deleting `member` empties this server, as in etcd"
+)
 
 
 @attrs.define
@@ -35,7 +52,9 @@ class Resources:
     http: list[Port]
     space: Space
     storage: Storage
-    recovered: Recovered
+    replica: Replica
+    entries: int
+    """How many entries the log has after the last snapshot."""
     plan: Plan
     opened_ns: int
     """When the data directory was opened."""
@@ -52,15 +71,47 @@ def acquire(
     return retry_start(partial(_acquire, config, stack, open_data, etcd))
 
 
+def rehearse(config: Config) -> None:
+    """Raise the errors of a start that do not depend on the data, and take nothing."""
+    for tls in (config.tls, config.members_tls, config.web_tls, config.metrics_tls):
+        read_certificates(tls)
+    read_election_keys(config)
+    read_member_logins(config)
+    build_authenticator(config.access)
+    with ExitStack() as taken:
+        _bind(config, taken)
+    refuse_unmounted(config)
+
+
+def find_peer_obstacle(config: Config) -> ConfigError | None:
+    """Why the port for members cannot be used.  None if the ports for clients are taken too: the
+    last process of this server may be about to leave them all."""
+    with ExitStack() as taken:
+        try:
+            read_certificates(config.members_tls)
+            bind_ports(config, taken)
+        except ConfigError as why:
+            with suppress(ConfigError):
+                bind_http(config, taken)
+                return why
+    return None
+
+
+def _bind(
+    config: Config, taken: ExitStack
+) -> tuple[Ports | None, list[socket.socket], list[socket.socket], list[Port]]:
+    members = bind_ports(config, taken) if config.is_ensemble else None
+    clients = [taken.enter_context(each) for each in bind_clients(config, config.client)]
+    secure = [taken.enter_context(each) for each in bind_clients(config, config.secure)]
+    return members, clients, secure, bind_http(config, taken)
+
+
 def _acquire(
     config: Config, stack: ExitStack, open_data: OpenData, etcd: EtcdStart | None
 ) -> Resources:
     """Give all back after an error: the next try begins anew."""
     with ExitStack() as taken:
-        members = bind_ports(config, taken) if config.is_ensemble else None
-        clients = [taken.enter_context(each) for each in bind_clients(config, config.client)]
-        secure = [taken.enter_context(each) for each in bind_clients(config, config.secure)]
-        http = bind_http(config, taken)
+        ports = _bind(config, taken)
         refuse_unmounted(config)
         reserve = reserve_of(fit_volume(config.segment_bytes, config.log_dir))
         space = Space((config.data_dir, config.log_dir), reserve)
@@ -70,9 +121,17 @@ def _acquire(
             directory = start.describe_directory(config.data_dir, recovered)
             plan = start.insist(plan_start(start.gather_facts(config, directory, etcd)))
             check_data(config, recovered, measure_free((config.log_dir,)))
+            recovered.identity = plan.identity or recovered.identity
+            replica = build_replica(config, recovered, plan)
             start.carry_out(plan, config.data_dir, storage, recovered)
         except BaseException:
             storage.close()
             raise
         stack.enter_context(taken.pop_all())
-    return Resources(members, clients, secure, http, space, storage, recovered, plan, opened_ns)
+    for note in recovered.notes:
+        log.warning("%s: %s", config.data_dir, note)
+    if etcd is not None and (directory.member is not None or directory.is_restored):
+        is_made = member_directory.write(config.data_dir, replica.hello().cluster_id)
+        if is_made and directory.member is not None:
+            log.warning(HAD_NO_MEMBER, config.data_dir)
+    return Resources(*ports, space, storage, replica, len(recovered.entries), plan, opened_ns)

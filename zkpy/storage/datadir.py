@@ -19,6 +19,8 @@ that stopped during its first synchronisation would look like one that lost its 
 """
 
 import re
+from collections.abc import Iterable
+from contextlib import closing, suppress
 from typing import Final, Self
 
 import attrs
@@ -69,21 +71,33 @@ class DataDir:
     fs: FileSystem
     data_dir: str
     log_dir: str
+    is_on_trial: bool = False
+    """Whether `release` undoes the claim."""
     _locks: list[Lock] = attrs.Factory(list)
+    _made: list[str] = attrs.Factory(list)
+    """The directories that a claim on trial has made."""
+    _lock_texts: dict[str, bytes | None] = attrs.Factory(dict)
+    """Lock file -> its content before a claim on trial; None if there was no such file."""
 
     @classmethod
-    def claim(cls, fs: FileSystem, data_dir: str, log_dir: str | None) -> Self:
+    def claim(
+        cls, fs: FileSystem, data_dir: str, log_dir: str | None, on_trial: bool = False
+    ) -> Self:
         """Make the directories, refuse foreign ones, lock them.
 
         StorageError if another program uses them; it names the files or the process.
         """
         found = cls(fs, data_dir.rstrip("/") or "/", (log_dir or data_dir).rstrip("/") or "/")
+        found.is_on_trial = on_trial
         try:
             for path in found.roots():
+                found._made += _find_missing(fs, path) if on_trial else []
                 make_dirs(fs, path)
             found.refuse_foreign()
             for path in found.roots():
+                before = _read_lock(fs, path) if on_trial else {}
                 found._locks += _take_locks(fs, path)
+                found._lock_texts |= before
                 fs.sync_dir(path)  # if it cannot do that, the operator has to know
         except BaseException:
             found.release()
@@ -96,7 +110,18 @@ class DataDir:
             for path in filter(self.fs.is_dir, self.roots()):
                 _refuse_zookeeper(self.fs, path)
 
+    def _undo_claim(self) -> None:
+        for path, text in self._lock_texts.items():
+            with suppress(OSError):  # the caller reports why it gives up
+                _restore_lock(self.fs, path, text)
+        for path in reversed(self._made):
+            with suppress(OSError):  # another process has written there
+                self.fs.rmdir(path)
+
     def release(self) -> None:
+        if self.is_on_trial:
+            self.is_on_trial = False
+            self._undo_claim()
         while self._locks:
             self._locks.pop().close()
 
@@ -169,6 +194,30 @@ class DataDir:
             for name in aside:
                 self._drop(join(root, name))
 
+    def move_data(self, name: str, others: Iterable[str]) -> None:
+        """Move all data, and the files `others`, into a directory `name` in each root.
+
+        The call can be repeated after a crash.  The identity record moves first: while it is in its
+        place, the content of `name` is from an earlier call, and is removed."""
+        is_first = self.fs.exists(join(self.data_dir, IDENTITY_NAME))
+        for aside in (join(root, name) for root in self.roots()):
+            if is_first and self.fs.exists(aside):
+                remove_tree(self.fs, aside)
+            make_dirs(self.fs, aside)
+        generations = map(generation_name, self.generations())
+        for each in (IDENTITY_NAME, CLOCK_NAME, *others, *generations):
+            for root in self.roots():
+                self._move(join(root, each), join(join(root, name), each))
+
+    def _move(self, old: str, new: str) -> None:
+        if not self.fs.exists(old):
+            return
+        if self.fs.exists(new):
+            remove_tree(self.fs, new)
+        self.fs.rename(old, new)
+        self.fs.sync_dir(parent(new))
+        self.fs.sync_dir(parent(old))
+
     def drop_temp_files(self, generation: int) -> None:
         """Remove the files that were being written when the last run ended."""
         temps = [join(self.data_dir, name + TEMP_SUFFIX) for name in (IDENTITY_NAME, CLOCK_NAME)]
@@ -215,6 +264,27 @@ def _refuse_zookeeper(fs: FileSystem, path: str) -> None:
             f"{path} holds the data of Apache ZooKeeper ({found[0]}/): choose an empty "
             "directory, and let `zkpy import` read this one"
         )
+
+
+def _find_missing(fs: FileSystem, path: str) -> list[str]:
+    """The directories that `make_dirs` will make, in its order."""
+    return (
+        [] if fs.exists(path) or path == parent(path) else [*_find_missing(fs, parent(path)), path]
+    )
+
+
+def _read_lock(fs: FileSystem, root: str) -> dict[str, bytes | None]:
+    path = join(root, LOCK_NAME)
+    return {path: read_whole(fs, path) if fs.exists(path) else None}
+
+
+def _restore_lock(fs: FileSystem, path: str, text: bytes | None) -> None:
+    if text is None:
+        fs.unlink(path)
+        return
+    with closing(fs.open(path)) as file:
+        file.truncate(0)
+        file.write(0, (text,))
 
 
 def _take_locks(fs: FileSystem, path: str) -> list[Lock]:

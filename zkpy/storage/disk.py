@@ -22,13 +22,15 @@ Steps at boot; nothing on the disk changes before the data is found sound:
    beyond the newest (D8);
 4. read the log after that snapshot, and tell a torn end from damage (D4, D5; `log_reader`);
 5. remove leftovers, and write the identity and the last record again, since a killed process may
-   have left them in the page cache alone.
+   have left them in the page cache alone.  A caller that may still refuse the data puts this step
+   off (`StorageOptions.on_trial`), and `close` then leaves the directory as it was.
 """
 
 import errno
 import logging
-from collections.abc import Callable
-from contextlib import AbstractContextManager, nullcontext, suppress
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
+from functools import partial
 from typing import Any, Final, Self, TypeVar
 
 import attrs
@@ -92,6 +94,8 @@ class StorageOptions:
     slice_bytes: int = 256 * 1024
     """Zeros written to the next segment at a time.  A sync of the log may wait 0.6 ms for them.
     With 1 MiB it waits 2 ms, and the p99 of 64 writers is a third higher; 64 KiB gain no more."""
+    on_trial: bool = False
+    """Change nothing before `Storage.put_in_order` or the first `execute`."""
 
 
 @attrs.define(eq=False)
@@ -132,6 +136,8 @@ class Storage:
     _failure: str | None = None
     _orphan: tuple[int, LogContents] | None = None
     """The data that `read_without_identity` found, until an identity record names it."""
+    _repair: Callable[[], None] | None = None
+    """The last step of the boot, until it is taken."""
 
     @classmethod
     def open(
@@ -146,21 +152,36 @@ class Storage:
         StorageError if it is in use, belongs to another program or cannot be read, or if the disk
         is full.  Damage is no error: `Recovered.suspect` describes it, and the files stay.
         """
-        try:
-            dirs = DataDir.claim(fs, data_dir, log_dir)
-            storage = cls(dirs, options or StorageOptions())
+        options = options or StorageOptions()
+        with _booting():
+            storage = cls(DataDir.claim(fs, data_dir, log_dir, options.on_trial), options)
             try:
                 recovered = storage._recover()
+                if not options.on_trial:
+                    storage.put_in_order()
                 recovered.notes += fs.lacks
                 return storage, recovered
             except BaseException:
                 with suppress(StorageError):  # the first error is the reason
                     storage.close()
                 raise
-        except OSError as error:
-            if is_full(error):
-                raise FullError(f"{describe(error)}: {FULL}") from error
-            raise StorageError(describe(error)) from error
+
+    def put_in_order(self) -> None:
+        """Take the last step of the boot, which may add to `Recovered.notes`."""
+        self._dirs.is_on_trial = False
+        repair, self._repair = self._repair, None
+        if repair is not None:
+            with _booting():
+                repair()
+
+    def drop_unadopted(self) -> None:
+        """Remove what was written to a blank directory, which has no identity record yet."""
+        assert self._generation == NO_GENERATION, "there is an identity record"
+        for closing in self._open_files():
+            closing()
+        self._pending = None
+        self._drop_generations()
+        self._dirs.is_on_trial = True
 
     def read_without_identity(self) -> tuple[int, Recovered]:
         """Read the data of a member whose identity record is lost or damaged: (generation, data).
@@ -210,6 +231,8 @@ class Storage:
 
     def execute(self, batch: DiskBatch) -> None:
         """Carry out the steps in order; all are durable on return."""
+        if self._options.on_trial:
+            self._guard(Storage.put_in_order, self)
         self._guard(self._carry_out, batch.steps)
 
     def begin(self, batch: DiskBatch) -> Write | None:
@@ -579,14 +602,16 @@ class Storage:
 
     def _recover_blank(self) -> Recovered:
         """A member without an identity record is blank if it never had data, else suspect (D10)."""
-        generations = self._dirs.generations()
-        held = [number for number in generations if self._dirs.was_in_force(number)]
+        held = [number for number in self._dirs.generations() if self._dirs.was_in_force(number)]
         if held:
             path = join(self._dirs.data_dir, IDENTITY_NAME)
             return self._suspect(f"{path} is missing, but there is data of generation {held[-1]}")
-        for number in generations:
-            self._dirs.drop_generation(number)
+        self._repair = self._drop_generations
         return Recovered()
+
+    def _drop_generations(self) -> None:
+        for number in self._dirs.generations():
+            self._dirs.drop_generation(number)
 
     def _suspect(self, why: str, identity: Identity | None = None) -> Recovered:
         self._damage = why
@@ -609,9 +634,10 @@ class Storage:
         clock = join(self._dirs.data_dir, CLOCK_NAME)
         recovered.clock = read_whole(self._dirs.fs, clock) if self._dirs.fs.exists(clock) else b""
         self._damage = recovered.suspect
-        if not self._damage:
-            self._put_in_order(identity, contents)
         recovered.notes += contents.notes
+        contents.notes = recovered.notes  # the repair adds to them
+        if not self._damage:
+            self._repair = partial(self._put_in_order, identity, contents)
         return recovered
 
     def _read_generation(
@@ -663,6 +689,16 @@ class Storage:
         self._log = self._log_of(self._generation).resume(contents)
         self._dirs.adopt_generation(self._generation)
         self._dirs.drop_other_generations(self._generation)
+
+
+@contextmanager
+def _booting() -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        if is_full(error):
+            raise FullError(f"{describe(error)}: {FULL}") from error
+        raise StorageError(describe(error)) from error
 
 
 def _find_shortfall(contents: LogContents, newest: int) -> str | None:

@@ -1,5 +1,6 @@
 """Members under etcd's flags whose peer ports are published, or change from http to https."""
 
+import socket
 from contextlib import closing
 
 import pytest
@@ -66,8 +67,8 @@ def test_a_member_with_http_joins_members_with_https(tmp_path):
         second.wait()
 
 
-@pytest.mark.parametrize("mistake", ["--peer-key-file=absent", "--peer-client-key-file=alone"])
-def test_a_member_with_http_does_without_a_certificate_that_it_cannot_use(tmp_path, mistake):
+def test_a_member_with_http_does_without_a_certificate_that_it_cannot_use(tmp_path):
+    mistake = "--peer-key-file=absent"
     (member,) = Cluster(tmp_path, 1).members
     member.peer_url = member.peer_url.replace("https", "http")
     assert load_config((*member.flags, PLAIN)).members_tls is not None
@@ -79,5 +80,26 @@ def test_a_member_with_http_does_without_a_certificate_that_it_cannot_use(tmp_pa
 
 def test_a_member_with_https_does_not(tmp_path):
     (member,) = Cluster(tmp_path, 1).members
-    with pytest.raises(ConfigError, match="name both --peer-client-cert-file"):
-        load_config((*member.flags, "--peer-client-key-file=alone"))
+    with pytest.raises(ConfigError, match="https needs --peer-key-file"):
+        load_config((*member.flags, "--peer-key-file="))
+
+
+@pytest.mark.parametrize(("given", "missing"), [("key", "cert"), ("cert", "key")])
+def test_half_of_a_certificate_for_dialling_has_no_effect(tmp_path, given, missing):
+    (member,) = Cluster(tmp_path, 1).members
+    config = load_config((*member.flags, f"--peer-client-{given}-file=alone"))
+    assert config.ssl_quorum
+    assert f"-{given}-file (without --peer-client-{missing}-file)" in config.warnings[0]
+
+
+@pytest.mark.parametrize("obstacle", ["none", "port", "certificate"])
+def test_a_single_member_starts_without_a_published_port_that_it_cannot_open(tmp_path, obstacle):
+    (member,) = Cluster(tmp_path, 1).members
+    with socket.create_server(("127.0.0.1", 0)) as other:
+        port = other.getsockname()[1]
+        if obstacle != "port":
+            other.close()
+        more = ["--peer-key-file=absent"] * (obstacle == "certificate")
+        config = load_config((*member.flags, f"--listen-peer-urls=https://127.0.0.1:{port}", *more))
+    assert config.is_ensemble == (obstacle == "none")
+    assert ("the peer port stays closed" in config.warnings[0]) == (obstacle != "none")

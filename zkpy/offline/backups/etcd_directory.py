@@ -18,11 +18,10 @@ from typing import Final
 
 import attrs
 
+from zkpy.offline.member_directory import MEMBER
 from zkpy.wire.errors import RemoteProtocolError
 from zkpy.wire.protobuf_message import Field, Message, uint64
 
-MEMBER: Final = "member"
-DATABASE: Final = "member/snap/db"
 _FRAME: Final = struct.Struct("<Q")
 _RECORD_BYTES_MAX: Final = 1024 * 1024
 _METADATA, _ENTRY, _STATE = 1, 2, 3

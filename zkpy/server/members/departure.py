@@ -8,6 +8,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Final
 
+from zkpy.offline.start_plan import JOIN_AGAIN
 from zkpy.replica.core import Replica
 from zkpy.replica.membership import known_to
 from zkpy.server.clock import monotonic_ms
@@ -51,5 +52,5 @@ async def stop_when_removed(replica: Replica, stop: Callable[[str], None]) -> No
         servers = known_to(applied).servers if is_settled else {}
         if servers and replica.options.server_id not in servers:
             await asyncio.sleep(LOOK_S)  # the client that has removed it may wait here
-            stop("this server is no member of the cluster any more")
+            stop(f"this server is no member of the cluster any more: it was removed. {JOIN_AGAIN}")
             return
