@@ -191,7 +191,9 @@ class Scheduled(Callback):
         result = self._function(*args, **kwargs)
         if inspect.iscoroutine(result):
             loop = self._loop_for(result)
-            asyncio.run_coroutine_threadsafe(self._await(result), loop)
+            told = asyncio.run_coroutine_threadsafe(self._await(result), loop)
+            # The end of the loop may cancel the task before it has begun.
+            told.add_done_callback(lambda done: result.close())
 
     async def _await(self, coroutine: Coroutine[Any, Any, object]) -> None:
         try:
@@ -199,5 +201,3 @@ class Scheduled(Callback):
                 await coroutine
         except Exception:
             log.exception("the listener %s failed", self._function)
-        finally:
-            coroutine.close()

@@ -12,6 +12,7 @@ may be made before a fork, and may start again after a stop.
 import contextlib
 import logging
 import math
+import os
 import threading
 import time
 from collections.abc import AsyncIterator, Callable, Iterator
@@ -85,7 +86,9 @@ class Loop:
         self._stopped, self._ended = Signal(), Signal()
         """The present run's.  A call that began in one run keeps them, and so ends with it."""
         self._wait: Wait | None = None
-        self._is_started = self._rests = False
+        self._process: int | None = None
+        """The process of the last start."""
+        self._rests = False
         self._told_breaks = 0
         self.failure: BaseException | None = None
         """The error of the last background step, unless a lost connection caused it."""
@@ -98,18 +101,20 @@ class Loop:
         if this process was forked after the client was started."""
         refuse_forked(self.client)
         refuse_unpatched(self.client)
+        if self._is_left_behind():
+            self._stopped.set()
         if self.stopping:
             self._await_end(END_S)
         with self._mutex:
-            if self._is_started and not self.stopping:
+            if self._process is not None and not self.stopping:
                 raise RuntimeError(f"{self.name} runs already: stop it first")
             if self.is_running:
                 raise RuntimeError(f"{self.name} cannot start again before its callback returns")
             if self.stopping:
                 self._stopped, self._ended, self._thread = Signal(), Signal(), None
-                self.breaks += self._is_started
+                self.breaks += self._process is not None
                 self.needs_sync, self.failure = True, None
-            self._is_started = True
+            self._process = os.getpid()
             run_once = partial(self._run, self._stopped, self._ended)
         try:
             self.callbacks.start()
@@ -224,7 +229,7 @@ class Loop:
         """Log why a call may wait for ever.  It is no error: another thread may start the loop, or
         the client."""
         problem = ""
-        if not self._is_started:
+        if self._process is None:
             problem = "it was not started yet"
         elif self._is_left_behind():
             raise ConnectionClosedError(FORKED)
@@ -237,7 +242,7 @@ class Loop:
 
     def _is_left_behind(self) -> bool:
         """Whether this is a process that was forked after the start, without the thread."""
-        return self._is_started and not self.stopping and is_forked(self.client)
+        return self._process not in (None, os.getpid()) and not self.stopping
 
     def warn_of_fork(self) -> None:
         """Log once that this process will never see a change.  Call it when a program reads."""

@@ -139,10 +139,13 @@ async def make_mistakes() -> None:
 def test_mypy_accepts_the_service_and_finds_mistakes(tmp_path):
     program = example("docs/guides/recipes/asyncio.md", "# shop.py")
     (tmp_path / "shop.py").write_text(program + MISTAKES)
+    shared = example("docs/guides/programs/hosts.md", "# coordination.py")
+    (tmp_path / "coordination.py").write_text(shared)
     (tmp_path / "mypy.ini").write_text(
         "[mypy]\nstrict=True\nfollow_imports=silent\n[mypy-kazoo.*]\nignore_missing_imports=True\n"
     )
-    command, env = [sys.executable, "-m", "mypy", "shop.py"], {**os.environ, "MYPYPATH": str(ROOT)}
+    command = [sys.executable, "-m", "mypy", "shop.py", "coordination.py"]
+    env = {**os.environ, "MYPYPATH": str(ROOT)}
     done = subprocess.run(command, cwd=tmp_path, env=env, capture_output=True, text=True)
     lines = [int(each.split(":")[1]) for each in done.stdout.splitlines() if ": error" in each]
     assert [each - program.count("\n") for each in lines] == [3, 4, 6, 8], done.stdout
