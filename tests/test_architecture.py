@@ -183,7 +183,7 @@ def check_imports(module):
 
 THROUGH_THE_DOOR = re.compile(
     r"zkpy\.zab\.(zab\.\w+|quorum\.\w+|counts\.\w+|origin\.\w+|window\.Window|bootstrap\.Permit"
-    r"|member\.(ZabOptions|Snap\w+|recovered_voters))"
+    r"|member\.(ZabOptions|recovered_voters))"
 )
 """`Zab`, and the values that it takes and returns."""
 BEHIND_THE_DOOR = re.compile(r"(.*[._])?zab\.(member|active|election|_\w+)")

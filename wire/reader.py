@@ -22,7 +22,7 @@ These are for the template alone, the process that readers are forked from:
 
     SPAWN      >q fork the reader of this number
     REAP       >q that process of a reader has ended
-    SNAPSHOT   >B step, then its bytes: a snapshot (`SnapStep`)
+    SNAPSHOT   >BQ step and number, then bytes: a `SnapEvent`
 
 A reader sends these:
 
@@ -78,19 +78,10 @@ class Kind(IntEnum):
     HAND_OVER = 21
 
 
-class SnapStep(IntEnum):
-    BEGIN = 0
-    DATA = 1
-    END = 2
-    """>Q digest"""
-    ADOPT = 3
-    """>q zxid"""
-    ABORT = 4
-
-
 Frame = tuple[int, bytes]
 """Kind and body."""
 _HEAD: Final = struct.Struct(">iB")
+SNAP: Final = struct.Struct(">BQ")
 NUMBER: Final = struct.Struct(">q")
 DIGEST: Final = struct.Struct(">Q")
 ROLE: Final = struct.Struct(">??qqQB")

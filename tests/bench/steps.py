@@ -17,6 +17,7 @@ from functools import partial
 
 from tests.simulator.single_server import Client, Solo
 from zkpy.base.compiled import COMPILED
+from zkpy.base.effects import SnapEvent, SnapStep
 from zkpy.base.limits import Limits
 from zkpy.base.steps import batched
 from zkpy.etcd.api import EtcdService
@@ -51,7 +52,6 @@ from zkpy.wire.records import (
     GetChildrenRequest,
     SetDataRequest,
 )
-from zkpy.zab.member import SnapAdopted, SnapData, SnapFinished, SnapStarted
 
 EPHEMERAL = 1
 FRAME_BYTES = 16_384
@@ -139,14 +139,20 @@ def save(client: Client) -> None:
 def receive_snap(world: Solo) -> None:
     """The server is sent its own state, as if by a leader."""
     replica, writer = world.replica, SnapshotWriter(world.replica.state)
-    chunks = map(SnapData, iter(partial(writer.next_chunk, 400), None))
-    events = [SnapStarted(writer.zxid), *chunks, SnapFinished(writer.digest)]
+    chunks = (
+        SnapEvent(SnapStep.DATA, 0, each) for each in iter(partial(writer.next_chunk, 400), None)
+    )
+    events = [
+        SnapEvent(SnapStep.BEGIN, writer.zxid),
+        *chunks,
+        SnapEvent(SnapStep.END, writer.digest),
+    ]
     for event in events:
         replica.zab.member.snaps.append(event)
         replica.handle_timer(world.now)
     while replica._received.counting is not None:
         replica.handle_timer(world.now)
-    replica.zab.member.snaps.append(SnapAdopted(writer.zxid))
+    replica.zab.member.snaps.append(SnapEvent(SnapStep.ADOPT, writer.zxid))
     replica.handle_timer(world.now)
     world.advance(60_000)
 

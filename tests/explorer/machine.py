@@ -19,6 +19,7 @@ from zkpy.base.effects import (
     EntryKind,
     Ready,
     Recovered,
+    SnapStep,
     Truncate,
     WriteIdentity,
 )
@@ -27,7 +28,6 @@ from zkpy.simulator.invariants import ON_SEND
 from zkpy.simulator.world import Violation
 from zkpy.wire import txn as txns
 from zkpy.wire.peer import LeaderInfo, Role
-from zkpy.zab.member import SnapAdopted, SnapFinished
 from zkpy.zab.quorum import VoterSet
 from zkpy.zab.window import Window
 
@@ -275,10 +275,10 @@ class Machine:
 
     def _receive_snapshot(self):
         for event in self.zab.take_snap():
-            if isinstance(event, SnapFinished):
-                self.incoming_digest = event.digest
+            if event.step is SnapStep.END:
+                self.incoming_digest = event.number
                 self.zab.snap_loaded(self.now)
-            elif isinstance(event, SnapAdopted):
+            elif event.step is SnapStep.ADOPT:
                 self.digest = self.incoming_digest
 
     def _answer_sync(self):

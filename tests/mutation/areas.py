@@ -60,6 +60,7 @@ AREAS = (
         zkpy/replica/leader/prepare.py _delete _reconfig _check
         """,
         """tests/state/test_acl.py tests/replica/zookeeper tests/replica/leader
+        tests/replica/test_standalone.py tests/replica/test_limits.py tests/replica/test_reconfig.py
         tests/server/zookeeper/test_skip_acl.py tests/server/zookeeper/test_secure.py""",
     ),
     Area(
@@ -73,7 +74,7 @@ AREAS = (
         zkpy/replica/keys/rights.py
         """,
         """tests/etcd/test_auth.py tests/etcd/test_tokens.py tests/replica/keys/test_rights.py
-        tests/etcd/test_backup.py tests/server/rights""",
+        tests/etcd/test_backup.py""",
     ),
     Area(
         "consul-rights",

@@ -109,7 +109,7 @@ class Trials:
     def afford(self, names):
         chosen, seconds = [], 0
         for name in names:
-            if seconds < self.order["seconds"]:
+            if seconds < self.order["seconds"] and self.costs[name][0] < 3 * self.order["seconds"]:
                 chosen.append(name)
                 seconds += self.costs[name][0]
         return chosen

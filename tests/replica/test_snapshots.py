@@ -6,7 +6,7 @@ import pytest
 
 from tests.replica.test_steps import create_all
 from tests.simulator.single_server import Solo
-from zkpy.base.effects import SnapshotBegin
+from zkpy.base.effects import SnapEvent, SnapshotBegin, SnapStep
 from zkpy.base.errors import CorruptionError
 from zkpy.base.limits import Limits
 from zkpy.replica.snapshots import MAKE_ROOM_MS, OwnSnapshots, ReceivedSnapshot, SentSnapshots
@@ -16,7 +16,6 @@ from zkpy.state.keys.keyspaces import ETCD
 from zkpy.state.snapshot import SnapshotWriter
 from zkpy.state.table import PART
 from zkpy.state.znode import OVERHEAD_BYTES
-from zkpy.zab.member import SnapAborted, SnapData, SnapFinished, SnapStarted
 from zkpy.zab.window import Window
 from zkpy.zab.zab import Zab
 
@@ -123,8 +122,11 @@ def test_a_snap_is_loaded_when_later_passes_have_counted_its_quotas(
     world, replica, loaded = with_quotas, with_quotas.replica, []
     monkeypatch.setattr(Zab, "snap_loaded", lambda zab, now: loaded.append(now))
     writer, events = SnapshotWriter(replica.state), replica.zab.member.snaps
-    events += SnapStarted(writer.zxid), *map(SnapData, chunks_of(writer))
-    events += [SnapFinished(writer.digest)] + [SnapAborted()] * is_aborted
+    events += (
+        SnapEvent(SnapStep.BEGIN, writer.zxid),
+        *(SnapEvent(SnapStep.DATA, 0, each) for each in chunks_of(writer)),
+    )
+    events += [SnapEvent(SnapStep.END, writer.digest)] + [SnapEvent(SnapStep.ABORT)] * is_aborted
     passes = 0
     while not passes or replica.deadline() <= world.now:
         replica.handle_timer(world.now)
@@ -139,10 +141,10 @@ def test_a_snap_is_loaded_when_later_passes_have_counted_its_quotas(
 def test_a_snapshot_that_is_taken_at_once_has_its_quotas(with_quotas):
     """The template of reader processes does so."""
     state, received = with_quotas.replica.state, ReceivedSnapshot()
-    received.begin()
+    received.follow(SnapEvent(SnapStep.BEGIN))
     for chunk in chunks_of(SnapshotWriter(state)):
-        received.feed(chunk)
-    received.finish(state.digest)
+        received.follow(SnapEvent(SnapStep.DATA, 0, chunk))
+    assert not received.follow(SnapEvent(SnapStep.END, state.digest))
     quotas = received.take(state.zxid).quota.quotas
     assert quotas == state.quota.quotas
     assert [quotas[root].used_count for root in ("/large", "/small", "/none")] == [PART + 1, 4, 0]
@@ -160,14 +162,14 @@ def with_leases():
 @pytest.mark.parametrize("is_sound", [True, False])
 def test_a_snap_with_leases_is_checked_against_its_digest(with_leases, is_sound):
     received = ReceivedSnapshot()
-    received.begin()
+    received.follow(SnapEvent(SnapStep.BEGIN))
     for chunk in chunks_of(SnapshotWriter(with_leases)):
-        received.feed(chunk)
-    received.finish(with_leases.digest + (not is_sound))
+        received.follow(SnapEvent(SnapStep.DATA, 0, chunk))
+    end = SnapEvent(SnapStep.END, with_leases.digest + (not is_sound))
     if is_sound:
-        assert received.count_more()
+        assert received.follow(end)
         assert received.take(with_leases.zxid).digest == with_leases.digest
     else:
         with pytest.raises(CorruptionError):
-            received.count_more()
+            received.follow(end)
         assert received.counting is None and not received.count_more()

@@ -12,6 +12,8 @@ from zkpy.base.effects import (
     Entry,
     EntryKind,
     GenerationChunk,
+    SnapEvent,
+    SnapStep,
     Truncate,
     WriteIdentity,
     chain_next,
@@ -38,7 +40,6 @@ from zkpy.wire.peer import (
     UpToDate,
 )
 from zkpy.zab.learner import LEGAL, Phase
-from zkpy.zab.member import SnapAborted, SnapAdopted, SnapData, SnapFinished, SnapStarted
 from zkpy.zab.quorum import VoterSet
 
 OLD = log_to((1, 4))
@@ -307,10 +308,10 @@ def test_snap_is_adopted_whole():
     answers = driver.tell(2, *SNAP)
     assert answers == []
     assert zab.take_snap() == [
-        SnapStarted(SNAPSHOT[6].zxid),
-        SnapData(b"first"),
-        SnapData(b"second"),
-        SnapFinished(99),
+        SnapEvent(SnapStep.BEGIN, SNAPSHOT[6].zxid),
+        SnapEvent(SnapStep.DATA, 0, b"first"),
+        SnapEvent(SnapStep.DATA, 0, b"second"),
+        SnapEvent(SnapStep.END, 99),
     ]
     assert zab.member.window.last == zxids.make(1, 2), "the old log is in force"
     assert driver.save(2) == [SnapAck(2, SNAPSHOT[9].zxid)], "flow control only, no ACK"
@@ -320,7 +321,7 @@ def test_snap_is_adopted_whole():
     zab.saved(number, driver.now)
     with pytest.raises(AssertionError, match="take_snap"):
         zab.take_committed()
-    assert zab.take_snap() == [SnapAdopted(SNAPSHOT[6].zxid)]
+    assert zab.take_snap() == [SnapEvent(SnapStep.ADOPT, SNAPSHOT[6].zxid)]
     assert driver.sent(2) == [Ack(SNAPSHOT[9].zxid)]
     assert zab.member.window.entries == SNAPSHOT[7:]
     assert driver.applied[-1] == SNAPSHOT[7].zxid
@@ -375,7 +376,7 @@ def test_an_interrupted_snap_changes_nothing(cut, saved):
     if saved:
         driver.save()
     driver.zab.link_down(2, driver.now)
-    assert isinstance(driver.zab.take_snap()[-1], SnapAborted)
+    assert driver.zab.take_snap()[-1].step is SnapStep.ABORT
     driver.save()
     assert driver.zab.member.window.entries == before
     assert driver.zab.member.durable is not None and driver.zab.member.durable.generation == 1
@@ -398,7 +399,7 @@ def test_an_adoption_under_way_is_awaited():
     driver.zab.decide(2, driver.now)
     assert driver.zab.dial is None, "no new leader until it is known which log is in force"
     driver.save()
-    assert driver.events[-1] == SnapAdopted(SNAPSHOT[6].zxid)
+    assert driver.events[-1] == SnapEvent(SnapStep.ADOPT, SNAPSHOT[6].zxid)
     assert driver.zab.member.window.last == SNAPSHOT[9].zxid
     assert driver.zab.member.window.saved == SNAPSHOT[9].zxid
 

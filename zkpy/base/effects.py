@@ -321,3 +321,22 @@ def chain_next(chain: int, zxid: int, kind: int, data: bytes) -> int:
     write_i64_be(head, zxid)
     head.append(kind)
     return crc32_behind(head.getvalue(), data, chain)
+
+
+class SnapStep(IntEnum):
+    """What happens to a snapshot that a leader sends."""
+
+    BEGIN = 0
+    DATA = 1
+    END = 2
+    ADOPT = 3
+    """The new state is in force."""
+    ABORT = 4
+
+
+@dataclass(slots=True)
+class SnapEvent:
+    step: SnapStep
+    number: int = 0
+    """The snapshot's zxid; at the END, the digest that the decoded state must have."""
+    data: bytes = b""

@@ -4,8 +4,7 @@ A backend is created when zab's role, leader or epoch changes, and dropped at th
 everything that was outstanding in it, so that no field can be forgotten in a reset.
 `replica.serving` chooses the backend for each role.
 
-`PassiveBackend` is the common base of the backends that do not lead.  `ReaderProcesses` is what
-the core knows of readers.
+`ReaderProcesses` is what the core knows of readers.
 """
 
 import struct
@@ -13,7 +12,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
-from zkpy.base.effects import Entry
+from zkpy.base.effects import Entry, SnapEvent
 from zkpy.replica.keys.roles import KeysRole
 from zkpy.replica.zookeeper.keeping import Passage
 from zkpy.replica.zookeeper.links import ClientLink, ReaderLinks
@@ -23,7 +22,6 @@ from zkpy.wire import txn as txns
 from zkpy.wire.forwarding import Identities
 from zkpy.wire.peer import Ping
 from zkpy.wire.txn import Txn, TxnHeader
-from zkpy.zab.member import SnapEvent
 
 SESSION: Final = struct.Struct(">q")
 """The format of a session's id in messages between members."""
@@ -57,7 +55,8 @@ class Upstream(ABC):
 
 
 class Backend(Upstream):
-    """The behaviour of one role."""
+    """The behaviour of one role.  A method's body here does what is right for a member that does
+    not lead: it has no pending changes, tracks no sessions, and ignores messages for a leader."""
 
     def __init__(self, now: int) -> None:
         self.now = now
@@ -65,7 +64,6 @@ class Backend(Upstream):
         self.keys = KeysRole()
         """The way of requests on keys."""
 
-    @abstractmethod
     def receive(self, sid: int, message: Any) -> None:
         """Handle a message of another replica."""
 
@@ -73,12 +71,10 @@ class Backend(Upstream):
         """Note the sessions that have kept their connections to this server since an earlier
         role."""
 
-    @abstractmethod
     def gone(self, sid: int) -> None:
         """Drop the requests of a server whose link is down.  Its next process may use the same
         numbers for other requests."""
 
-    @abstractmethod
     def hear(self, sid: int, ping: Ping) -> None:
         """Handle another replica's ping."""
 
@@ -90,45 +86,43 @@ class Backend(Upstream):
         """Whether a leader's pings ask for the server lines in the files."""
         return False
 
-    @abstractmethod
+    def left(self, link: ClientLink) -> None:
+        """Nothing to do: the leader expires sessions."""
+
     def decoded(self, entry: Entry) -> tuple[TxnHeader, Txn]:
         """The transaction in a committed entry."""
+        return txns.decode(entry.data)
 
-    @abstractmethod
     def applied(self, zxid: int, header: TxnHeader, txn: Txn, changes: list[Change]) -> None:
         """Note that a transaction is applied."""
 
-    @abstractmethod
     def progress(self) -> None:
         """Continue work that waited for zab."""
 
-    @abstractmethod
-    def handle_timer(self) -> None: ...
+    def handle_timer(self) -> None:
+        """Do what is due at `deadline`."""
 
-    @abstractmethod
     def paused(self, pause_ms: int) -> None:
         """Note that this process stood still."""
 
-    @abstractmethod
-    def deadline(self) -> int | None: ...
+    def deadline(self) -> int | None:
+        return None
 
-    @abstractmethod
     def set_low_space(self, low: bool) -> None:
         """Set whether this member's disk is nearly full."""
 
-    @abstractmethod
     def with_room(self) -> int | None:
-        """Another voter that could lead and has disk space; None for members that do not lead."""
+        """Another voter that could lead and has disk space."""
+        return None
 
-    @abstractmethod
     def session_deadlines(self) -> dict[int, list[int]] | None:
-        """ms -> sessions that expire then; None for members that do not lead."""
+        """ms -> sessions that expire then."""
+        return None
 
-    @abstractmethod
     def proposal_sizes(self) -> tuple[int, int, int] | None:
-        """Bytes of the last, smallest and largest proposal; None for members that do not lead."""
+        """Bytes of the last, smallest and largest proposal."""
+        return None
 
-    @abstractmethod
     def flush(self) -> None:
         """Give zab what was collected in this pass."""
 
@@ -185,56 +179,7 @@ class ReaderProcesses(ReaderLinks):
     def session_closed(self, session: int) -> None: ...
 
 
-class PassiveBackend(Backend):
-    """The backend of a member that does not lead, with nothing pending and no sessions to track."""
-
-    def receive(self, sid: int, message: Any) -> None:
-        """Ignored: the message was meant for an earlier backend."""
-
-    def gone(self, sid: int) -> None:
-        """Nothing to do: no requests of other members wait here."""
-
-    def hear(self, sid: int, ping: Ping) -> None:
-        """Ignored: the ping was meant for an earlier backend, as a leader."""
-
-    def left(self, link: ClientLink) -> None:
-        """Nothing to do: the leader expires sessions."""
-
-    def decoded(self, entry: Entry) -> tuple[TxnHeader, Txn]:
-        return txns.decode(entry.data)
-
-    def applied(self, zxid: int, header: TxnHeader, txn: Txn, changes: list[Change]) -> None:
-        """Nothing to do: there are no pending changes and no tracked sessions."""
-
-    def progress(self) -> None:
-        """Nothing to do: no work waits for zab."""
-
-    def handle_timer(self) -> None:
-        """Nothing to do: this backend has no deadlines."""
-
-    def paused(self, pause_ms: int) -> None:
-        """Nothing to do: no session expires by this member's clock."""
-
-    def deadline(self) -> int | None:
-        return None
-
-    def set_low_space(self, low: bool) -> None:
-        """Nothing to do: only a leader refuses writes then."""
-
-    def with_room(self) -> int | None:
-        return None
-
-    def session_deadlines(self) -> dict[int, list[int]] | None:
-        return None
-
-    def proposal_sizes(self) -> tuple[int, int, int] | None:
-        return None
-
-    def flush(self) -> None:
-        """Nothing to do: this backend collects nothing."""
-
-
-class HoldingBackend(PassiveBackend):
+class HoldingBackend(Backend):
     """The backend between two leaders while clients are held.  Their requests stay outstanding, and
     go to the next leader: see `zkpy.replica.zookeeper.keeping`."""
 

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import Any, Final, Protocol
 
-from zkpy.replica.backend import SESSION, PassiveBackend
+from zkpy.replica.backend import SESSION, Backend
 from zkpy.replica.zookeeper.handshake import Handshakes
 from zkpy.replica.zookeeper.links import ClientLink, LinkTable
 from zkpy.replica.zookeeper.requests import Requests
@@ -24,7 +24,7 @@ class Carrier(Protocol):
     def send(self, sid: int, data: bytes) -> bool: ...
 
 
-class LearnerBackend(PassiveBackend):
+class LearnerBackend(Backend):
     """Follower and observer: the leader checks writes, owns sessions and answers syncs.
 
     Also the backend of a member without a leader: `leader` is None then, and no client is served.

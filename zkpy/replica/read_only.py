@@ -7,7 +7,7 @@ zxid, no log (ZOOKEEPER-3526).  A session opened here ends with its connection.
 from hmac import compare_digest
 from typing import Final
 
-from zkpy.replica.backend import PassiveBackend
+from zkpy.replica.backend import Backend
 from zkpy.replica.zookeeper.links import ClientLink, LinkTable
 from zkpy.replica.zookeeper.requests import Requests
 from zkpy.state.apply import ReplicatedState
@@ -19,7 +19,7 @@ _PASSWORD: Final = bytes(16)
 """The password of each session opened here."""
 
 
-class ReadOnlyBackend(PassiveBackend):
+class ReadOnlyBackend(Backend):
     """Serves reads that may be outdated."""
 
     def __init__(

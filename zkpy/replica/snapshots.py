@@ -8,12 +8,19 @@ from collections.abc import Iterator
 from typing import Final
 
 from zkpy.base import zxid as zxids
-from zkpy.base.effects import Recovered, SnapshotBegin, SnapshotChunk, SnapshotEnd, SnapshotStep
+from zkpy.base.effects import (
+    Recovered,
+    SnapEvent,
+    SnapshotBegin,
+    SnapshotChunk,
+    SnapshotEnd,
+    SnapshotStep,
+    SnapStep,
+)
 from zkpy.base.errors import CorruptionError
 from zkpy.base.limits import Limits
 from zkpy.state.apply import ReplicatedState
 from zkpy.state.snapshot import SnapshotReader, SnapshotWriter, load
-from zkpy.zab.member import SnapData, SnapEvent, SnapFinished, SnapStarted
 from zkpy.zab.window import Window
 from zkpy.zab.zab import Zab
 
@@ -177,37 +184,22 @@ class ReceivedSnapshot:
         """None after damage too: the rest of that snapshot is ignored."""
         self._state: ReplicatedState | None = None
         self.counting: Iterator[None] | None = None
-        """The steps after `finish`: they check the state, and count the znodes below quotas."""
+        """The steps after the END: they check the state, and count the znodes below quotas."""
 
     def follow(self, event: SnapEvent) -> bool:
-        """Take any event but the adoption; returns whether the state has become complete."""
-        if isinstance(event, SnapStarted):
-            self.begin()
-        elif isinstance(event, SnapData):
-            self.feed(event.data)
-        elif isinstance(event, SnapFinished):
-            self.finish(event.digest)
-            return self.count_more()
-        else:
+        """Take any event but ADOPT; returns whether the state has become complete.  CorruptionError
+        if the snapshot is damaged."""
+        reader, self._reader = self._reader, None
+        if event.step is SnapStep.BEGIN or event.step is SnapStep.ABORT:
             self.abort()
+            self._reader = SnapshotReader() if event.step is SnapStep.BEGIN else None
+        elif reader is not None and event.step is SnapStep.DATA:
+            reader.feed(event.data)
+            self._reader = reader
+        elif reader is not None:
+            self.counting = self._complete(reader, event.number)
+            return self.count_more()
         return False
-
-    def begin(self) -> None:
-        self._reader, self._state, self.counting = SnapshotReader(), None, None
-
-    def feed(self, chunk: bytes) -> None:
-        """Take the next chunk; CorruptionError if it is damaged."""
-        if self._reader is not None:
-            try:
-                self._reader.feed(chunk)
-            except CorruptionError:
-                self._reader = None
-                raise
-
-    def finish(self, digest: int) -> None:
-        """End the snapshot, unless it was damaged before."""
-        if self._reader is not None:
-            self.counting = self._complete(self._reader, digest)
 
     def _complete(self, reader: SnapshotReader, digest: int) -> Iterator[None]:
         state = reader.finish()
@@ -228,7 +220,8 @@ class ReceivedSnapshot:
         """The received state, which is in force from now on."""
         while self.counting is not None:  # in the template of readers, which serves no clients
             self.count_more()
-        state, self._state = self._state, None
+        state = self._state
+        self.abort()
         assert state is not None and state.zxid == zxid, "another snapshot was adopted"
         return state
 

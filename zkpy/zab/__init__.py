@@ -35,24 +35,14 @@ and each `link_up` is followed by exactly one `link_down`, also after a `peer_cl
 the disk here may still lack them. No message that depends on a write is ever queued: messages are
 derived from the entries that are durable, so `saved` releases them.
 
-*Linearizable sync.* `token = zab.confirm_leadership()` is confirmed once `zab.confirmed >=
-token`:  a quorum answered a round that began after the call. Tokens end with the leadership.
-
-*Digests.* Frames carry the leader's digest at a zxid. After each applied entry, compare
-`zab.take_digest(zxid)`; if the digest differs, call `zab.on_digest_mismatch(now)`.
-
 *SNAP, going out.* `ready.snapshots` names learners that need a snapshot of the state at
 `digest_zxid` (as passed to `ready`); begin it at once. Then, slice by slice: while
 `zab.snapshot_room(sid) > 0`, call `zab.snapshot_chunk(sid, data)`; at the end
 `zab.snapshot_end(sid, digest)`. When `zab.snapshot_room(sid)` is None, drop that snapshot.
 
-*SNAP, coming in.* `take_snap()` yields SnapStarted, SnapData, SnapFinished: decode them into a
-state beside the old one, and once that is verified call `zab.snap_loaded(now)` (or
-`on_digest_mismatch`). SnapAdopted: swap the new state in, before the next `take_committed`.
-SnapAborted: drop it, the old state stays in force.
-
-*Voter sets.* CONFIG entries hold `VoterSet.encode()`; its `note` is for the upper layers.
-`zab.propose_voters(new)` starts a change; the joint set and the final one follow from it.
+*SNAP, coming in.* Decode the events of `take_snap()` into a state beside the old one, and once that
+is verified call `zab.snap_loaded(now)` (or `on_digest_mismatch`). At ADOPT, swap the new state in,
+before the next `take_committed`. At ABORT, drop it: the old state stays in force.
 
 The protocol   leader and learner (the three phases), looker and election, sync (DIFF, TRUNC or
                SNAP), quorum and standing (which members count), role (what roles have in common)

@@ -5,7 +5,7 @@ leadership is a difference, and the counts of earlier ones are added as each end
 timed: a stopwatch follows one entry until it has arrived, then the next one proposed.
 """
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, fields
 
 from zkpy.base.summary import Samples, Summary
 
@@ -34,15 +34,8 @@ class Counts:
     """Entries received as a learner that the leader has reported as committed."""
 
     def subtract(self, other: "Counts") -> None:
-        self.looked -= other.looked
-        self.leader_changes -= other.leader_changes
-        self.doubts -= other.doubts
-        self.proposed -= other.proposed
-        self.committed -= other.committed
-        self.diffs -= other.diffs
-        self.snaps -= other.snaps
-        self.received -= other.received
-        self.told -= other.told
+        for each in fields(self):
+            setattr(self, each.name, getattr(self, each.name) - getattr(other, each.name))
 
 
 @dataclass(eq=False, slots=True)

@@ -21,6 +21,8 @@ from zkpy.base.effects import (
     EntryKind,
     GenerationChunk,
     Identity,
+    SnapEvent,
+    SnapStep,
     Truncate,
     WriteIdentity,
 )
@@ -110,57 +112,12 @@ class ZabOptions:
         return max(self.failover_ms, self.resend_cap_ms)
 
 
-# --- a SNAP coming in: events for the replica
-
-
-@dataclass(slots=True)
-class SnapStarted:
-    zxid: int
-
-
-@dataclass(slots=True)
-class SnapData:
-    data: bytes
-
-
-@dataclass(slots=True)
-class SnapFinished:
-    digest: int
-    """The digest that the decoded state must have."""
-
-
-@dataclass(slots=True)
-class SnapAdopted:
-    zxid: int
-    """The new state is in force, at this zxid."""
-
-
-@dataclass(slots=True)
-class SnapAborted:
-    """The snapshot that was coming in is dropped."""
-
-
-SnapEvent = SnapStarted | SnapData | SnapFinished | SnapAdopted | SnapAborted
-
-
 class Staging:
     """A SNAP coming in: a log and a generation beside those in force.
 
     Losing schedule if it replaced the old log at once: the quorum {L, B, C} acknowledged w; B drops
     its log for L's snapshot, and C dies before B has the tail again: w is on L alone (rule D8).
     """
-
-    __slots__ = (
-        "adopting",
-        "chunks",
-        "chunks_saved",
-        "digests",
-        "generation",
-        "history",
-        "loaded",
-        "target",
-        "window",
-    )
 
     def __init__(self, window: Window, voters: VoterSet, generation: int, target: int) -> None:
         self.window = window
@@ -173,20 +130,9 @@ class Staging:
         self.adopting = False
 
 
-@dataclass(init=False, slots=True)
 class _Batch:
     """State that becomes durable with the batch being written."""
 
-    number: int
-    window: Window
-    last: int
-    size: int
-    identity: Identity | None
-    staging: Staging | None
-    staging_last: int
-    chunks: int
-
-    # A generated __init__ would stay interpreted: see setup.py.
     def __init__(
         self,
         number: int,
@@ -532,18 +478,18 @@ class Member:
         generation = (self.identity.generation if self.identity else 1) + 1
         self.staging = Staging(window, voters, generation, target)
         self._steps.append(BeginGeneration(generation, window.base, window.base_chain))
-        self.snaps.append(SnapStarted(window.base))
+        self.snaps.append(SnapEvent(SnapStep.BEGIN, window.base))
         return self.staging
 
     def stage_chunk(self, data: bytes) -> None:
         assert self.staging
         self.staging.chunks += 1
         self._steps.append(GenerationChunk(data))
-        self.snaps.append(SnapData(data))
+        self.snaps.append(SnapEvent(SnapStep.DATA, 0, data))
 
     def stage_end(self, digest: int) -> None:
         self._steps.append(EndGeneration(digest))
-        self.snaps.append(SnapFinished(digest))
+        self.snaps.append(SnapEvent(SnapStep.END, digest))
 
     def abandon_staging(self) -> None:
         """Keep the old log and state in force, as if no SNAP had come.
@@ -553,7 +499,7 @@ class Member:
         """
         if self.staging is None or self.staging.adopting:
             return
-        self.snaps.append(SnapAborted())
+        self.snaps.append(SnapEvent(SnapStep.ABORT))
         self.staging = None
         if self.identity is not None:
             self._steps.append(WriteIdentity(self.identity))
@@ -572,7 +518,7 @@ class Member:
         )
 
     def _finish_adoption(self, staging: Staging) -> None:
-        self.snaps.append(SnapAdopted(staging.window.base))
+        self.snaps.append(SnapEvent(SnapStep.ADOPT, staging.window.base))
         self.window, self.history, self.digests = staging.window, staging.history, staging.digests
         self.staging = None
         self.suspect = self.wants_snapshot = False

@@ -36,27 +36,6 @@ ALL: Final = 1 << 62
 class Window:
     """Entries behind `base`, found by zxid in O(log epochs)."""
 
-    __slots__ = (
-        "applied",
-        "base",
-        "base_chain",
-        "bytes_max",
-        "chain",
-        "committed",
-        "due",
-        "entries",
-        "held_bytes",
-        "last",
-        "saved",
-        "_dropped",
-        "_dropped_bytes",
-        "_due_until",
-        "_firsts",
-        "_flushed",
-        "_saved_bytes",
-        "_starts",
-    )
-
     def __init__(
         self,
         base: int = zxids.NONE,

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Final
 
-from zkpy.base.effects import DiskBatch, Entry, Identity
+from zkpy.base.effects import DiskBatch, Entry, Identity, SnapEvent, SnapStep
 from zkpy.base.zxid import COUNTER_MAX
 from zkpy.wire.peer import Notification, Ping, ReplicaMessage, Role, Standing
 from zkpy.zab.counts import Counts, Timings
@@ -17,7 +17,7 @@ from zkpy.zab.election import Election
 from zkpy.zab.leader import Leading, Phase
 from zkpy.zab.learner import Learning
 from zkpy.zab.looker import Looking
-from zkpy.zab.member import CONFIG, Member, SnapAdopted, SnapEvent, ZabOptions
+from zkpy.zab.member import CONFIG, Member, ZabOptions
 from zkpy.zab.progress import Progress, find_successors
 from zkpy.zab.quorum import Members, VoterSet
 from zkpy.zab.role import ActiveRole
@@ -63,22 +63,9 @@ class ZabStatus:
     timings: Timings
 
 
-@dataclass(init=False, slots=True)
 class ZabReady:
     """The effects of one pass.  An effect that depends on a disk write comes only after `saved`."""
 
-    disk: DiskBatch | None
-    peers: list[tuple[int, object]]
-    votes: list[tuple[int, object]]
-    peer_closes: list[int]
-    snapshots: list[int]
-    """Learners that need a snapshot of the present state; begin it now."""
-    halt: str | None
-    alarm: str | None
-    """A problem that the operator has to know: no leader can be elected (see `stuck_election`), or
-    a member of another ensemble was met."""
-
-    # A generated __init__ would stay interpreted: see setup.py.
     def __init__(
         self,
         disk: DiskBatch | None,
@@ -94,8 +81,11 @@ class ZabReady:
         self.votes = votes
         self.peer_closes = peer_closes
         self.snapshots = snapshots
+        """Learners that need a snapshot of the present state; begin it now."""
         self.halt = halt
         self.alarm = alarm
+        """A problem that the operator has to know: no leader can be elected (see `stuck_election`),
+        or a member of another ensemble was met."""
 
 
 class Zab:
@@ -326,7 +316,7 @@ class Zab:
 
     def confirm_leadership(self) -> int:
         """A token: `confirmed >= token` once a quorum has answered a round that began after this
-        call."""
+        call.  Tokens end with the leadership."""
         assert self.serving
         self.stirred = True
         return self._leading.rounds.confirm()
@@ -562,7 +552,7 @@ class Zab:
         """Take the next committed entries, in order, each once: apply them all.  Fewer than `count`
         means that no more are ready."""
         member = self.member
-        assert not (member.snaps and any(type(each) is SnapAdopted for each in member.snaps)), (
+        assert not (member.snaps and any(each.step is SnapStep.ADOPT for each in member.snaps)), (
             "take_snap comes first: these entries are for the new state"
         )
         member.history.forget(member.window.applied)  # what is taken now may still be returned
@@ -599,7 +589,7 @@ class Zab:
         return snaps
 
     def take_digest(self, zxid: int) -> int | None:
-        """The leader's digest at this entry, if it has sent one."""
+        """The leader's digest at this entry, if it has sent one: see `on_digest_mismatch`."""
         digests = self.member.digests
         return digests.pop(zxid, None) if digests else None
 

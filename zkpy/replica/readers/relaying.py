@@ -17,7 +17,7 @@ from collections.abc import Callable, Sequence
 from hmac import compare_digest
 from typing import Final
 
-from zkpy.base.effects import Entry
+from zkpy.base.effects import Entry, SnapEvent, SnapStep
 from zkpy.replica.backend import SESSION, Backend, ReaderProcesses, Upstream
 from zkpy.replica.core import Replica
 from zkpy.replica.keys.requests import Place
@@ -31,10 +31,9 @@ from zkpy.replica.zookeeper.outstanding import Outstanding
 from zkpy.state.apply import ReplicatedState
 from zkpy.wire import forwarding
 from zkpy.wire.codes import ErrorCode, OpCode
-from zkpy.wire.reader import DIGEST, NUMBER, ROLE, Kind, SnapStep, pack, pack_entries
+from zkpy.wire.reader import NUMBER, ROLE, SNAP, Kind, pack, pack_entries
 from zkpy.wire.records import OpenSession
 from zkpy.wire.txn import KeysTxn, TxnHeader
-from zkpy.zab.member import SnapAborted, SnapAdopted, SnapData, SnapEvent, SnapFinished, SnapStarted
 
 EVERY: Final = 0
 """In place of a reader's number: all readers, and the template that they are forked from."""
@@ -161,19 +160,9 @@ class Relay(ReaderProcesses):
 
     def share_snap(self, event: SnapEvent) -> None:
         """The template takes it, too."""
-        if isinstance(event, SnapStarted):
-            step, data = SnapStep.BEGIN, b""
-        elif isinstance(event, SnapData):
-            step, data = SnapStep.DATA, event.data
-        elif isinstance(event, SnapFinished):
-            step, data = SnapStep.END, DIGEST.pack(event.digest)
-        elif isinstance(event, SnapAdopted):
-            step, data = SnapStep.ADOPT, NUMBER.pack(event.zxid)
-            self.renewed = True
-        else:
-            assert isinstance(event, SnapAborted)
-            step, data = SnapStep.ABORT, b""
-        self._out.append((TEMPLATE, pack(Kind.SNAPSHOT, bytes([step]) + data)))
+        self.renewed |= event.step is SnapStep.ADOPT
+        body = SNAP.pack(event.step, event.number) + event.data
+        self._out.append((TEMPLATE, pack(Kind.SNAPSHOT, body)))
 
     def answer(self, number: int, message: forwarding.Message) -> None:
         if number in self._questions:
