@@ -6,7 +6,10 @@ table.py      the dictionary that holds them, and can be copied while it is in u
 znode.py      one znode, as the bytes that clients read
 listing.py    the names below a znode with many children
 paths.py      which paths are legal
+ancestors.py  a set of paths that finds its members above a path
 acl.py        who may do what
+grants.py     the index of a long ACL
+networks.py   addresses in ACLs of the scheme ip
 x500.py       names in ACLs of the scheme x509
 lifetimes.py  ephemerals, containers and TTL znodes
 sessions.py   open sessions

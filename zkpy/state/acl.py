@@ -21,7 +21,7 @@ from zkpy.base.errors import ZkError
 from zkpy.state import grants
 from zkpy.state.grants import SASL_SUPER, SUPER, Grant
 from zkpy.state.grants import Identity as Identity
-from zkpy.state.networks import number_of, range_of
+from zkpy.state.networks import is_within, range_of
 from zkpy.state.x500 import is_name
 from zkpy.wire.codes import ErrorCode, Perm
 from zkpy.wire.records import ACL, OPEN_ACL
@@ -102,10 +102,9 @@ def allowed(acl: AclList, perm: int, identities: Sequence[Identity]) -> bool:
 
 
 def _is_named(entry: ACL, name: str) -> bool:
-    if entry.scheme != "ip":
-        return entry.id == name or (entry.scheme, name) == SASL_SUPER
-    network = range_of(entry.id)
-    return network is not None and network[0] <= number_of(name) < network[1]
+    if entry.scheme == "ip":
+        return is_within(name, entry.id)
+    return entry.id == name or (entry.scheme, name) == SASL_SUPER
 
 
 def _index(acl: LongAcl) -> dict[int, Grant]:

@@ -28,6 +28,12 @@ def number_of(address: str) -> int:
     return -1 if found is None else found[0]
 
 
+@lru_cache(maxsize=1024)
+def is_within(address: str, network: str) -> bool:
+    found = range_of(network)
+    return found is not None and found[0] <= number_of(address) < found[1]
+
+
 def _parse_range(text: str) -> tuple[int, int] | None:
     address, slash, tail = text.partition("/")
     octets = _parse_address(address)

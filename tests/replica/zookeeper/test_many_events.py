@@ -19,7 +19,9 @@ from zkpy.wire.forwarding import LeaseTimes
 from zkpy.wire.operations import MultiRequest
 from zkpy.wire.reader import Kind
 from zkpy.wire.records import (
+    ACL,
     AddWatchRequest,
+    CreateRequest,
     ExistsRequest,
     GetDataRequest,
     SetDataRequest,
@@ -90,6 +92,23 @@ def test_watchers_beyond_the_limit_on_events_lose_their_connections_and_keep_the
     back.ask(OpCode.SET_WATCHES, again)
     assert back.watch_events == [(EventType.NODE_CREATED, "/late")]
     assert not world.replica.clients.watches.count
+
+
+@pytest.mark.parametrize("acls", [1, 100])
+def test_a_watcher_whose_rights_are_too_much_work_loses_its_connection(acls):
+    world = Solo(request_work_max=100 * COUNT * EVENT_WORK)
+    writer, paths = world.connect(), [f"/{each}" for each in range(100)]
+    for number, path in enumerate(paths):
+        acl = [ACL(31, "ip", "127.0.0.1"), ACL(1, "digest", f"{number % acls}:x")]
+        assert not writer.ask(OpCode.CREATE, CreateRequest(path, b"", acl, 0)).error
+    watch = OpCode.ADD_WATCH, AddWatchRequest("/", WatchMode.PERSISTENT_RECURSIVE)
+    watchers = watching(world, watch)
+    writes = [(OpCode.SET_DATA, SetDataRequest(path, b"", -1)) for path in paths]
+    assert not writer.ask(OpCode.MULTI, MultiRequest(writes)).error
+    for each in watchers:
+        told = [path for _, path in each.watch_events]
+        assert told == paths[: len(told)]
+        assert each.closed == (acls > 1) == (told != paths)
 
 
 def test_the_events_of_many_writes_take_several_passes():

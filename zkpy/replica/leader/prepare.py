@@ -453,7 +453,8 @@ class Preparer:
         txns: list[Txn] = []
         room = self._entry_bytes_max
         identities = indexed(identities)
-        work = TreeWork(self._state.tree, self._work_max)
+        is_long = len(body.ops) > FEW_OPERATIONS
+        work = TreeWork(self._state.tree, self._work_max) if is_long else None
         self._looked_up = 0
         for opcode, operation in body.ops:
             try:
@@ -464,7 +465,7 @@ class Preparer:
             if type(txn) is CreateTxn:
                 room = _take_room(room, txn.acl)
             txns.append(txn)
-            if len(body.ops) > FEW_OPERATIONS:
+            if work is not None:
                 self._take_work(work, txn, len(txns))
         return MultiTxn(tuple(txns))
 

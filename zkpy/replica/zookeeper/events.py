@@ -17,9 +17,43 @@ WATCHES_AT_ONCE: Final = 1000
 """Watched paths that one pass adds for a client, or removes for closed ones: some 2 ms."""
 EVENT_WORK: Final = 2 if COMPILED else 4
 """What an event counts for, in the units of `maxRequestWork`."""
-CHECKED: Final = 3
-"""The check of an ACL counts as this many events."""
+CHECKED: Final = 8
+"""The check of an ACL for one watcher counts as this many events."""
 _READ: Final = int(Perm.READ)
+
+
+class _Verdicts:
+    """Which connections may read by which ACLs, for the events of one transaction."""
+
+    def __init__(self, checks_max: int) -> None:
+        self._checks_left = checks_max
+        self._known: dict[int, dict[int, bool]] = {}
+        """The `id` of an ACL -> connection -> whether it may read."""
+        self._indexed: dict[int, Identities] = {}
+        self.unchecked: dict[int, None] = {}
+        """The connections that have missed an event, because no check was left."""
+
+    def may_read(self, link: ClientLink, acls: list[AclList]) -> bool:
+        for acl in acls:
+            known = self._known.get(id(acl))
+            if known is None:
+                known = self._known[id(acl)] = {}
+            verdict = known.get(link.id)
+            if verdict is None:
+                verdict = known[link.id] = self._check(link, acl)
+            if not verdict:
+                return False
+        return True
+
+    def _check(self, link: ClientLink, acl: AclList) -> bool:
+        self._checks_left -= 1
+        if self._checks_left < 0:
+            self.unchecked[link.id] = None
+            return False
+        identities = link.identities
+        if len(identities) > FEW:
+            identities = self._indexed[link.id] = self._indexed.get(link.id) or indexed(identities)
+        return allowed(acl, _READ, identities)
 
 
 class Events:
@@ -28,8 +62,6 @@ class Events:
     def __init__(self, links: LinkTable, work_max: int) -> None:
         self._links = links
         self._events_max = work_max // EVENT_WORK
-        self._lost: dict[str, AclList] = {}
-        """The ACLs of the znodes that the announced transaction has deleted."""
         self.watches = WatchTable()
         self.leaving: deque[int] = deque()
         """Closed connections that still have watches."""
@@ -57,23 +89,16 @@ class Events:
         A long multi below thousands of recursive watches could take minutes and gigabytes.  It is
         too late to refuse it, so the watchers beyond a limit lose their connections instead.  They
         keep their sessions, and catch up as after any lost connection."""
-        self._lost = lost = applied.lost_acls or {}
-        is_long = len(applied.changes) > 2
-        firings = self.watches.trigger(
-            applied.changes, self._events_max, self._weigh if is_long else None
-        )
+        firings = self.watches.trigger(applied.changes, self._events_max)
         if firings:
-            self.notify(firings, zxid, lost)
+            self.notify(firings, zxid, applied.lost_acls or {})
         if self.watches.flooded:
-            self._close_flooded()
+            self._close_flooded(self.watches.take_flooded())
         return len(firings)
 
-    def _weigh(self, path: str) -> int:
-        return CHECKED * ((path in self._tree.acls) + (path in self._lost))
-
-    def _close_flooded(self) -> None:
+    def _close_flooded(self, connections: list[int]) -> None:
         links = self._links
-        flooded = [links.by_id[each] for each in self.watches.take_flooded() if each in links.by_id]
+        flooded = [links.by_id[each] for each in connections if each in links.by_id]
         for link in flooded:
             links.close(link)
         if flooded:
@@ -89,7 +114,7 @@ class Events:
         last_event, last_path = None, ""
         encoded = b""
         acls: list[AclList] = []
-        known: dict[int, Identities] = {}
+        verdicts: _Verdicts | None = None
         for link_id, event, path in firings:
             if event is not last_event or path != last_path:
                 last_event, last_path = event, path
@@ -98,10 +123,22 @@ class Events:
             link = links.by_id.get(link_id)
             if link is None:  # it is closed, and its watches wait for `forget_more`
                 continue
-            if acls and not _may_read(link, acls, known):
+            if acls:
+                verdicts = verdicts or _Verdicts(self._count_checks(len(firings)))
+                if not verdicts.may_read(link, acls):
+                    continue
+            if verdicts is not None and link_id in verdicts.unchecked:
                 continue
             links.counts.watch_bytes += len(encoded) - FRAME_HEAD
             links.emit(link, encoded)
+        if verdicts is not None and verdicts.unchecked:
+            self._close_flooded(list(verdicts.unchecked))
+
+    def _count_checks(self, events: int) -> int:
+        """How many checks of ACLs fit beside the events.  One for each connection always does, and
+        so do those of a `setWatches`."""
+        spare = max(0, self._events_max - events) // CHECKED
+        return spare + len(self._links.by_id) + WATCHES_AT_ONCE
 
     def _acls_at_event(
         self, event: EventType, path: str, lost: dict[str, AclList]
@@ -117,13 +154,3 @@ class Events:
         elif event is EventType.NODE_CREATED and path in self._tree.nodes:
             gone = None
         return [acl for acl in (gone, there) if acl is not None]
-
-
-def _may_read(link: ClientLink, acls: list[AclList], known: dict[int, Identities]) -> bool:
-    """`known` keeps the indexed identities of the connections that have many."""
-    identities = link.identities
-    if len(identities) > FEW:
-        identities = known[link.id] = known.get(link.id) or indexed(identities)
-    return allowed(acls[0], _READ, identities) and (
-        len(acls) == 1 or allowed(acls[1], _READ, identities)
-    )

@@ -14,7 +14,7 @@ A connection gets one event for each cell, however many watches match.  A one-sh
 when it fires; a persistent or recursive one stays.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from enum import IntEnum
 from itertools import chain, islice
 from typing import Final
@@ -245,13 +245,10 @@ class WatchTable:
     def connection_count(self) -> int:
         return len(self._paths)
 
-    def trigger(
-        self, changes: list[Change], room: int = ALL, weigh: Callable[[str], int] | None = None
-    ) -> list[Firing]:
+    def trigger(self, changes: list[Change], room: int = ALL) -> list[Firing]:
         """The events for these changes, in their order; one-shot watches that fire are removed.
 
-        Beyond the work of `room` plain events, events are left out: see `take_flooded`.  `weigh`
-        says how many more each event of a path counts for."""
+        Beyond the work of `room` plain events, events are left out: see `take_flooded`."""
         firings: list[Firing] = []
         if self.count:
             for path, before, after in changes:
@@ -260,7 +257,7 @@ class WatchTable:
                         self._leave_out(kinds, path, event)
                     elif groups := self._watchers_of(kinds, path, event):
                         told = _unite(groups)
-                        weight = 1 + len(path) // EVENT_BYTES + (weigh(path) if weigh else 0)
+                        weight = 1 + len(path) // EVENT_BYTES
                         room -= len(told) * weight + _count_repeated(groups, told) // REPEATED
                         room -= SPENT * self._spend(kinds, path)
                         for connection in told:
