@@ -3,25 +3,23 @@
 The event loop serves no other client during a step.  With ordinary sizes, none should take longer
 than about 50 ms.  The largest requests that a server admits must stay well below the time after
 which followers elect another leader.  The figures are processor time, which other programs on the
-machine change little.
+machine change little.  `--largest` also plays the scenes of `products.py`.
 """
 
 import argparse
 import gc
 import multiprocessing
-import random
-import time
 from bisect import bisect_left
 from concurrent.futures import ProcessPoolExecutor
 from functools import partial
 
+from tests.bench import products
+from tests.bench.metered import METER, Keys, ask, create_all, nested, peak_of, world_of
 from tests.simulator.single_server import Client, Solo
 from zkpy.base.compiled import COMPILED
 from zkpy.base.effects import SnapEvent, SnapStep
 from zkpy.base.limits import Limits
 from zkpy.base.steps import batched
-from zkpy.etcd.api import EtcdService
-from zkpy.etcd.grpc import GrpcConnection
 from zkpy.replica.keys import work_limit
 from zkpy.replica.keys.work_limit import check_work
 from zkpy.replica.zookeeper.events import EVENT_WORK
@@ -31,18 +29,6 @@ from zkpy.state.snapshot import SnapshotWriter
 from zkpy.wire import etcd
 from zkpy.wire.codes import OpCode, WatchMode
 from zkpy.wire.consul import ConsulRequest, Operation, Verb
-from zkpy.wire.hpack import literal
-from zkpy.wire.http2 import (
-    DATA,
-    END_HEADERS,
-    END_STREAM,
-    FIRST_WINDOW,
-    HEADERS,
-    PREFACE,
-    SETTINGS,
-    WINDOW_UPDATE,
-)
-from zkpy.wire.jute import Record
 from zkpy.wire.operations import MultiRequest
 from zkpy.wire.records import (
     OPEN_ACL,
@@ -54,76 +40,6 @@ from zkpy.wire.records import (
 )
 
 EPHEMERAL = 1
-FRAME_BYTES = 16_384
-READ_BYTES = 256 * 1024
-"""What one read from a socket gives at most."""
-CONTENT = literal(b"content-type", b"application/grpc")
-STEPS = (
-    "receive_client",
-    "receive_peer",
-    "ready",
-    "saved",
-    "handle_timer",
-    "client_down",
-    "link_down",
-)
-"""The calls of a replica that do the work of a server."""
-KEY_STEPS = ("write", "read", "watch", "unwatch", "take_watches", "read_watch", "take_answers")
-"""Those of its keys."""
-
-
-class Timed:
-    """A replica whose longest step is noted."""
-
-    def __init__(self, replica):
-        self._replica = replica
-        self.keys = TimedKeys(self, replica.keys)
-        self.longest = 0, ""
-
-    def __getattr__(self, name):
-        act = getattr(self._replica, name)
-        return self._timed(name, act) if name in STEPS else act
-
-    def _timed(self, name, act):
-        def step(*arguments, **options):
-            begun = time.thread_time_ns()
-            result = act(*arguments, **options)
-            self.longest = max(self.longest, (time.thread_time_ns() - begun, name))
-            return result
-
-        return step
-
-
-class TimedKeys:
-    def __init__(self, timed, keys):
-        self._timed = timed
-        self._keys = keys
-
-    def __getattr__(self, name):
-        act = getattr(self._keys, name)
-        return self._timed._timed(name, act) if name in KEY_STEPS else act
-
-
-def world_of(**limits: object) -> tuple[Solo, Client]:
-    world = Solo(session_timeout_max_ms=1 << 40, clock_ns=time.thread_time_ns, **limits)
-    world.replica = Timed(world.replica)
-    return world, world.connect(timeout_ms=1 << 30)
-
-
-def ask(client: Client, opcode: OpCode, body: Record) -> None:
-    """Ask and wait, also for a reply that takes several passes."""
-    asked = client.send(opcode, body)
-    client.world.run()
-    while not any(reply.xid == asked for reply in client.replies):
-        assert not client.closed, client.world.failures
-        client.world.advance(1)
-
-
-def create_all(client: Client, paths: list[str]) -> None:
-    for some in batched(paths, 200):
-        ops = [(OpCode.CREATE, CreateRequest(path, b"", list(OPEN_ACL), 0)) for path in some]
-        assert not client.ask(OpCode.MULTI, MultiRequest(ops)).error
-        client.events.clear()
 
 
 def save(client: Client) -> None:
@@ -157,79 +73,6 @@ def receive_snap(world: Solo) -> None:
     world.advance(60_000)
 
 
-class Keys:
-    """Asks for keys over gRPC, and reads all answers."""
-
-    def __init__(self) -> None:
-        self.world, _ = world_of()
-        self.keys = self.world.replica.keys
-        untimed = self.world.replica._replica.keys  # the steps of `api` are timed as a whole
-        self.api = EtcdService(
-            untimed, random.Random(1), lambda: self.world.wall, list, lambda job, done: None, fail
-        )
-        self.grpc = GrpcConnection(self.api, lambda: None)
-        self.stream = 1
-        wide = (0x7FFFFFFF).to_bytes(4, "big")
-        self.grpc.receive(PREFACE + frame(SETTINGS, 0, 0, b"\0\4" + wide))
-        self.grpc.receive(
-            frame(WINDOW_UPDATE, 0, 0, (0x7FFFFFFF - FIRST_WINDOW).to_bytes(4, "big"))
-        )
-
-    def run(self) -> None:
-        """Until nothing is left to do."""
-        idle = 0
-        while idle < 3:
-            more = self.world.step() or self.world.replica.deadline() <= self.world.now
-            self.step("deliver", self.api.deliver, self.world.now)
-            more = more or self.api.has_more
-            while self.step("send", self.grpc.http2.take):
-                more = True
-            idle = 0 if more else idle + 1
-
-    def step(self, name, act, *arguments):
-        return self.world.replica._timed(name, act)(*arguments)
-
-    def ask(self, path, request, ends=True):
-        body = request.encode()
-        head = literal(b":path", b"/etcdserverpb." + path) + CONTENT
-        data = frame(HEADERS, END_HEADERS, self.stream, head)
-        framed = b"\0" + len(body).to_bytes(4, "big") + body
-        for start in range(0, len(framed), FRAME_BYTES):
-            flags = END_STREAM if ends and start + FRAME_BYTES >= len(framed) else 0
-            data += frame(DATA, flags, self.stream, framed[start : start + FRAME_BYTES])
-        self.stream += 2
-        for start in range(0, len(data), READ_BYTES):
-            self.step("receive", self.grpc.receive, data[start : start + READ_BYTES])
-        self.run()
-
-    def fill(self, count: int, lease: int = 0) -> None:
-        values = random.Random(1)
-        for start in range(0, count, 100):
-            puts = [
-                etcd.PutRequest(key=b"k/%010d" % each, value=values.randbytes(100), lease=lease)
-                for each in range(start, start + 100)
-            ]
-            operations = [etcd.RequestOp(request_put=put) for put in puts]
-            self.ask(b"KV/Txn", etcd.TxnRequest(success=operations))
-
-
-def frame(kind, flags, stream, payload):
-    """One of HTTP/2."""
-    head = len(payload).to_bytes(3, "big") + bytes([kind, flags]) + stream.to_bytes(4, "big")
-    return head + payload
-
-
-def fail():
-    raise AssertionError("see above")
-
-
-def nested(operations: list[etcd.RequestOp], width: int = 25) -> etcd.TxnRequest:
-    while len(operations) > width:
-        parts = [operations[at : at + width] for at in range(0, len(operations), width)]
-        operations = [etcd.RequestOp(request_txn=etcd.TxnRequest(success=each)) for each in parts]
-    return etcd.TxnRequest(success=operations)
-
-
 # --- ZooKeeper's requests
 
 
@@ -242,7 +85,7 @@ def multis(count):
         ("deletes", OpCode.DELETE, lambda path: DeleteRequest(path, -1)),
     ):
         request = MultiRequest([(op, body(path)) for path in paths])
-        yield f"a multi of {count:,} {what}", world, partial(ask, client, OpCode.MULTI, request)
+        yield f"a multi of {count:,} {what}", partial(ask, client, OpCode.MULTI, request)
 
 
 def watchers(count, writes):
@@ -255,7 +98,7 @@ def watchers(count, writes):
         del world.clients[link]  # to decode their events would take longest
     multi = MultiRequest([(OpCode.SET_DATA, SetDataRequest("/", b"", -1))] * writes)
     what = f"{count:,} clients watch a multi of {writes:,}"
-    yield what, world, partial(ask, client, OpCode.MULTI, multi)
+    yield what, partial(ask, client, OpCode.MULTI, multi)
 
 
 def sessions(count):
@@ -264,7 +107,7 @@ def sessions(count):
         request = CreateRequest(f"/{number}", b"", list(OPEN_ACL), EPHEMERAL)
         world.connect(timeout_ms=10_000).send(OpCode.CREATE, request)
     world.run()
-    yield f"{count:,} sessions expire together", world, partial(world.advance, 20_000)
+    yield f"{count:,} sessions expire together", partial(world.advance, 20_000)
     assert len(world.replica.state.sessions) == 1
 
 
@@ -272,15 +115,15 @@ def znodes(count):
     world, client = world_of()
     client.create("/t")
     paths = [f"/t/{number}" for number in range(count)]
-    yield f"{count:,} znodes are created", world, partial(create_all, client, paths)
+    yield f"{count:,} znodes are created", partial(create_all, client, paths)
     paths.clear()
-    yield "a snapshot of them is made", world, partial(save, client)
+    yield "a snapshot of them is made", partial(save, client)
     listing = OpCode.GET_CHILDREN, GetChildrenRequest("/t", False)
-    yield "they are listed", world, partial(ask, client, *listing)
+    yield "they are listed", partial(ask, client, *listing)
     client.create("/zookeeper/quota/t")
     limits = CreateRequest("/zookeeper/quota/t/zookeeper_limits", b"", list(OPEN_ACL), 0)
-    yield "they get their first quota", world, partial(ask, client, OpCode.CREATE, limits)
-    yield "a leader's snapshot replaces them", world, partial(receive_snap, world)
+    yield "they get their first quota", partial(ask, client, OpCode.CREATE, limits)
+    yield "a leader's snapshot replaces them", partial(receive_snap, world)
 
 
 # --- requests on keys
@@ -330,7 +173,7 @@ def ranges(count):
     table.fill(count)
     for what, (method, make) in REQUESTS.items():
         size = most_admitted(table, make, count)
-        yield what.format(size), table.world, partial(table.ask, b"KV/" + method, make(size))
+        yield what.format(size), partial(table.ask, b"KV/" + method, make(size))
 
 
 def watched_delete(count):
@@ -340,7 +183,7 @@ def watched_delete(count):
     watch = etcd.WatchCreateRequest(**first(size))
     table.ask(b"Watch/Watch", etcd.WatchRequest(create_request=watch), ends=False)
     delete = b"KV/DeleteRange", etcd.DeleteRangeRequest(**first(size))
-    yield f"a watched DeleteRange of {size:,} keys", table.world, partial(table.ask, *delete)
+    yield f"a watched DeleteRange of {size:,} keys", partial(table.ask, *delete)
     assert table.keys.count() == count - size
 
 
@@ -348,14 +191,14 @@ def transactions(count):
     table = Keys()
     size = most_admitted(table, nested_puts, count)
     what = f"nested Txns with {size:,} puts"
-    yield what, table.world, partial(table.ask, b"KV/Txn", nested_puts(size))
+    yield what, partial(table.ask, b"KV/Txn", nested_puts(size))
     assert table.keys.count() == size
 
 
 def refused_transaction(count):
     table = Keys()
     what = f"a refused Txn with {count:,} puts"
-    yield what, table.world, partial(table.ask, b"KV/Txn", nested_puts(count))
+    yield what, partial(table.ask, b"KV/Txn", nested_puts(count))
     assert not table.keys.count()
 
 
@@ -367,13 +210,13 @@ def large_values(count):
         table.run()
     size = most_admitted(table, lambda n: etcd.RangeRequest(**first(n)), count)
     read = etcd.RangeRequest(**first(size))
-    yield f"a Range of {size:,} MB", table.world, partial(table.ask, b"KV/Range", read)
+    yield f"a Range of {size:,} MB", partial(table.ask, b"KV/Range", read)
 
     def in_txn(size):
         return nested([etcd.RequestOp(request_range=etcd.RangeRequest(**first(size)))])
 
     size = most_admitted(table, in_txn, count)
-    yield f"a Txn that reads {size} MB", table.world, partial(table.ask, b"KV/Txn", in_txn(size))
+    yield f"a Txn that reads {size} MB", partial(table.ask, b"KV/Txn", in_txn(size))
 
 
 def key_watchers(count):
@@ -382,7 +225,7 @@ def key_watchers(count):
     for _ in range(count - 1):  # the put needs the last stream of the connection
         table.ask(b"Watch/Watch", watch, ends=False)
     put = etcd.PutRequest(key=b"a")
-    yield f"{count:,} clients watch a Put", table.world, partial(table.ask, b"KV/Put", put)
+    yield f"{count:,} clients watch a Put", partial(table.ask, b"KV/Put", put)
 
 
 def lease(count):
@@ -391,7 +234,7 @@ def lease(count):
     table.fill(count, lease=1)
     assert table.keys.count() == count
     revoke = b"Lease/LeaseRevoke", etcd.LeaseRevokeRequest(ID=1)
-    yield f"a lease with {count:,} keys ends", table.world, partial(table.ask, *revoke)
+    yield f"a lease with {count:,} keys ends", partial(table.ask, *revoke)
 
 
 def consul(count, locks):
@@ -408,9 +251,9 @@ def consul(count, locks):
         write(*[Operation(verb=verb, key=b"k/%d" % n, session=session) for n in numbers])
     assert table.keys.count(CONSUL) == count + 1
     whole = Operation(verb=Verb.GET_TREE, key=b"k/")
-    yield f"Consul's {count:,} keys are read", table.world, partial(send, table.keys.read, whole)
+    yield f"Consul's {count:,} keys are read", partial(send, table.keys.read, whole)
     end = Operation(verb=Verb.DESTROY_SESSION, session=session)
-    yield f"a session with {locks:,} locks ends", table.world, partial(write, end)
+    yield f"a session with {locks:,} locks ends", partial(write, end)
     assert not table.keys.leases(CONSUL)
 
 
@@ -438,15 +281,23 @@ LARGEST = [
     (large_values, 1000),
     (lease, LIMIT // work_limit.DELETED),
     (consul, LIMIT // work_limit.CONSUL_LISTED - 10_000, LIMIT // work_limit.RELEASED),
+    *[(scene, *sizes) for scene, row in products.SCENES.items() for sizes in row.largest],
 ]
 
 
+def show(what, act, weighs=False):
+    duration_ns, name = METER.measure(act)
+    memory = f", {peak_of(act) / 2**20:.1f} MiB" if weighs else ""
+    print(f"{what:72} {duration_ns / 1e6:8.1f} ms in {name}{memory}", flush=True)
+
+
 def play(scene, *sizes):
-    for what, world, act in scene(*sizes):
-        world.replica.longest = 0, ""
-        act()
-        duration_ns, name = world.replica.longest
-        print(f"{what:42} {duration_ns / 1e6:8.1f} ms in {name}", flush=True)
+    if scene in products.SCENES:
+        print(f"{scene.__name__}: {products.SCENES[scene].describe(sizes)}")
+        products.play(scene, sizes, lambda what, *more: show(f"  {what}", *more))
+    else:
+        for what, act in scene(*sizes):
+            show(what, act)
 
 
 def main() -> None:

@@ -83,3 +83,26 @@ def test_no_regular_expression_takes_long():
 def test_an_expression_with_an_error_is_refused(expression):
     with pytest.raises(Refusal):
         compile_filter(expression)
+
+
+@pytest.mark.parametrize(
+    ("term", "entry"),
+    [
+        ("x in Tags", {"Tags": ["a"] * 100_000}),
+        ("x in Text", {"Text": "a" * 1_000_000}),
+        ("Text matches x", {"Text": "a" * 500_000}),
+        ("List.Name == x", {"List": [{"Name": "a"}] * 1000}),
+    ],
+)
+def test_the_work_for_one_entry_is_limited(term, entry):
+    short, long = (compile_filter(" or ".join([term] * count)) for count in (4, 200))
+    assert not any(short(entry) for _ in range(30))
+    with pytest.raises(Refusal, match="too many tags"):
+        long(entry)
+
+
+def test_the_regular_expressions_of_a_filter_are_limited_together():
+    term = "Text matches `[a-z]{1000}`"
+    compile_filter(term)
+    with pytest.raises(Refusal, match="repeat too much"):
+        compile_filter(" or ".join([term] * 100))

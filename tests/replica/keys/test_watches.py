@@ -133,3 +133,21 @@ def test_compacted_changes_are_kept_for_a_frozen_watch_within_a_limit_in_bytes(w
     news = watches.read(frozen, 1000)
     assert bool(news.compacted) == is_over
     assert len(news.changes) == (0 if is_over else 13), "one read is limited in bytes, too"
+
+
+def test_overlapping_watches_are_woken_in_steps_and_miss_nothing_in_a_compaction():
+    keys, header = Keyspaces(), TxnHeader(0, 0, 0, 0, 0, 0)
+    keys.apply(header, keyspaces.write(ETCD, pb.PutRequest(key=b"a")))
+    watches, count = KeyWatches(keys), 600
+    assert count * count > module.WOKEN_AT_ONCE + module.BEFORE_COMPACTION
+    numbers = [watches.watch(ETCD, b"k", b"l%d" % each, 0) for each in range(count)]
+    last, quiet = (watches.watch(ETCD, key, b"", 0) for key in (b"z", b"y"))
+    for key in [*[b"k"] * count, b"z", b"a"]:
+        keys.apply(header, keyspaces.write(ETCD, pb.PutRequest(key=key)))
+    watches.take()
+    assert watches._indexes[ETCD].told <= 3 + module.WOKEN_AT_ONCE // count
+    revision = keys.get(ETCD).revision
+    watches.save_before(ETCD, revision)
+    keys.apply(header, keyspaces.write(ETCD, pb.CompactionRequest(revision=revision)))
+    news = [watches.read(number, 1000) for number in (numbers[0], last, quiet)]
+    assert [(len(each.changes), each.compacted) for each in news] == [(count, 0), (1, 0), (0, 0)]

@@ -1,11 +1,19 @@
 """zkpy/replica/keys/work_limit.py."""
 
+from contextlib import nullcontext
+
 import pytest
 
 from tests.replica.keys.test_requests import KeysClient, fill
 from tests.simulator.single_server import Solo
-from zkpy.replica.keys.work_limit import BYTES_A_UNIT, DELETED, OPERATION, RELEASED
-from zkpy.state.keys.keyspaces import CONSUL
+from zkpy.replica.keys.work_limit import (
+    BYTES_A_UNIT,
+    DELETED,
+    OPERATION,
+    RELEASED,
+    check_lease_keys,
+)
+from zkpy.state.keys.keyspaces import CONSUL, ETCD
 from zkpy.state.keys.refusals import RESOURCE_EXHAUSTED, Refusal
 from zkpy.wire import etcd as pb
 from zkpy.wire.consul import ConsulRequest, Operation, Verb
@@ -167,3 +175,16 @@ def test_a_page_of_descending_keys_costs_only_its_own_rows(keys):
 def test_the_refusal_says_when_a_limit_does_not_help(keys, more):
     answer = keys.read(pb.RangeRequest(**EVERY, sort_order=pb.SortOrder.DESCEND, limit=1, **more))
     assert is_too_much(answer) and "only a read that has no filter and is sorted" in answer.message
+
+
+@pytest.mark.parametrize("is_key_long", [False, True])
+def test_long_keys_count_where_they_are_copied_without_their_values(world, is_key_long):
+    long = bytes(LIMIT * BYTES_A_UNIT // 10)
+    for each in range(5):
+        key, value = (long, b"") if is_key_long else (b"", long)
+        KeysClient(world).write(pb.PutRequest(key=b"%d" % each + key, value=value))
+    answer = limited(world).read(pb.RangeRequest(**EVERY, keys_only=True))
+    assert is_too_much(answer) == is_key_long
+    rows = world.replica.keys.keyspace(ETCD).table.between(b"", None, 5)
+    with pytest.raises(Refusal) if is_key_long else nullcontext():
+        check_lease_keys([rows], LIMIT)

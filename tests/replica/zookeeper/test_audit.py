@@ -9,7 +9,7 @@ from zkpy.replica.leader.prepare import Rules
 from zkpy.replica.zookeeper.identities import digest_id
 from zkpy.replica.zookeeper.local import LocalSessionRules
 from zkpy.wire import operations, records
-from zkpy.wire.codes import CreateMode, OpCode
+from zkpy.wire.codes import XID_AUTH, CreateMode, OpCode
 from zkpy.wire.records import ACL, OPEN_ACL
 
 ANN = digest_id(b"ann:secret")
@@ -72,6 +72,16 @@ def test_a_multi_has_a_line_for_each_operation_or_one_for_all(world, client):
         "operation=delete\tznode=/a\tresult=success",
         "operation=multiOperation\tresult=failure",
     ]
+
+
+def test_only_the_first_line_of_a_multi_has_a_long_user_whole(world, client):
+    name = "x" * 2000
+    client.send(OpCode.AUTH, records.AuthPacket(0, "digest", f"{name}:secret".encode()), XID_AUTH)
+    made = [(OpCode.CREATE, create(path)) for path in ("/a", "/b")]
+    client.ask(OpCode.MULTI, operations.MultiRequest(made))
+    first, second = lines(world)
+    assert name in first
+    assert "x...\t" in second and len(second) < 1000
 
 
 def test_a_write_is_audited_after_its_client_left(world, client):
