@@ -253,7 +253,8 @@ class LeaderWatch(Running):
         """Watch again after `close`, as a `with` block does.  Call it in a task if `told` is an
         `async def`, and the object was made outside an event loop."""
         self._is_closed = False
-        if self._loop.session.remove_listener(self._start_with_client) or self._loop.stopping:
+        is_first = self._loop.session.remove_listener(self._start_with_client)
+        if is_first or self._loop.stopping or self._loop.is_left_behind():
             self._loop.start()
 
     def _start_with_client(self, state: State) -> None:

@@ -101,7 +101,7 @@ class Loop:
         if this process was forked after the client was started."""
         refuse_forked(self.client)
         refuse_unpatched(self.client)
-        if self._is_left_behind():
+        if self.is_left_behind():
             self._stopped.set()
         if self.stopping:
             self._await_end(END_S)
@@ -231,7 +231,7 @@ class Loop:
         problem = ""
         if self._process is None:
             problem = "it was not started yet"
-        elif self._is_left_behind():
+        elif self.is_left_behind():
             raise ConnectionClosedError(FORKED)
         elif is_closed(self.client):
             problem = CLOSED
@@ -240,13 +240,13 @@ class Loop:
             if problem:
                 log.warning("%s: a call waits, but %s", self.name, problem)
 
-    def _is_left_behind(self) -> bool:
+    def is_left_behind(self) -> bool:
         """Whether this is a process that was forked after the start, without the thread."""
         return self._process not in (None, os.getpid()) and not self.stopping
 
     def warn_of_fork(self) -> None:
         """Log once that this process will never see a change.  Call it when a program reads."""
-        if self._problem != FORKED and self._is_left_behind():
+        if self._problem != FORKED and self.is_left_behind():
             self._problem = FORKED
             log.warning("%s shows old data for ever: %s", self.name, FORKED)
 

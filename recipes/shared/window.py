@@ -23,7 +23,8 @@ FIRST_READS: Final = 2
 NEAR_READS: Final = 16
 """The reads in flight that keep a connection without any delay busy."""
 READ_S: Final = 0.0001
-"""The time that a client needs for a small read.  A round trip has room for so many more reads."""
+"""The time that a client needs for a small read.  A longer round trip needs more reads in
+flight."""
 MEMORY: Final = 7 / 8
 """The part of a large answer's size that still counts after one more answer."""
 
