@@ -40,17 +40,20 @@ TOPICS = ("a", "b", "c")
 
 
 class Audited(TransactionRequest):
-    """A controller's transaction, which the storm judges if it elects a replica out of sync."""
+    """A controller's transaction, which may lose its answer.  The storm judges it if it elects a
+    replica that is not in sync."""
 
-    def __init__(self, client, storm):
+    def __init__(self, client, storm, proxy):
         super().__init__(client)
-        self.storm = storm
+        self.storm, self.proxy = storm, proxy
 
     def commit_async(self):
         storm, root = self.storm, self.client.chroot
         writes = [each for each in self.operations if isinstance(each, SetData)]
         states = {where_of(each.path.removeprefix(root)): each for each in writes}
         unclean = {w: its for w, its in states.items() if w and storm.is_unclean(w, its)}
+        if any(states) and storm.late_dice.random() < 0.15:
+            self.proxy.arm(Fault(1, When.AFTER))
         if not unclean:
             return super().commit_async()
         with storm.permissions:
@@ -66,7 +69,8 @@ class Audited(TransactionRequest):
 class Storm:
     def __init__(self, scene, seed):
         self.scene, self.zk = scene, scene.witness.zk
-        self.dice, self.tell_dice = random.Random(seed), random.Random(seed)
+        self.dice, self.late_dice = random.Random(seed), random.Random(seed)
+        """The controllers' threads have dice of their own."""
         self.lock, self.permissions = threading.Lock(), threading.Lock()
         self.roles = {}
         """What each live broker was told since its start, by partition."""
@@ -79,7 +83,7 @@ class Storm:
 
     def add_controller(self, number, proxy):
         client = self.scene.place.client(proxy)
-        client.transaction = partial(Audited, client, self)
+        client.transaction = partial(Audited, client, self, proxy)
         self.proxies[number] = proxy
         self.controllers[number] = Controller(client, number, tell=partial(self.tell, number))
         return self.controllers[number]
@@ -93,7 +97,7 @@ class Storm:
             self.newest = epoch
             for order in orders:
                 if isinstance(order, LeaderAndIsr):
-                    if self.tell_dice.random() < 0.02:
+                    if self.late_dice.random() < 0.02:
                         raise OSError("a broker cannot be reached")
                     for each in self.roles.keys() & order.brokers:
                         self.roles[each][order.where] = order.leadership, order.replicas
@@ -140,8 +144,9 @@ class Storm:
         return self.dice.sample(every, 4)
 
     def ask(self, request):
-        for answer in [request(each) for each in self.controllers.values()]:
-            answer.exception(LIMIT_S)
+        """Ask all candidates.  Returns whether one of them has done it."""
+        answers = [request(each) for each in self.controllers.values()]
+        return None in [each.exception(LIMIT_S) for each in answers]
 
     def toggle(self, broker=None):
         broker = broker or self.dice.choice(BROKERS)
@@ -175,10 +180,12 @@ class Storm:
                             self.zk, where, isr, leader=led.leader, leader_epoch=led.leader_epoch
                         )
 
-    def create(self):
+    def create(self, name=None):
         assignment = {number: self.dice.sample(BROKERS, 2) for number in range(3)}
         config = {UNCLEAN: self.dice.choice(["true", "false"])}
-        create_topic(self.zk, self.dice.choice(TOPICS), assignment=assignment, config=config)
+        create_topic(
+            self.zk, name or self.dice.choice(TOPICS), assignment=assignment, config=config
+        )
 
     def delete(self):
         delete_topic(self.zk, self.dice.choice(TOPICS))
@@ -214,30 +221,43 @@ class Storm:
     # The end.
 
     def is_at_rest(self):
-        """Whether all requests are done, and each broker was told just what is stored."""
+        """Whether all requests are done, and all partitions have a leader that the brokers know."""
         self.set_isr(self.replicas(), is_alone=False)
         requests = (paths.REASSIGN_PARTITIONS, paths.PREFERRED_ELECTION)
         if any(map(self.zk.read, requests)) or self.zk.children(paths.DELETE_TOPICS):
             return False
+        states = map(self.state, self.replicas())
+        return all(led and led.leader in led.isr for led in states) and self.is_told()
+
+    def is_told(self):
+        """Whether each live broker was told just what is stored, apart from topics to delete."""
+        doomed = self.zk.children(paths.DELETE_TOPICS)
         stored = {where: (self.state(where), its) for where, its in self.replicas().items()}
-        if not all(led and led.leader in led.isr for led, _ in stored.values()):
-            return False
         with self.lock:
-            return self.roles == {
-                broker: {where: its for where, its in stored.items() if broker in its[1].brokers}
-                for broker in BROKERS
-            }
+            return all(
+                roles.get(where) == (its if its[0] and broker in its[1].brokers else None)
+                for broker, roles in self.roles.items()
+                for where in {*stored, *roles}
+                if where.topic not in doomed
+                for its in [stored.get(where, (None, None))]
+            )
 
 
-def play(scene, make_proxy, seed, events):
+def play(scene, make_proxy, seed, gusts):
     storm = Storm(scene, seed)
     with ExitStack() as stack:
         for each in BROKERS:
             storm.toggle(each)
+        for name in TOPICS:
+            storm.create(name)
         for number in (1, 2, 3):
             stack.enter_context(storm.add_controller(number, make_proxy()))
-        for _ in range(events):
-            storm.act()
+        for _ in range(gusts):
+            for _ in range(5):
+                storm.act()
+            # The answer to this idle request shows that a controller keeps up with the events.
+            until(lambda: storm.ask(lambda each: each.report_deleted(TopicPartition("", 0), 0)))
+            until(storm.is_told)  # often, since each later order would make up for a missing one
         for each in set(BROKERS) - storm.roles.keys():
             storm.toggle(each)
         until(storm.is_at_rest)
@@ -246,10 +266,10 @@ def play(scene, make_proxy, seed, events):
 
 @pytest.mark.parametrize("number", range(2))
 def test_brokers_know_the_stored_state_after_a_storm(scene, make_proxy, seed, number):
-    play(scene, make_proxy, seed * 1000 + number, 150)
+    play(scene, make_proxy, seed * 1000 + number, 20)
 
 
 @pytest.mark.sweep
 @pytest.mark.parametrize("number", range(2, 42))
 def test_brokers_know_the_stored_state_after_many_storms(scene, make_proxy, seed, number):
-    play(scene, make_proxy, seed * 1000 + number, 50 + 10 * number)
+    play(scene, make_proxy, seed * 1000 + number, 60)
