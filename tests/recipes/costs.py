@@ -162,23 +162,27 @@ def take_turns_in_tasks(kind, hosts, path, times):
 
 
 def take_from(hosts, path, items, times):
-    """Seconds of processor time for a new queue object to take and finish `times` of the items."""
+    """Seconds of processor time to take `times` of the items, with the first listing, and to
+    finish them."""
     with started(hosts) as client:
         queue = Queue(client, path)
         for _ in range(items // 500):
             queue.put_all([b"item"] * 500)
-        before = time.process_time()
+        taking, began = 0, time.process_time()
         for _ in range(times):
-            queue.take().done()
-        return time.process_time() - before
+            before = time.process_time()
+            item = queue.take()
+            taking += time.process_time() - before
+            item.done()
+        return taking, time.process_time() - began - taking
 
 
 def drain_queue(hosts, path, size):
-    return take_from(hosts, path, size, size)
+    return sum(take_from(hosts, path, size, size))
 
 
 def take_from_long_queue(hosts, path, size):
-    return take_from(hosts, path, size, 200) / 200
+    return take_from(hosts, path, size, 200)[0] / 200
 
 
 SIZED_JOBS = {
