@@ -133,13 +133,13 @@ class _Reader:
         parts = [self._all(depth)]
         while self._skips("or"):
             parts.append(self._all(depth))
-        return parts[0] if len(parts) == 1 else lambda entry: any(part(entry) for part in parts)
+        return parts[0] if len(parts) == 1 else partial(_is_one, parts, True)
 
     def _all(self, depth: int) -> Test:
         parts = [self._one(depth)]
         while self._skips("and"):
             parts.append(self._one(depth))
-        return parts[0] if len(parts) == 1 else lambda entry: all(part(entry) for part in parts)
+        return parts[0] if len(parts) == 1 else lambda entry: not _is_one(parts, False, entry)
 
     def _one(self, depth: int) -> Test:
         if depth > DEPTH_MAX:
@@ -255,7 +255,22 @@ def _compile_pattern(text: str) -> Any:
 
 def _any(selector: Selector, is_match: Callable[[Any], bool], negated: bool) -> Test:
     """Whether one of the values matches, or does not if `negated`."""
-    return lambda entry: any(is_match(found) != negated for found in selector(entry))
+
+    def test(entry: Mapping[str, Any]) -> bool:
+        for found in selector(entry):  # noqa: SIM110 - a generator would double the time
+            if is_match(found) != negated:
+                return True
+        return False
+
+    return test
+
+
+def _is_one(parts: list[Test], wanted: bool, entry: Mapping[str, Any]) -> bool:
+    """Whether one of the parts has this result."""
+    for part in parts:  # noqa: SIM110 - as above
+        if part(entry) == wanted:
+            return True
+    return False
 
 
 def _is_empty(found: Any) -> bool:
@@ -267,6 +282,8 @@ def select(value: Any, path: list[str], meter: _Meter | None = None) -> list[Any
     there is no such field."""
     if not path:
         return [value]
+    if len(path) == 1 and type(value) is dict and path[0] in value:
+        return [value[path[0]]]
     if isinstance(value, list):
         if meter is not None:
             meter.add(_SELECTED * len(value))
@@ -288,6 +305,8 @@ def has(found: Any, value: str) -> bool:
 
 
 def is_same(found: Any, value: str) -> bool:
+    if isinstance(found, str):
+        return found == value
     if isinstance(found, bool):
         return value.lower() in (("true", "1", "t") if found else ("false", "0", "f"))
-    return str(found) == value if isinstance(found, str | int) else False
+    return isinstance(found, int) and str(found) == value
