@@ -19,22 +19,23 @@ async def test_reads_and_blocking_queries_see_all_of_a_long_multi(tmp_path):
         parents = map(create, ["/services", "/services/shop", "/services/web"])
         await client.request(OpCode.MULTI, MultiRequest([*parents]))
 
-        async def follow(name, count):
-            """The index of the first answer that has all instances."""
+        async def follow(name):
+            """The index and the length of the first answer that has the index of the multi.  An
+            earlier answer may show a part of the multi."""
             index, found = 0, []
-            while len(found) < count:
+            while not found or index < found[0]["CreateIndex"]:
                 _, index, found = await port.get(f"catalog/service/{name}?index={index}&wait=10m")
-            return index
+            return index, len(found)
 
         await port.get("catalog/services")
-        followers = asyncio.gather(follow("web", 1), follow("shop", COUNT))
+        followers = asyncio.gather(follow("web"), follow("shop"))
         await port.get("catalog/services?consistent")
         first = create("/services/web/0", instance(0)[1].data)
         await client.request(OpCode.MULTI, MultiRequest([first, *map(instance, range(COUNT))]))
         zxid = port.replica.zxid
         _, index, found = await port.get("catalog/service/shop")
         assert (index, len(found)) == (zxid, COUNT)
-        assert await followers == [zxid, zxid]
+        assert await followers == [(zxid, 1), (zxid, COUNT)]
         client.close()
 
 

@@ -38,7 +38,7 @@ EVENT_BYTES: Final = 256
 """An event counts once more for each time that its path has this many characters."""
 SPENT: Final = 3
 """The removal of a one-shot watch counts as this many events."""
-REPEATED: Final = 8
+REPEATED: Final = 4
 """This many further watches of connections that get an event anyway count as one event."""
 
 
