@@ -7,7 +7,7 @@ from zkpy.base.compiled import COMPILED
 from zkpy.replica.zookeeper.counts import FRAME_HEAD
 from zkpy.replica.zookeeper.links import ClientLink, LinkTable
 from zkpy.replica.zookeeper.watches import Firing, WatchTable
-from zkpy.state.acl import FEW, AclList, allowed, indexed
+from zkpy.state.acl import FEW, AclList, allowed, indexed, pack
 from zkpy.state.apply import Applied, ReplicatedState
 from zkpy.wire.client import encode_event
 from zkpy.wire.codes import EventType, Perm
@@ -27,17 +27,17 @@ class _Verdicts:
 
     def __init__(self, checks_max: int) -> None:
         self._checks_left = checks_max
-        self._known: dict[int, dict[int, bool]] = {}
-        """The `id` of an ACL -> connection -> whether it may read."""
+        self._known: dict[bytes, dict[int, bool]] = {}
+        """A packed ACL -> connection -> whether it may read."""
         self._indexed: dict[int, Identities] = {}
         self.unchecked: dict[int, None] = {}
         """The connections that have missed an event, because no check was left."""
 
-    def may_read(self, link: ClientLink, acls: list[AclList]) -> bool:
-        for acl in acls:
-            known = self._known.get(id(acl))
+    def may_read(self, link: ClientLink, acls: dict[bytes, AclList]) -> bool:
+        for packed, acl in acls.items():
+            known = self._known.get(packed)
             if known is None:
-                known = self._known[id(acl)] = {}
+                known = self._known[packed] = {}
             verdict = known.get(link.id)
             if verdict is None:
                 verdict = known[link.id] = self._check(link, acl)
@@ -113,7 +113,7 @@ class Events:
         links = self._links
         last_event, last_path = None, ""
         encoded = b""
-        acls: list[AclList] = []
+        acls: dict[bytes, AclList] = {}
         verdicts: _Verdicts | None = None
         for link_id, event, path in firings:
             if event is not last_event or path != last_path:
@@ -142,8 +142,8 @@ class Events:
 
     def _acls_at_event(
         self, event: EventType, path: str, lost: dict[str, AclList]
-    ) -> list[AclList]:
-        """The ACLs that must all allow the reader; none where the znode is open to the world.
+    ) -> dict[bytes, AclList]:
+        """The ACLs that must all allow the reader, by their packed form; none for an open znode.
 
         A multi can delete a znode and create it again.  The old ACL decides on the old znode's
         events, the new one on the creation, and both on events that may belong to either.
@@ -153,4 +153,4 @@ class Events:
             there = None
         elif event is EventType.NODE_CREATED and path in self._tree.nodes:
             gone = None
-        return [acl for acl in (gone, there) if acl is not None]
+        return {pack(acl): acl for acl in (gone, there) if acl is not None}
