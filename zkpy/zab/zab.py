@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from zkpy.base.effects import DiskBatch, Entry, Identity, SnapEvent, SnapStep
+from zkpy.base.steps import earlier
 from zkpy.base.zxid import COUNTER_MAX
 from zkpy.wire.peer import Notification, Ping, ReplicaMessage, Role, Standing
 from zkpy.zab.counts import Counts, Timings
@@ -434,8 +435,14 @@ class Zab:
         self._settle(now)
 
     def deadline(self) -> int | None:
-        """When `handle_timer` is due next; 0: at once."""
-        return 0 if self.active.is_over else self.active.deadline()
+        """When `handle_timer` is due next; 0: at once.
+
+        Losing schedule without `back_at`: after a hand-over, the successor loses an entry in a
+        crash.  The others elect it again and again, each role ends before its first timer, and so
+        they never become candidates again."""
+        if self.active.is_over:
+            return 0
+        return earlier(self.active.deadline(), self.member.back_at or None)
 
     def stood_still(self, now: int) -> None:
         """This process stood still (SIGSTOP, a long apply); call it before the next input."""
