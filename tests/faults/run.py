@@ -97,6 +97,7 @@ def checked(verdict):
         "commits": summary.commits,
         "reads": summary.reads,
         "watch_events": summary.events,
+        "searched": verdict.searched,
         "sessions": verdict.sessions,
         "connections": verdict.connections,
         "expired": summary.expired,
@@ -230,6 +231,7 @@ def sum_up_checks(figures):
     return (
         f"{figures['acknowledged']} acknowledged writes, none lost; {figures['reads']} reads, "
         f"{figures['watch_events']} watch events, {figures['sessions']} sessions checked; "
+        f"{figures['searched']} operations on one znode are linearizable; "
         f"all members equal, digest {figures['digest']}"
     )
 

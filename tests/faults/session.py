@@ -29,8 +29,6 @@ from zkpy.wire.records import OPEN_ACL
 WRITTEN_S = 15.0
 """Longest time from the end of a fault until a new write is acknowledged, starts included."""
 SESSIONS_S = 60.0
-REGISTER_OPS_MAX = 60
-"""Longest history that the search without zxids can judge."""
 
 
 @attrs.define
@@ -40,8 +38,8 @@ class Verdict:
     """Digest of the tree that all members' logs make."""
     sessions: int
     connections: int
-    searched: bool
-    """Whether the search without zxids judged the register, too."""
+    searched: int
+    """The number of operations that the search without zxids has judged, too."""
 
 
 class Session:
@@ -166,8 +164,6 @@ class Session:
 
 def _search(history):
     ops = register_ops(history, REGISTER)
-    if not 0 < len(ops) <= REGISTER_OPS_MAX:
-        return False
     if not linearizable(ops, (b"", 0)):
         raise Violation("C1", f"{REGISTER}: no order of its {len(ops)} operations explains them")
-    return True
+    return len(ops)

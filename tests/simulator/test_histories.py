@@ -7,9 +7,10 @@ import attrs
 import pytest
 
 from tests.simulator.story import FIRST, Story
-from zkpy.simulator.histories import RegisterOp, linearizable
-from zkpy.simulator.simulation import Choice, run_seed
-from zkpy.simulator.world import Violation
+from zkpy.simulator.histories import RegisterOp, linearizable, register_ops
+from zkpy.simulator.simulation import Choice, Simulation, draw_plan
+from zkpy.simulator.workload import REGISTER, Mix
+from zkpy.simulator.world import MS, Violation
 from zkpy.wire import operations, records
 from zkpy.wire.codes import CreateMode, ErrorCode, EventType, OpCode
 
@@ -390,9 +391,32 @@ def test_the_search_compares_versions():
     assert not linearizable([write(0, 10, b"a", 1)], EMPTY)
 
 
-@pytest.mark.parametrize("seed", range(1, 5))
-def test_the_search_and_the_replay_agree(seed):
-    """Tests the checker itself: real runs, judged once more without looking at zxids."""
-    result, simulation = run_seed(seed, Choice(members=3, observers=0, seconds=3))
-    assert result.violation is None, result.text
-    assert simulation.check_registers() is not False
+def test_the_search_ends_soon_with_many_unanswered_writes():
+    lost = [write(0, -1, b"%d" % number) for number in range(100)]
+    assert linearizable([*lost, read(10, 20, b"7", 50)], EMPTY)
+    assert not linearizable([*lost, read(10, 20, b"7", 101)], EMPTY)
+    assert not linearizable([*lost, read(10, 20, b"7", 5), read(30, 40, b"7", 6)], EMPTY)
+
+
+def test_the_search_and_the_replay_agree():
+    """Tests the checker itself: real runs, judged once more without looking at zxids.
+
+    Faults may leave a run with few operations, so seeds are run until three have had enough."""
+    runs = (run_on_the_register(seed) for seed in range(1, 20))
+    long_runs = (ops for ops in runs if sum(op.write is None for op in ops) >= 30)
+    for ops in (next(long_runs), next(long_runs), next(long_runs)):
+        reads = sorted((op for op in ops if op.write is None), key=lambda op: op.version)
+        late = reads[-1].returned + 1
+        stale = attrs.evolve(reads[0], invoked=late, returned=late + 1)
+        assert not linearizable([*ops, stale], EMPTY)
+
+
+def run_on_the_register(seed):
+    """The operations of a run that both checkers have accepted."""
+    plan = draw_plan(seed, Choice(members=3, observers=0, seconds=3, keys=False))
+    mix = Mix({"register": 1, "sync": 1}, think=30 * MS)
+    simulation = Simulation(attrs.evolve(plan, mixes=(mix,) * 3))
+    simulation.run()
+    ops = register_ops(simulation.history, REGISTER)
+    assert linearizable(ops, EMPTY), f"seed {seed}"
+    return ops

@@ -17,6 +17,7 @@ C11 and C15 (expiry) and C13 (staleness) need the members' clocks: `zkpy.simulat
 histories, that checks the rest of this module.
 """
 
+import math
 from bisect import bisect_left, bisect_right
 from collections.abc import Container, Iterable
 from typing import Any, Final
@@ -660,7 +661,7 @@ def _name(op: Op) -> str:
     return f"request {op.xid} ({OpCode(op.opcode).name} {getattr(op.body, 'path', '')})"
 
 
-# --- without zxids: a search, for small histories
+# --- without zxids: a search
 
 
 @attrs.define(frozen=True)
@@ -689,6 +690,7 @@ RegisterState = tuple[bytes, int]
 def linearizable(ops: list[RegisterOp], initial: RegisterState) -> bool:
     """Wing and Gong's search, with Lowe's memory of the states that were tried."""
     ops = sorted(ops, key=lambda op: op.invoked)
+    shown = {op.value for op in ops if op.write is None}
     tried: set[tuple[int, RegisterState]] = set()
     stack: list[tuple[int, RegisterState]] = [(0, initial)]
     goal = sum(1 << i for i, op in enumerate(ops) if op.is_known)
@@ -699,18 +701,26 @@ def linearizable(ops: list[RegisterOp], initial: RegisterState) -> bool:
         if (done, state) in tried:
             continue
         tried.add((done, state))
-        for i in _candidates(ops, done):
-            after = _step(ops[i], state)
-            if after is not None:
-                stack.append((done | 1 << i, after))
+        steps = [(done | 1 << i, _step(ops[i], state)) for i in _candidates(ops, done, shown)]
+        possible = [(more, after) for more, after in steps if after is not None]
+        # An operation that changes nothing loses nothing by coming first.
+        stack += [step for step in possible if step[1] == state][:1] or possible
     return False
 
 
-def _candidates(ops: list[RegisterOp], done: int) -> list[int]:
-    """Open operations that began before any other open one returned."""
-    left = [i for i in range(len(ops)) if not done >> i & 1]
-    limit = min((ops[i].returned for i in left if ops[i].is_known), default=None)
-    return [i for i in left if limit is None or ops[i].invoked <= limit]
+def _candidates(ops: list[RegisterOp], done: int, shown: set[bytes]) -> list[int]:
+    """Open operations that began before any other open one returned.
+
+    An unanswered write whose value no read has `shown` only raises the version.  One of them stands
+    for all that expect the same version, or the search would try each subset of them."""
+    kinds: dict[object, int] = {}
+    limit = math.inf
+    while (i := (~done & done + 1).bit_length() - 1) < len(ops) and ops[i].invoked <= limit:
+        op = ops[i]  # the first open one
+        done |= 1 << i
+        limit = min(limit, op.returned) if op.is_known else limit
+        kinds.setdefault(i if op.is_known or op.write in shown else (op.version,), i)
+    return list(kinds.values())
 
 
 def _step(op: RegisterOp, state: RegisterState) -> RegisterState | None:
@@ -718,7 +728,7 @@ def _step(op: RegisterOp, state: RegisterState) -> RegisterState | None:
     if op.write is None:
         return state if (op.value, op.version) == state else None
     if op.version not in (-1, version):
-        return state if not (op.is_known and op.ok) else None
+        return state if op.is_known and not op.ok else None
     if op.is_known and not op.ok:
         return None
     return op.write, version + 1
@@ -730,8 +740,8 @@ def register_ops(history: History, path: str) -> list[RegisterOp]:
     for connection in history.connections:
         synced: Op | None = None
         for op in connection.ops:
-            if op.error == ErrorCode.NO_NODE:
-                continue  # before the register existed
+            if op.error not in (0, ErrorCode.BAD_VERSION):
+                continue  # before the register existed, or the session was refused
             if op.opcode == OpCode.SYNC:
                 synced = op
             elif getattr(op.body, "path", None) != path:
@@ -744,7 +754,11 @@ def register_ops(history: History, path: str) -> list[RegisterOp]:
 
 
 def _write_of(op: Op) -> RegisterOp:
-    return RegisterOp(op.invoked, op.returned, op.body.data, b"", op.body.version, ok=op.error == 0)
+    """The reply to a write at any version shows the version that it has met."""
+    version = op.body.version
+    if version == -1 and op.reply is not None:
+        version = op.reply.stat.version - 1
+    return RegisterOp(op.invoked, op.returned, op.body.data, b"", version, ok=op.error == 0)
 
 
 def _read_of(op: Op, synced: Op) -> RegisterOp:

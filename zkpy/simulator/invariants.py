@@ -162,7 +162,6 @@ class Invariants(Watcher):
         self.seen: dict[int, Seen] = {}
         self.ensemble: SimulatedEnsemble
         """Set by the code that creates both."""
-        self.checks_client_silence = self.checks_expiry = True
         self.leaders: dict[int, int] = {}
         """Epoch -> the member that used it in a zxid."""
         self.acks_checked = 0
@@ -290,7 +289,7 @@ class Invariants(Watcher):
             check = ON_SEND.get(type(message))
             if check is not None:
                 check(self, member, sid, message)
-        if ready.clients and self.checks_client_silence:
+        if ready.clients:
             self._check_not_cut_off(member)
             self._note_trust(member, ready)
 
@@ -592,7 +591,7 @@ class Invariants(Watcher):
             self._ending[header.session] = None
         elif header.session in self._ending:
             """Its end has begun before, perhaps at another leader."""
-        elif type(txn) is CloseSessionTxn and header.origin == LEADER and self.checks_expiry:
+        elif type(txn) is CloseSessionTxn and header.origin == LEADER:
             self._check_silence(member, header)
 
     def _check_silence(self, member: Member, header: TxnHeader) -> None:
@@ -631,7 +630,7 @@ class Invariants(Watcher):
     def _check_trust(self, session: int, now: int) -> None:
         early = self._trusted.pop(session, 0) - now
         # The leader also finishes a long end that the client has asked for.
-        if early > 0 and self.checks_expiry and session not in self._ending:
+        if early > 0 and session not in self._ending:
             raise Violation(
                 "C15", f"session {session:#x} expires {early // MS} ms before its client knows"
             )

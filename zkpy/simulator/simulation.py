@@ -21,7 +21,7 @@ from zkpy.base.steps import STEP_NS
 from zkpy.base.zxid import show
 from zkpy.simulator import histories, keys
 from zkpy.simulator.cluster import Member, SimulatedEnsemble
-from zkpy.simulator.histories import Connection, History, Summary, linearizable, register_ops
+from zkpy.simulator.histories import Connection, History, Summary
 from zkpy.simulator.invariants import Invariants
 from zkpy.simulator.keys import KeysClient, KeysPort
 from zkpy.simulator.model import CONFIG, Model
@@ -458,13 +458,6 @@ class Simulation:
         self.summary.keys = keys.check(self.keys_clients, self.invariants.commits)
         for member in self.ensemble.members.values():
             _compare_trees(member, self.summary.model)
-
-    def check_registers(self) -> bool | None:
-        """The search without zxids, if it can end soon; None if it could not."""
-        ops = register_ops(self.history, REGISTER)
-        if len(ops) > 60 or not ops:
-            return None
-        return linearizable(ops, (b"", 0))
 
 
 def _compare_trees(member: Member, model: Model) -> None:
