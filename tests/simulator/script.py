@@ -79,10 +79,18 @@ def run_script(text: str, stage: Any = None) -> str:
         printed: list[str] = []
         for line in commands:
             if line.strip() and not line.startswith("#"):
-                printed += stage.play(line)
+                printed += _tell(stage, line)
         played = any(line.strip() and not line.startswith("#") for line in commands)
         out.append("\n".join([*commands, *([RULE, *printed] if played else [])]))
     return "\n\n".join(out) + "\n"
+
+
+def _tell(stage: Any, line: str) -> list[str]:
+    """In a script, a violation is a part of the output."""
+    try:
+        return stage.play(line)
+    except Violation as violation:
+        return [*stage.take_news(), f"VIOLATION {violation}"]
 
 
 class Stage:
@@ -100,18 +108,15 @@ class Stage:
 
     def play(self, line: str) -> list[str]:
         """Carry out one command; returns the events of the members meanwhile, then its own
-        output."""
+        output.  Raises Violation."""
         name, *arguments = line.split()
         command = getattr(self, f"do_{name.replace('-', '_')}", None)
         if command is None:
             raise ScriptError(f"no such command: {line}")
-        try:
-            printed = command(*arguments) or []
-        except Violation as violation:
-            return [*self._news(), f"VIOLATION {violation}"]
-        return [*self._news(), *printed]
+        printed = command(*arguments) or []
+        return [*self.take_news(), *printed]
 
-    def _news(self) -> list[str]:
+    def take_news(self) -> list[str]:
         marks = self.ensemble.timeline.marks
         told, self._told = self._told, len(marks)
         return [_show_mark(mark) for mark in marks[told:]]
@@ -163,14 +168,14 @@ class Stage:
     def do_run(self, duration: str) -> None:
         self.world.run_until(self.world.now + _duration(duration))
 
-    def do_until(self, condition: str) -> list[str] | None:
+    def do_until(self, condition: str) -> None:
         holds = {"leader": self.has_leader, "serving": self.all_serve, "equal": self.all_equal}
         end = self.world.now + PATIENCE
         while self.world.now < end:
             if holds[condition]():
-                return None
+                return
             self.world.run_until(self.world.now + 5 * MS)
-        return [f"not {condition} within {PATIENCE // SECOND} s"]
+        raise Violation("A14", f"`until {condition}` has waited for {PATIENCE // SECOND} s")
 
     def has_leader(self) -> bool:
         return self.ensemble.leader() is not None

@@ -11,11 +11,7 @@ def begin(*lines, **setup):
 
 
 def play(stage, *lines):
-    printed = []
-    for line in lines:
-        printed += stage.play(line)
-    assert not [line for line in printed if line.startswith("VIOLATION")], printed
-    return printed
+    return [printed for line in lines for printed in stage.play(line)]
 
 
 def leader_of(stage):

@@ -9,7 +9,7 @@ from tests.simulator.stages import begin, followers_of, leader_of, play, run, se
 from tests.simulator.test_failover import USUAL
 from zkpy.replica.zookeeper.connections import Clients
 from zkpy.simulator.simulation import Choice, run_seed
-from zkpy.simulator.world import MS, SECOND
+from zkpy.simulator.world import MS, SECOND, Violation
 
 KEEPING = {**USUAL, "keeps_clients": 1}
 
@@ -100,7 +100,8 @@ def test_without_the_record_of_the_move_that_write_would_come_last(monkeypatch):
     monkeypatch.setattr(Clients, "note_moves", lambda self, record: None)
     stage = begin_with_clients()
     leave_and_lose_the_leader(stage)
-    assert stage.play("check")[-1].startswith("VIOLATION C12")
+    with pytest.raises(Violation, match="C12"):
+        stage.play("check")
 
 
 def test_a_follower_that_returns_to_the_same_leader_closes_only_connections_with_writes():

@@ -4,7 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.simulator.script import ScriptError, run_script
+from tests.simulator.script import ScriptError, Stage, run_script
+from zkpy.simulator.world import Violation
 
 SCRIPTS = sorted((Path(__file__).parent / "testdata").glob("*.txt"))
 
@@ -18,7 +19,6 @@ def test_a_script_has_its_expected_trace(path, rewrite):
     else:
         assert played == text
     assert "VIOLATION" not in played
-    assert "\nnot " not in played, "the condition of an `until` never held"
 
 
 def test_running_a_trace_again_gives_the_same_trace():
@@ -26,6 +26,14 @@ def test_running_a_trace_again_gives_the_same_trace():
     once = run_script(text)
     assert once == run_script(once)
     assert "hello version 0" in once
+
+
+def test_a_condition_that_never_holds_is_a_violation():
+    stage = Stage()
+    stage.play("start boot=0")
+    with pytest.raises(Violation, match="until leader"):
+        stage.play("until leader")
+    assert "VIOLATION A14" in run_script("start boot=0\nuntil leader\n")
 
 
 def test_an_unknown_command_is_an_error():
