@@ -655,15 +655,27 @@ async def test_a_check_follows_no_redirect_to_another_host():
 
 
 async def test_a_service_that_stays_critical_is_deregistered(tmp_path, quick):
+    """b comes first, so it would also go first if a passing check counted as critical.
+
+    Its TTL must outlast the test.  A disk that stalls for 10 s makes the server give up the removal
+    of a, and try again a second later.  If b expires meanwhile, it is never the only service."""
     async with serving(tmp_path) as port:
         check = {"TTL": "1h", "DeregisterCriticalServiceAfter": "50ms"}
-        await port.register(ID="a", Check=check)
         await port.register(ID="b", Check={**check, "Status": "passing"})
-        await port.until(lambda: has_only_b(port))
+        await port.register(ID="a", Check=check)
+        await port.until(lambda: is_gone(port, "a"))
+        assert await port.ids() == ["b"]
 
 
-async def has_only_b(port):
-    return await port.ids() == ["b"]
+async def test_a_service_whose_ttl_has_run_out_is_deregistered(tmp_path, quick):
+    async with serving(tmp_path, "tickTime=20") as port:
+        check = {"TTL": "100ms", "DeregisterCriticalServiceAfter": "50ms", "Status": "passing"}
+        await port.register(ID="a", Check=check)
+        await port.until(lambda: is_gone(port, "a"))
+
+
+async def is_gone(port, id):
+    return id not in await port.ids()
 
 
 async def test_an_expired_check_hides_an_instance_of_another_session(tmp_path):
