@@ -2,8 +2,9 @@
 
 Each section takes a share of the time and gives rows: the name of a figure, its target, the result,
 and whether it is good. The scorecard is printed, and saved as scorecard.txt and scorecard.json; a
-section that fails half-way is a row of its own. Exit code 0: every row is good. Ctrl-C ends the
-running section and prints the rows so far.
+section that fails half-way is a row of its own. A row whose programs are missing is marked as not
+checked. Exit code 0: no row is bad, and at least one is good. Ctrl-C ends the running section and
+prints the rows so far.
 
 Seeds are drawn from the clock unless `--first` names one, so that each run sees new ones; a
 violation is printed with the command that replays it.
@@ -29,6 +30,9 @@ import attrs
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
 from scripts.run_tox import count_junit
+from tests.explorer.scenarios import SCENARIOS
+from tests.explorer.search import deepen
+from tests.explorer.traces import trace_of
 from tests.faults import calm
 from tests.faults.figures import percentile
 from tests.mutation import run as mutation
@@ -75,7 +79,11 @@ class Row:
     target: str
     value: str
     well: bool | None
-    """None: a count without a target."""
+    """None: a count without a target, or a target that was not checked."""
+
+    @property
+    def is_unchecked(self) -> bool:
+        return self.well is None and bool(self.target)
 
 
 @attrs.define
@@ -115,8 +123,9 @@ def _simulate(task: Task, choice: Choice, share: float, name: str) -> tuple[Tota
     speed = total.virtual / SECOND / total.cpu if total.cpu else 0.0
     count = len(total.violations)
     checked = f"{total.acknowledged} writes, {total.reads} reads, {total.watch_events} events"
+    well = not count if count or total.acknowledged else None
     return total, [
-        Row(f"seeds run ({name})", "0 violations", f"{total.seeds}, {count} violations", not count),
+        Row(f"seeds run ({name})", "0 violations", f"{total.seeds}, {count} violations", well),
         Row("simulated time; speed-up", "", f"{hours:.1f} h; {speed:.0f}x", None),
         Row("acknowledged writes, reads, watch events checked", "", checked, None),
     ]
@@ -154,6 +163,23 @@ def start_in_any_order(task: Task) -> list[Row]:
             seed = seeds.stop
     shown = f"{seed - task.first}, {broken} violations"
     return [Row("first starts in any order, with any data", "0 violations", shown, not broken)]
+
+
+# --- all schedules within a bound
+
+
+def explore_zab(task: Task) -> list[Row]:
+    """One row for each scenario: the highest bound that was finished, or a violation."""
+    rows = {}
+    for result in deepen(SCENARIOS, task.seconds):
+        print(result, flush=True)
+        if result.violation:
+            print(trace_of(result), flush=True)
+        if result.violation or result.is_finished or result.scenario not in rows:
+            shown = str(result).removeprefix(f"{result.scenario}, ")
+            name = f"all schedules of {result.scenario}"
+            rows[result.scenario] = Row(name, "no violation", shown, result.is_finished)
+    return list(rows.values())
 
 
 # --- mutants
@@ -353,7 +379,8 @@ def restart_rolling(task: Task) -> list[Row]:
 def keep_calm(task: Task) -> list[Row]:
     elections, requests, lost = calm.measure(task.scratch, task.seconds, os.cpu_count() or 1)
     name = f"{task.seconds / 60:.0f} min of full load on a busy machine; elections, disconnections"
-    return [Row(name, "0; 0", f"{requests} requests; {elections}; {lost}", not elections + lost)]
+    well = requests > 0 and not elections + lost
+    return [Row(name, "0; 0", f"{requests} requests; {elections}; {lost}", well)]
 
 
 def storm_recipes(task: Task) -> list[Row]:
@@ -369,7 +396,7 @@ def storm_recipes(task: Task) -> list[Row]:
         print(*problems, f"python -m {storm.__name__} --seed {seed - 1}", sep="\n", flush=True)
     rounds = (seed - task.first) * len(storm.FAULTS)
     name = f"{rounds} rounds of faults, {terms} terms of holders; overlaps and standstills"
-    return [Row(name, "0", str(len(problems)), not problems)]
+    return [Row(name, "0", str(len(problems)), terms > 0 and not problems)]
 
 
 def run_faults(task: Task, what: str, *options: object) -> dict[str, Any]:
@@ -403,8 +430,9 @@ def _run_tests(task: Task, name: str, *chosen: str) -> Row:
     report = task.scratch / f"{name}.xml"
     options = ["-q", "--timeout=600", f"--junitxml={report}"]
     status = subprocess.call([sys.executable, "-m", "pytest", *options, *chosen], cwd=ROOT)
-    shown = ", ".join(f"{count} {kind}" for kind, count in count_junit(report).items())
-    return Row(name, "all pass", shown, not status)
+    counts = count_junit(report)
+    shown = ", ".join(f"{count} {kind}" for kind, count in counts.items())
+    return Row(name, "all pass", shown, not status if status or counts["passed"] else None)
 
 
 # --- Kubernetes
@@ -413,7 +441,7 @@ def _run_tests(task: Task, name: str, *chosen: str) -> Row:
 def run_kubernetes(task: Task) -> list[Row]:
     """The whole trial, whatever time it takes."""
     if missing := find_missing():
-        return [Row("Kubernetes", "", f"skipped: {missing}", None)]
+        return [Row("Kubernetes", "no failure", f"skipped: {missing}", None)]
     size = Size()
     found = run_trial(task.scratch, size)
     print(*found.failures, sep="\n", flush=True)
@@ -433,14 +461,15 @@ def run_kubernetes(task: Task) -> list[Row]:
 def _kubeadm_row() -> Row:
     name = "kubeadm joins two nodes and resets one"
     if missing := kubeadm_trial.find_missing():
-        return Row(name, "", f"skipped: {missing}", None)
+        return Row(name, "True", f"skipped: {missing}", None)
     works = kubeadm_trial.run_in_namespaces() == 0
     return Row(name, "True", str(works), works)
 
 
 SECTIONS: Final[dict[str, tuple[Section, float, str]]] = {
-    "simulation": (simulate, 0.30, "seeds under faults, with elections and with an oracle"),
+    "simulation": (simulate, 0.20, "seeds under faults, with elections and with an oracle"),
     "starts": (start_in_any_order, 0.05, "empty and old servers in every order: one ensemble"),
+    "explorer": (explore_zab, 0.10, "all schedules of zab, with more and more faults and delays"),
     "mutants": (hunt_mutants, 0.15, "old bugs, planted: each must be found"),
     "guards": (mutate_guards, 0.0, "each guard of the safety code taken out: a test must fail"),
     "determinism": (compare_runs, 0.05, "seeds run twice, under different string hashes"),
@@ -470,9 +499,13 @@ def main() -> int:
             card[name] = run_section(name, names, options)
     except KeyboardInterrupt:
         print("interrupted", file=sys.stderr)
-    well = bool(card) and all(row.well is not False for rows in card.values() for row in rows)
+    well = is_well(card)
     publish(card, options, time.time() - started, well and len(card) == len(names))
     return 0 if well and len(card) == len(names) else 1
+
+
+def is_well(card: dict[str, list[Row]]) -> bool:
+    return {row.well for rows in card.values() for row in rows} - {None} == {True}
 
 
 def parse() -> argparse.Namespace:
@@ -549,10 +582,15 @@ def show(head: dict[str, Any], card: dict[str, list[Row]]) -> str:
         f"seeds from {head['first_seed']}"
     )
     lines += ["", "| figure | target | this run | |", "| --- | --- | --- | --- |"]
+    rows = [row for rows in card.values() for row in rows]
     marks = {None: "", True: "ok", False: "**NO**"}
-    for rows in card.values():
-        lines += [f"| {r.figure} | {r.target} | {r.value} | {marks[r.well]} |" for r in rows]
-    return "\n".join([*lines, "", "passed" if head["well"] else "FAILED", ""])
+    for row in rows:
+        mark = "**not checked**" if row.is_unchecked else marks[row.well]
+        lines.append(f"| {row.figure} | {row.target} | {row.value} | {mark} |")
+    verdict = "passed" if head["well"] else "FAILED"
+    if unchecked := [row.figure for row in rows if row.is_unchecked]:
+        verdict += f"; not checked: {', '.join(unchecked)}"
+    return "\n".join([*lines, "", verdict, ""])
 
 
 def find_commit() -> str:

@@ -7,7 +7,18 @@ from pathlib import Path
 
 import pytest
 
-from scripts.prove_sections import SECTIONS, Row, damage_link, mutants_row, show, trace_hashes
+from scripts.prove_sections import (
+    SECTIONS,
+    Row,
+    Task,
+    damage_link,
+    explore_zab,
+    is_well,
+    mutants_row,
+    show,
+    trace_hashes,
+)
+from zkpy.simulator.mutants import planted
 from zkpy.wire.link import PeerConnection
 
 ROOT = Path(__file__).resolve().parents[1]
@@ -28,6 +39,25 @@ def test_the_scorecard_marks_bad_rows():
     assert "| b |  | 7 |  |" in text
     assert "| c | 0 | 0 | ok |" in text
     assert text.endswith("FAILED\n")
+
+
+def test_a_check_that_did_not_run_does_not_count_as_passed():
+    skipped, good = Row("a", "0", "skipped", None), Row("b", "0", "0", True)
+    text = show({**HEAD, "well": True}, {"beside": [skipped, good]})
+    assert "| a | 0 | skipped | **not checked** |" in text
+    assert text.endswith("passed; not checked: a\n")
+    assert is_well({"beside": [skipped, good]})
+    assert not is_well({"beside": [skipped]})
+
+
+@pytest.mark.patches
+def test_the_explorer_gives_a_row_for_each_scenario(monkeypatch, capsys):
+    monkeypatch.setattr("scripts.prove_sections.SCENARIOS", ["snap", "deposed"])
+    with planted("1675"):
+        good, bad = explore_zab(Task(0, 1, 1, None, None))
+    assert (good.well, bad.well) == (True, False)
+    assert good.value.startswith("departures <= 1: ")
+    assert "explore deposed\n----" in capsys.readouterr().out
 
 
 def test_one_missed_mutant_fails_the_proof():
