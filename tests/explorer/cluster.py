@@ -39,6 +39,9 @@ END = b""
 """The end of a link, behind its last message."""
 STEPS_MAX = 3000
 """A calm run that takes more steps than this makes no progress."""
+VOTES_MAX = 30
+"""A longer queue of datagrams goes first, even if it is held.  Otherwise two members that keep
+answering each other would starve the third one, which no network does for ever."""
 
 
 def words_of(line):
@@ -104,6 +107,9 @@ class Cluster:
         due = self.script[self.place]
         if due[0] != "until":
             return ("go-on", *due)
+        for wire in sorted(wire for wire, data in self.wires.items() if len(data) > VOTES_MAX):
+            if wire[0] == "vote" and wire[2] not in self.away:
+                return wire
         for command in self._find_possible():
             if command not in self.held:
                 return command
