@@ -1,9 +1,9 @@
 """A registration on a server: owners of the znode, lost answers, expired sessions."""
 
 import json
-import os
 import pickle
 import threading
+from types import SimpleNamespace
 
 import attrs
 import pytest
@@ -454,7 +454,10 @@ def test_each_forked_process_registers_a_random_id_of_its_own(connect, root, mon
     instance = ServiceInstance("orders", "h", 80).with_metadata(zone="x")
     made = [ServiceRegistration(connect(), root, each) for each in (instance, instance, ORDERS)]
     with made[0]:
-        monkeypatch.setattr(os, "getpid", lambda: -1)
+        # Only the registry sees another process: the clients would refuse to work in one.
+        child = SimpleNamespace(getpid=lambda: -1)
+        for module in ("instance", "registration"):
+            monkeypatch.setattr(f"zkpy.recipes.registry.{module}.os", child)
         with made[1], made[2]:
             made[1].update(instance.with_metadata(zone="y"))
             made[1].wait(LIMIT_S)
