@@ -187,7 +187,9 @@ def watch(kind, client, told):
 def observer(kind, client, told):
     def check(turn):
         """The member ends with its session, so only a start may forget it at once."""
-        membership.ClusterMember(client, "/cluster", str(turn)).join(LIMIT_S)
+        member = membership.ClusterMember(client, "/cluster", str(turn))
+        member.join(LIMIT_S)
+        member._loop.stop()  # or it would join again in the client's next session
         made.wait(lambda found: str(turn) in found, LIMIT_S)
         assert len(made.members) == len(client.get_children("/cluster/members"))
 
