@@ -92,3 +92,14 @@ def test_an_empty_server_asks_with_the_login_of_the_members(tmp_path, logs_in):
             wait_for_votes(second, first, second)
         else:
             until(lambda: "demands a login: set quorum.auth." in second.log.read_text())
+
+
+def test_restored_data_that_names_other_members_serves_alone_if_it_is_forced(tmp_path):
+    with Cluster(tmp_path, 3) as cluster:
+        backup, first = save_backup(cluster), cluster.members[0]
+        restore(first, backup)
+        assert (first.data / "member/snap/db").exists()
+        for _ in range(2):
+            first.start("--force-new-cluster")
+            assert has_the_key(first) and list(first.list_members()) == [first.peer_url]
+            first.stop()
