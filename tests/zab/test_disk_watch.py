@@ -2,7 +2,7 @@
 
 from collections import deque
 
-from tests.zab.test_leader import FIRST, gave_up, join, serving
+from tests.zab.leaders import FIRST, gave_up, join, serving
 from zkpy.base.effects import EntryKind
 from zkpy.wire.peer import Ack, Ping
 from zkpy.zab.disk_watch import LATE_MS, TELL_MS

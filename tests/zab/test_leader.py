@@ -5,6 +5,21 @@ from dataclasses import replace
 
 import pytest
 
+from tests.zab.leaders import (
+    FIRST,
+    LAST,
+    LOG,
+    call,
+    gave_up,
+    join,
+    leading,
+    promise,
+    serving,
+    standing_of,
+    told_up_to_date,
+    with_followers,
+    write,
+)
 from tests.zab.scripted import CLUSTER, OPTIONS, VOTERS, Driver, log_to, member, vote_from
 from zkpy.base import zxid as zxids
 from zkpy.base.effects import Append, EntryKind, WriteIdentity
@@ -34,57 +49,6 @@ from zkpy.zab.leader import LEGAL
 from zkpy.zab.progress import Stage
 from zkpy.zab.quorum import Members, Voter, VoterSet
 from zkpy.zab.stream import BYTES_PER_PASS
-
-LOG = log_to((1, 4), (2, 3))
-LAST = LOG[-1].zxid
-FIRST = zxids.make(3, 1)
-"""(e,1) of the leadership in most tests here."""
-
-
-def mark_of(entries):
-    return [(entries[-1].zxid, entries[-1].chain)] if entries else [(0, 0)]
-
-
-def leading(committed=LOG[3].zxid, **changes):
-    driver = Driver(member(2), LOG, committed, **changes)
-    driver.zab.decide(1, driver.now)
-    assert driver.zab.role is Role.LEADING
-    return driver
-
-
-def call(driver, sid, epoch=2, standing=Standing.MEMBER, cluster=CLUSTER):
-    driver.zab.link_up(sid, driver.now)
-    return driver.tell(sid, FollowerInfo(epoch, standing, cluster))
-
-
-def promise(driver, sid, entries=LOG, fresh=True):
-    return driver.tell(sid, AckEpoch(fresh, mark_of(entries), entries[-1].zxid if entries else 0))
-
-
-def join(driver, sid, entries=LOG, **changes):
-    """From FOLLOWERINFO to ACKEPOCH."""
-    call(driver, sid, **changes)
-    driver.save()
-    return promise(driver, sid, entries)
-
-
-def serving(**changes):
-    """Established by 1 and 2, with the messages of that pass sent."""
-    driver = leading(**changes)
-    join(driver, 2)
-    driver.save()
-    driver.tell(2, Ack(FIRST))
-    assert driver.zab.serving and driver.zab.epoch == 3
-    return driver
-
-
-def standing_of(driver):
-    return driver.zab.member.standing
-
-
-def gave_up(driver):
-    return driver.zab.role is Role.LOOKING and not driver.zab.serving
-
 
 # --- discovery
 
@@ -325,10 +289,6 @@ def acknowledged(driver, sid, zxid):
     """The messages to 3 when this member acknowledges that entry."""
     driver.zab.receive(sid, Ack(zxid), driver.now)
     return driver.sent(3)
-
-
-def told_up_to_date(sent):
-    return any(isinstance(message, UpToDate) for message in sent)
 
 
 def test_any_later_entry_proves_that_it_still_leads_but_no_earlier_one():
@@ -983,3 +943,139 @@ def test_a_message_out_of_order_ends_the_link(stage, message):
     assert (progress.stage if progress else None) is stage
     driver.tell(3, message)
     assert driver.closed == [3] and 3 not in leading_now.progress
+
+
+# --- guards of the commit and of the voters
+
+
+def test_the_promise_of_a_member_that_does_not_count_opens_no_epoch():
+    driver = leading()
+    call(driver, 2)
+    call(driver, 3, standing=Standing.SUSPECT)
+    driver.save()
+    promise(driver, 3)
+    assert driver.zab.log.last == LAST
+
+
+def test_the_leaders_own_promise_counts_only_when_it_is_on_disk():
+    """An earlier write of the disk ends first."""
+    driver = leading()
+    driver.zab.member.write_identity()
+    driver.sent()
+    call(driver, 2)
+    number, driver.batch = driver.batch.number, None
+    driver.zab.saved(number, driver.now)
+    assert driver.sent(2) == [] and driver.zab.active.promises == {}
+
+
+def test_a_learner_with_entries_of_this_epoch_is_not_ahead():
+    """It comes back before the leader is established."""
+    driver = leading()
+    join(driver, 2)
+    driver.zab.link_down(2, driver.now)
+    call(driver, 2, epoch=3)
+    promise(driver, 2, driver.zab.log.entries, fresh=False)
+    assert driver.zab.role is Role.LEADING
+
+
+def test_a_later_promise_of_a_member_that_does_not_count_unseats_no_leader():
+    driver = serving()
+    call(driver, 3, epoch=9, standing=Standing.SUSPECT)
+    assert driver.zab.serving and driver.closed == [3]
+
+
+def test_a_learner_that_leaves_before_its_proof_is_forgotten():
+    driver = serving()
+    join(driver, 3, standing=Standing.BLANK, cluster=bytes(16))
+    proof = prove(driver, 3)
+    driver.zab.link_down(3, driver.now)
+    driver.tell(2, Ack(proof))
+    assert driver.zab.log.committed == proof
+
+
+def test_a_full_epoch_takes_no_proof():
+    driver = serving(options=replace(OPTIONS, epoch_entries_max=2))
+    last = write(driver)
+    join(driver, 3, standing=Standing.BLANK, cluster=bytes(16))
+    driver.tell(3, Ack(last))
+    assert driver.zab.log.last == last
+
+
+def test_a_full_epoch_leaves_the_final_voter_set_to_the_next():
+    driver = serving(options=replace(OPTIONS, epoch_entries_max=2))
+    joint = driver.zab.propose_voters(VoterSet.of([1, 2]).members)
+    driver.save()
+    driver.tell(2, Ack(joint))
+    assert driver.zab.log.last == joint
+
+
+def test_a_leader_serves_only_when_it_has_applied_the_history():
+    """The other disks have committed more than a window that its own lacks."""
+    driver = leading(options=replace(OPTIONS, window_bytes_max=10))
+    for sid in (2, 3):
+        call(driver, sid)
+    driver.save()
+    for sid in (2, 3):
+        promise(driver, sid)
+    for sid in (2, 3):
+        driver.tell(sid, Ack(FIRST))
+    assert driver.zab.log.committed == FIRST and not driver.zab.serving
+    driver.save()
+    assert driver.zab.serving
+
+
+def test_the_final_voter_set_waits_for_the_commit_of_the_joint_one():
+    driver = serving()
+    before = write(driver)
+    new = VoterSet.of([1, 2]).members
+    joint = driver.zab.propose_voters(new)
+    driver.save()
+    driver.tell(2, Ack(before))
+    assert driver.zab.log.last == joint and not driver.zab.may_change_voters(new)
+    driver.tell(2, Ack(joint))
+    assert not driver.zab.may_change_voters(new), "the final set is not committed"
+    driver.save()
+    driver.tell(2, Ack(joint + 1))
+    assert driver.zab.may_change_voters(new)
+
+
+def test_new_voters_need_a_quorum_that_is_up_to_date_and_has_joined():
+    new = VoterSet.of([1, 3]).members
+    driver = serving()
+    join(driver, 3)
+    assert not driver.zab.may_change_voters(new)
+    driver = serving()
+    join(driver, 3, standing=Standing.BLANK, cluster=bytes(16))
+    driver.tell(2, Ack(prove(driver, 3)))
+    assert not driver.zab.may_change_voters(new)
+    driver.tell(3, Joined())
+    assert driver.zab.may_change_voters(new)
+
+
+def voted_out(**changes):
+    """The final set, without the leader, is about to be committed."""
+    driver = with_followers(3, **changes)
+    final = driver.zab.propose_voters(VoterSet.of([2, 3]).members) + 1
+    driver.save()
+    for sid in (2, 3):
+        driver.tell(sid, Ack(final - 1))
+    driver.save()
+    driver.tell(2, Ack(final))
+    return driver, final
+
+
+def test_a_leader_that_is_voted_out_sends_all_that_it_has_and_changes_no_voters():
+    driver, final = voted_out(options=replace(OPTIONS, batch_ms=4))
+    write(driver)
+    waiting = [driver.zab.propose(EntryKind.TXN, bytes(BYTES_PER_PASS)) for _ in range(3)]
+    driver.zab.receive(3, Ack(final), driver.now)
+    assert not driver.zab.may_change_voters(VoterSet.of([1, 2]).members)
+    assert [m for m in driver.sent(2) if isinstance(m, Propose)][-1].entries[-1][0] == waiting[-1]
+
+
+def test_a_leader_that_is_voted_out_stays_until_it_has_applied_the_change():
+    driver, final = voted_out()
+    driver.zab.receive(3, Ack(final), driver.now)
+    driver.zab.ready(0, 0, driver.now)
+    driver.pass_time(0)
+    assert driver.zab.role is Role.LEADING
