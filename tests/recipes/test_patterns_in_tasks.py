@@ -141,7 +141,8 @@ async def test_kafka(rooted):
         assert await soon(orders.get())
         [where] = await soon(assigned.get())
     assert await consumer.offset_async(where) == 7
-    assert ephemerals(rooted) == []
+    # The note of `create_topic` in /admin lasts as long as the session.
+    assert [path for path in ephemerals(rooted) if not path.startswith("/admin/")] == []
 
 
 async def test_queue_tasks_and_barriers(client, root):
@@ -203,7 +204,6 @@ def test_async_callbacks_without_an_event_loop_are_refused(client, root):
 
     subscription = kafka.Subscription({"t": 1})
     for hand_over in (
-        lambda: ConfigPublisher(client, root, Settings, check=callback),
         lambda: ConfigSubscriber(client, root, Settings, accept=callback).start(),
         lambda: listen_and_start(ConfigSubscriber(client, root, Settings)),
         lambda: ServiceRegistration(client, root, ORDERS, health=callback).register(),
@@ -219,6 +219,9 @@ def test_async_callbacks_without_an_event_loop_are_refused(client, root):
     ):
         with pytest.raises(TypeError, match="callback"):
             hand_over()
+    # A publisher has no start, so its check is refused when it is needed.
+    with pytest.raises(InvalidConfigError, match="callback is a coroutine function"):
+        ConfigPublisher(client, root, Settings, check=callback).publish(Settings())
 
 
 # --- cancellation -----------------------------------------------------------------------------
