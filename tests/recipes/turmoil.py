@@ -45,6 +45,7 @@ from zkpy.recipes.kafka import (
     prepare,
 )
 from zkpy.recipes.kafka.controller.active import ControllerMoved
+from zkpy.recipes.kafka.controller.writer import Sent
 from zkpy.recipes.kafka.formats import encode_broker
 from zkpy.recipes.locks import HoldState, Lock, ReadLock, Semaphore, WriteLock
 from zkpy.recipes.locks.guard import LockLostError, LockSuspendedError
@@ -545,9 +546,9 @@ def write_fenced(active):
     written = False
     while not written:
         until(lambda: active.zk.client.connected)
-        transaction = active._fenced()
+        transaction = active._writer._fenced()
         transaction.create(f"{LOG}/{active.term.epoch}-", b"", sequence=True)
-        written = active._commit(transaction)
+        written = active._writer._outcome(Sent(transaction.commit_async(), [LOG])) is None
 
 
 class Consumers(Scenario):
