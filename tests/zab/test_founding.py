@@ -52,7 +52,7 @@ def restorer(*blank, options=TOLD):
 
 
 def with_voter_set(driver, *sids):
-    """These founders promise, and acknowledge the epoch's entry and the voter set."""
+    """The given founders promise, and acknowledge the epoch's entry and the voter set."""
     driver.save()
     for sid in sids:
         promise(driver, sid, [])

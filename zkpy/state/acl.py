@@ -69,7 +69,7 @@ def _list_of(entries: Sequence[ACL]) -> AclList:
 
 
 def indexed(identities: tuple[Identity, ...]) -> tuple[Identity, ...]:
-    """The same identities, in a form for many checks."""
+    """Return the identities in a form for many checks."""
     if len(identities) <= FEW:
         return identities
     many = _ManyIdentities(identities)
