@@ -24,7 +24,8 @@ COMPILED = """
     zkpy/etcd/api.py zkpy/etcd/calls.py zkpy/etcd/grpc.py zkpy/etcd/kv.py zkpy/etcd/leases.py
     zkpy/etcd/database_file.py zkpy/etcd/deadlines.py zkpy/etcd/meter.py zkpy/etcd/watches.py
     zkpy/replica/**/*.py zkpy/state/**/*.py zkpy/zab/*.py
-    zkpy/server/clock.py zkpy/server/driver.py zkpy/server/in_process_link.py zkpy/server/scale.py
+    zkpy/server/clock.py zkpy/server/driver.py zkpy/server/in_process_link.py
+    zkpy/server/client_memory.py
     zkpy/server/disk/log_disk.py zkpy/server/disk/overlap.py zkpy/server/zookeeper/tcp.py
     zkpy/server/http/connections.py zkpy/server/http/messages.py
     zkpy/storage/record.py zkpy/storage/txnlog.py zkpy/storage/uring.py

@@ -41,9 +41,10 @@ IMPORTS = """
 .consul: .base .formats .replica.zookeeper.digest_md5 .replica.zookeeper.identities .state .wire
 .console: .admin .base .config .consul.catalog.instances
     .formats .replica.status .state .wire
-.offline: .base .config .etcd.bolt_format .etcd.users
+.start: .base .config .replica.membership .replica.snapshots .state .storage .wire .zab
+.offline: .base .config .etcd.bolt_format .etcd.users .start
     .offline.zookeeper_files .replica.membership .replica.snapshots .state .storage .wire .zab
-.server: LAYERS .offline asyncio_dgram h11 httptools uvloop
+.server: LAYERS .offline .start asyncio_dgram h11 httptools uvloop
 .consul.catalog.dns: .base .consul dns
 .consul.filters: .consul re2
 .server.etcd.websocket: LAYERS .server websockets
@@ -54,7 +55,7 @@ IMPORTS = """
 .embedded:
 .testing: LAYERS .embedded .server kazoo pytest
 .cli: .admin .base .config .etcd.cluster .etcd.users .offline .server .simulator .state
-    .embedded .storage .testing .wire click kazoo
+    .embedded .start .storage .testing .wire click kazoo
 .cli.register: .base .cli .recipes click kazoo
 .__main__: .cli
 zkpy:
@@ -484,7 +485,7 @@ def test_the_core_imports_no_module_that_has_io_or_time():
 
 def test_what_runs_without_a_server_needs_no_event_loop():
     """Nor does anything that it imports."""
-    below = with_their_imports(["zkpy.offline"])
+    below = with_their_imports(["zkpy.offline", "zkpy.start"])
     assert complaints(lambda module: banned_imports(module, frozenset({"asyncio"})), below) == []
 
 

@@ -8,7 +8,7 @@ part, and tests/test_tiers.py checks that an environment of tox runs each.  The 
 COMPUTING = tuple(
     f"tests/{name}/"
     for name in (
-        "base config consul etcd explorer offline replica simulator state storage wire zab"
+        "base config consul etcd explorer offline replica simulator start state storage wire zab"
     ).split()
 )
 """The tests in these folders use no real timer, so they may wait for a processor."""
@@ -55,7 +55,7 @@ QUICK = {
         "recipes/locks/test_lock.py recipes/config/test_publisher.py recipes/test_barriers.py "
         "recipes/test_counter.py recipes/test_election.py"
     ),
-    "storage": below_tests("storage state offline"),
+    "storage": below_tests("storage state start offline"),
     "protocols": below_tests("base config consul etcd wire"),
     "server": below_tests("server/test_basics.py server/consul/test_catalog_keys.py"),
     "structure": below_tests("test_architecture.py test_import_cycles.py test_tiers.py"),

@@ -15,9 +15,9 @@ from zkpy.cli.main import zkpy
 from zkpy.config.etcd_members import number_members
 from zkpy.offline.backups import etcd_directory as wal
 from zkpy.offline.backups.sources import read_backup
-from zkpy.offline.member_directory import DATABASE
-from zkpy.offline.start import peek
 from zkpy.server.members import joining
+from zkpy.start.member_directory import DATABASE
+from zkpy.start.procedure import peek
 from zkpy.state.keys.keyspaces import ETCD
 from zkpy.zab.origin import origin_of
 

@@ -46,8 +46,8 @@ AREAS = (
     Area("members", "zkpy/server/members", "tests/server/members"),
     Area(
         "start",
-        "zkpy/offline/start_plan.py",
-        "tests/offline/test_start_plan.py tests/simulator/test_starts.py",
+        "zkpy/start/start_plan.py",
+        "tests/start/test_start_plan.py tests/simulator/test_starts.py",
     ),
     Area(
         "zookeeper-rights",

@@ -7,8 +7,8 @@ import pytest
 from zkpy.base.effects import Identity, Recovered, WriteIdentity
 from zkpy.base.errors import StorageError
 from zkpy.config import parse, read_properties
-from zkpy.offline import markers
 from zkpy.offline.bootstrap import plant
+from zkpy.start import markers
 from zkpy.zab.origin import id_with
 from zkpy.zab.quorum import VoterSet
 

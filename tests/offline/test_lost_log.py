@@ -8,8 +8,8 @@ import pytest
 from tests.server.inside import serving
 from zkpy.base.errors import ConfigError, MissingError
 from zkpy.config import option_setting, standalone
-from zkpy.offline.data import open_storage
-from zkpy.offline.startup_checks import check_data
+from zkpy.start.data import open_storage
+from zkpy.start.startup_checks import check_data
 
 
 @pytest.fixture

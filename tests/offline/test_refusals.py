@@ -13,8 +13,8 @@ from click.testing import CliRunner
 
 from tests.cli.test_etcdutl import URLS, imitate_etcdutl
 from tests.etcd.stores import Shape, Store
-from tests.offline.test_start_plan import ALL, ALONE, OURS, REMOVED, record
 from tests.offline.test_takeover import Running
+from tests.start.test_start_plan import ALL, ALONE, OURS, REMOVED, record
 from zkpy.base.effects import (
     CHAIN_START,
     Append,
@@ -29,10 +29,11 @@ from zkpy.base.membership import parse_configuration
 from zkpy.cli.etcd import find_start
 from zkpy.cli.main import zkpy
 from zkpy.cli.serve import build_config
-from zkpy.offline import member_directory, migrate
-from zkpy.offline.start_plan import Answer
+from zkpy.offline import migrate
 from zkpy.server.members import joining
 from zkpy.server.resources import acquire
+from zkpy.start import member_directory
+from zkpy.start.start_plan import Answer
 from zkpy.storage import OsFileSystem, Storage, StorageOptions
 from zkpy.testing.realserver import free_ports
 from zkpy.zab.origin import id_with

@@ -7,12 +7,12 @@ import pytest
 from tests.offline.zookeeper_files.histories import History
 from tests.offline.zookeeper_files.test_snapshot import sealed, written
 from zkpy.config import parse, read_properties
-from zkpy.offline.data import open_storage, replayed
 from zkpy.offline.migrate import Source
 from zkpy.offline.takeover import Takeover
 from zkpy.offline.zookeeper_files.convert import to_state
 from zkpy.offline.zookeeper_files.log import LogRewritten
 from zkpy.offline.zookeeper_files.records import FILE_VERSION, LOG_MAGIC, FileHeader
+from zkpy.start.data import open_storage, replayed
 
 
 @pytest.fixture

@@ -8,12 +8,12 @@ from contextlib import ExitStack, asynccontextmanager
 from functools import partial
 
 from zkpy.config import option_setting, standalone
-from zkpy.offline.data import open_storage
 from zkpy.replica.status import Tables, status_of
 from zkpy.server.app import Server
 from zkpy.server.boot import bind_clients, build_replica, read_certificates
 from zkpy.server.http.admin_ports import ADMIN, CATALOG, ETCD, bind_http
 from zkpy.server.in_process_client import InProcessClient
+from zkpy.start.data import open_storage
 
 PORTS = ("admin.serverPort=0", "etcdPort=0", "catalogPort=0")
 

@@ -5,10 +5,10 @@ from contextlib import asynccontextmanager
 from functools import partial
 
 from zkpy.config import option_setting, standalone
-from zkpy.offline.data import open_storage
 from zkpy.replica.status import status_of
 from zkpy.server.app import Server
 from zkpy.server.boot import bind_clients, build_replica
+from zkpy.start.data import open_storage
 
 
 @asynccontextmanager

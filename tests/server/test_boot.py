@@ -12,8 +12,6 @@ from zkpy.base.effects import DiskBatch, Identity, Recovered, WriteIdentity
 from zkpy.base.errors import ConfigError
 from zkpy.base.limits import Limits
 from zkpy.config import parse, read_properties
-from zkpy.offline.data import find_server_id, open_storage
-from zkpy.offline.startup_checks import refuse_without_room
 from zkpy.replica.zookeeper.digest_md5 import secret_of
 from zkpy.server.boot import (
     build_authenticator,
@@ -22,6 +20,8 @@ from zkpy.server.boot import (
     limits_of,
 )
 from zkpy.server.resources import acquire
+from zkpy.start.data import find_server_id, open_storage
+from zkpy.start.startup_checks import refuse_without_room
 from zkpy.zab.quorum import VoterSet
 
 ALONE = "dataDir=/data\nclientPort=2181"

@@ -11,11 +11,11 @@ from kazoo.exceptions import BadVersionError, NodeExistsError, NoNodeError
 
 from tests.server.authority import Authority, lines_of
 from zkpy.config import option_setting, standalone
-from zkpy.offline.data import open_storage
 from zkpy.replica.status import status_of
 from zkpy.server.app import Server
 from zkpy.server.boot import bind_clients, build_replica
 from zkpy.server.certificates.contexts import Certificates
+from zkpy.start.data import open_storage
 
 OURS = ("zkpy",)
 

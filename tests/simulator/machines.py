@@ -20,16 +20,16 @@ from zkpy.base.effects import (
 from zkpy.base.membership import Configuration
 from zkpy.base.zxid import epoch_of
 from zkpy.config.etcd_members import MemberList
-from zkpy.offline import markers, start, start_plan
 from zkpy.offline.backups.advance import ORIGIN_S, advance
 from zkpy.offline.recover import Data, steps_to
 from zkpy.offline.restore import find_origin, markers_after_restore
-from zkpy.offline.start_plan import Answer, Ask, EtcdStart, Facts, Plan, Prepare
 from zkpy.replica.membership import MembershipRules, founding_set, known_to, version_of
 from zkpy.simulator.cluster import DATA_DIR, Member
 from zkpy.simulator.memfs import PowerCut
 from zkpy.simulator.setup import WALL_START_MS, line_of
 from zkpy.simulator.world import SECOND
+from zkpy.start import markers, procedure, start_plan
+from zkpy.start.start_plan import Answer, Ask, EtcdStart, Facts, Plan, Prepare
 from zkpy.state.apply import ReplicatedState
 from zkpy.state.snapshot import SnapshotWriter
 from zkpy.storage import Storage, StorageOptions
@@ -65,7 +65,7 @@ class Machine(Member):
 
     def boot(self):
         self.fs.kill()
-        settings, directory = self.settings, start.peek(DATA_DIR, self.fs)
+        settings, directory = self.settings, procedure.peek(DATA_DIR, self.fs)
         etcd = EtcdStart(f"m{self.sid}", False, settings.is_forced)
         self._facts = Facts(
             directory,
@@ -117,7 +117,7 @@ class Machine(Member):
         self.world.after(SECOND, self.ensemble.restart, self)
 
     def _start(self, recovered):
-        directory = start.describe_directory(DATA_DIR, recovered, self.fs)
+        directory = procedure.describe_directory(DATA_DIR, recovered, self.fs)
         self._plan = start_plan.plan_start(attrs.evolve(self._facts, directory=directory))
         if not isinstance(self._plan, Plan):
             self._refuse(getattr(self._plan, "why", "the directory has changed"))
@@ -125,7 +125,7 @@ class Machine(Member):
         if self.rng.random() < self.cut_chance:
             self.fs.cut_power_at(self.fs.calls + self.rng.randrange(1, 15))
         try:
-            start.carry_out(self._plan, DATA_DIR, self.storage, recovered, self.fs)
+            procedure.carry_out(self._plan, DATA_DIR, self.storage, recovered, self.fs)
         except PowerCut:
             self.fs.crash()
             self.ensemble.restart_later(self)

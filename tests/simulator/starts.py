@@ -23,12 +23,12 @@ in the way, an operator first empties the directories that the log would name.
 import attrs
 
 from tests.simulator.machines import ETCD, FILES, RECONFIG, STYLES, Machine, Settings, lines_of
-from zkpy.offline import markers, start
 from zkpy.replica.membership import configuration_of, founding_set
 from zkpy.simulator.cluster import DATA_DIR, SimulatedEnsemble
 from zkpy.simulator.setup import WALL_START_MS, Setup, line_of
 from zkpy.simulator.workload import Client, Mix
 from zkpy.simulator.world import MS, SECOND, Violation, World
+from zkpy.start import markers, procedure
 from zkpy.wire.codes import OpCode
 from zkpy.wire.records import OPEN_ACL, CreateRequest
 
@@ -324,7 +324,7 @@ class StartsRun:
             self.ensemble.restart(machine)
 
     def _cluster_id(self, machine):
-        identity = start.peek(DATA_DIR, machine.fs).identity
+        identity = procedure.peek(DATA_DIR, machine.fs).identity
         return identity and identity.cluster_id
 
     def _wait(self, holds, seconds=10):

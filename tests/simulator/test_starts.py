@@ -3,7 +3,7 @@
 import pytest
 
 from tests.simulator.starts import KINDS, StartsRun, run_starts
-from zkpy.offline import start_plan
+from zkpy.start import start_plan
 from zkpy.zab.founding import Founding
 
 

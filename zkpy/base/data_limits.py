@@ -75,7 +75,7 @@ class DataLimits:
     is_quota: bool = False
     """`bytes_max` comes from etcd's `--quota-backend-bytes`, which limits a file there."""
     client_bytes: int = 0
-    """The memory for what clients hold beside the data (`zkpy.server.scale`); 0: no limit."""
+    """What clients may hold beside the data (`zkpy.server.client_memory`); 0: no limit."""
     short_bytes: int = 0
     """Memory is short when the process has this much."""
 

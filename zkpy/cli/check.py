@@ -11,7 +11,7 @@ from zkpy.base.config_keys import KEYS
 from zkpy.cli.port_table import show_ports
 from zkpy.cli.serve import build_config, server_options
 from zkpy.config import Config, Setting
-from zkpy.offline.memory_limit import find_memory, warn_of_bound
+from zkpy.start.memory_limit import find_memory, warn_of_bound
 
 KEY_WIDTH: Final = 44
 

@@ -18,11 +18,11 @@ from zkpy.config.etcd_settings import find_data_dir, is_forced, load_flags
 from zkpy.config.log import read_log_variables
 from zkpy.config.properties import write_property
 from zkpy.config.urls import to_peer_urls
-from zkpy.offline.memory_limit import find_memory, warn_of_bound
 from zkpy.server.startup_retry import retry_start
+from zkpy.start.memory_limit import find_memory, warn_of_bound
 
 if TYPE_CHECKING:
-    from zkpy.offline.start_plan import EtcdStart
+    from zkpy.start.start_plan import EtcdStart
 
 
 def list_flags() -> str:
@@ -86,8 +86,8 @@ def find_start(arguments: tuple[str, ...]) -> "tuple[Config, EtcdStart]":
 
 def load_config(arguments: tuple[str, ...]) -> Config:
     """The settings with the members in the data, or else with those in the flags."""
-    from zkpy.offline.start import peek
-    from zkpy.offline.start_plan import stored_members
+    from zkpy.start.procedure import peek
+    from zkpy.start.start_plan import stored_members
 
     flags = read_arguments(arguments)
     return load_members(flags, stored_members(peek(find_data_dir(flags))))

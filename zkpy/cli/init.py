@@ -36,7 +36,7 @@ def init(zoo_cfg: str | None, data_dir: str | None, seed: bool) -> None:
 
 def prepare(config: configs.Config, seed: bool) -> str:
     """Prepare the directory; return a message."""
-    from zkpy.offline.data import find_server_id, open_storage, propose_voters
+    from zkpy.start.data import find_server_id, open_storage, propose_voters
 
     try:
         storage, recovered = open_storage(config)

@@ -35,7 +35,8 @@ def recover(zoo_cfg: str | None, data_dir: str | None, accept_loss: bool) -> Non
     from zkpy.offline.bootstrap import tell_next
     from zkpy.offline.recover import Data
     from zkpy.offline.recover import recover as make_sole_voter
-    from zkpy.offline.spoiled_log import SpoiledEnd, cut_spoiled_end
+    from zkpy.offline.spoiled_log import cut_spoiled_end
+    from zkpy.start.spoiled_end import SpoiledEnd
 
     def confirm_cut(end: SpoiledEnd) -> bool:
         click.echo(f"{end}\n")

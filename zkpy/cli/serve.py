@@ -21,8 +21,8 @@ from zkpy.server.own_memory import limit_reserves
 from zkpy.server.startup_retry import retry_start
 
 if TYPE_CHECKING:
-    from zkpy.offline.start_plan import EtcdStart
     from zkpy.server.app import Companion
+    from zkpy.start.start_plan import EtcdStart
 
 DATA_DIR: Final = "zkpy-data"
 EXIT_REFUSED: Final = 1

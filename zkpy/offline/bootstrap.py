@@ -10,8 +10,8 @@ from zkpy.base.effects import DiskBatch, Identity, Recovered, WriteIdentity
 from zkpy.base.errors import ConfigError, StorageError
 from zkpy.base.zxid import show
 from zkpy.config import Config
-from zkpy.offline import markers
 from zkpy.replica.membership import alone_in
+from zkpy.start import markers
 from zkpy.zab.origin import origin_of
 from zkpy.zab.quorum import VoterSet
 

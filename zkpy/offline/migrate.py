@@ -21,14 +21,14 @@ from zkpy.base.errors import ConfigError, CorruptionError, StorageError
 from zkpy.base.zxid import show
 from zkpy.config import LOOPBACK, Config
 from zkpy.config.member_lines import is_wildcard
-from zkpy.offline import markers
-from zkpy.offline.data import SERVER_ID, OpenData
 from zkpy.offline.takeover import Takeover
 from zkpy.offline.zookeeper_files.convert import to_state
 from zkpy.offline.zookeeper_files.directory import Loaded, load
 from zkpy.offline.zookeeper_files.log import LogRewritten
 from zkpy.offline.zookeeper_files.shutdown import TIMEOUT_S, Answer, ServerState, ShutdownWatch, ask
 from zkpy.replica.membership import members_of
+from zkpy.start import markers
+from zkpy.start.data import SERVER_ID, OpenData
 from zkpy.storage import Storage
 from zkpy.storage.identity import IDENTITY_NAME
 from zkpy.zab.quorum import Members, Voter

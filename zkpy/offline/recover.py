@@ -11,7 +11,9 @@ The file `identity` may be missing or damaged: cleaners of /tmp remove files tha
 for days, and leave the log.  Then `open_data` derives its content from the log and zoo.cfg.
 """
 
+import logging
 import os
+import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
@@ -33,13 +35,16 @@ from zkpy.base.errors import StorageError
 from zkpy.base.membership import Configuration
 from zkpy.base.zxid import show
 from zkpy.config import Config
-from zkpy.offline import markers, member_directory
-from zkpy.offline.data import SERVER_ID, open_storage
+from zkpy.offline.spoiled_log import cut_spoiled_end
 from zkpy.replica.membership import alone_in, founding_set
+from zkpy.start import markers, member_directory
+from zkpy.start.data import SERVER_ID, open_storage
 from zkpy.storage import Storage
 from zkpy.storage.identity import IDENTITY_NAME
 from zkpy.zab.member import recovered_voters
 from zkpy.zab.quorum import VoterSet
+
+log = logging.getLogger("zkpy.server")
 
 
 @attrs.define(frozen=True)
@@ -159,3 +164,15 @@ def steps_to(members: Configuration, data: Data, cluster_id: bytes, time_ms: int
         data.identity, cluster_id=cluster_id, voters=known, proposed_voters=known, founding=False
     )
     return [WriteIdentity(changed), Append([entry], zxid, 0, 0)]
+
+
+def force_new_cluster(config: Config) -> None:
+    """Do what `zkpy recover --accept-loss` does, and note that it is done."""
+
+    def accept(found: object) -> bool:
+        log.warning("--force-new-cluster: %s", found)
+        return True
+
+    cut_spoiled_end(config, accept)
+    recover(config, os.urandom(16), time.time_ns() // 1_000_000, accept)
+    markers.change(config.data_dir, {markers.FORCED: ""})

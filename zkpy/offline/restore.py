@@ -19,14 +19,14 @@ from zkpy.base.zxid import epoch_of
 from zkpy.config import Config
 from zkpy.config.etcd_flags import Flag
 from zkpy.config.etcd_members import MemberList, take_initial_cluster
-from zkpy.offline import markers, member_directory
 from zkpy.offline.backups import etcd_directory
 from zkpy.offline.backups.advance import CLOCK_SLACK_S, advance
 from zkpy.offline.backups.sources import Backup, read_backup
-from zkpy.offline.data import SERVER_ID
-from zkpy.offline.member_directory import DATABASE, MEMBER
-from zkpy.offline.start_plan import Directory
 from zkpy.offline.takeover import Takeover
+from zkpy.start import markers, member_directory
+from zkpy.start.data import SERVER_ID
+from zkpy.start.member_directory import DATABASE, MEMBER
+from zkpy.start.start_plan import Directory
 from zkpy.state.apply import ReplicatedState
 from zkpy.state.digest import MASK
 from zkpy.state.keys.keyspaces import ETCD_AUTH

@@ -34,12 +34,13 @@ from zkpy.base.effects import (
 from zkpy.base.errors import StorageError
 from zkpy.base.zxid import epoch_of, show
 from zkpy.config import Config
-from zkpy.offline import bootstrap, keys_file, markers
-from zkpy.offline.data import find_server_id, open_storage, propose_voters
+from zkpy.offline import bootstrap, keys_file
 from zkpy.offline.zookeeper_files.directory import Loaded
 from zkpy.offline.zookeeper_files.log import LogRewritten
 from zkpy.offline.zookeeper_files.records import LogHeader
 from zkpy.offline.zookeeper_files.translate import translate
+from zkpy.start import markers
+from zkpy.start.data import find_server_id, open_storage, propose_voters
 from zkpy.state.apply import ReplicatedState
 from zkpy.state.snapshot import SnapshotWriter
 from zkpy.storage import Storage

@@ -18,13 +18,13 @@ from zkpy.base.zxid import epoch_of, show
 from zkpy.config import Config
 from zkpy.offline import keys_file
 from zkpy.offline.backups.advance import advance
-from zkpy.offline.data import replayed
 from zkpy.offline.recover import Data, open_data
 from zkpy.offline.takeover import Takeover
 from zkpy.offline.zookeeper_files.convert import from_state
 from zkpy.offline.zookeeper_files.directory import VERSION_DIR, Loaded
 from zkpy.offline.zookeeper_files.snapshot import write_snapshot
 from zkpy.offline.zookeeper_files.tree import Tree
+from zkpy.start.data import replayed
 from zkpy.state.keys.keyspaces import Keyspaces
 from zkpy.storage import OsFileSystem
 from zkpy.storage.fs import TEMP_SUFFIX, join, make_dirs, parent, remove_tree, write_new

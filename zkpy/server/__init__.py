@@ -5,7 +5,7 @@ boot.py               its parts, made from a Config and a data directory
 resources.py          takes its ports and its data directory
 startup_retry.py      waits for what keeps it from starting, and may pass
 driver.py             passes inputs to the core, and carries out its outputs
-scale.py              bounds the memory that clients hold at all ports
+client_memory.py      bounds the memory that clients hold at all ports
 own_memory.py         the memory of this process, as its limit counts it
 in_process_client.py  clients of this server inside its own process
 in_process_link.py    their connections

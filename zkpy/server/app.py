@@ -34,9 +34,6 @@ from zkpy.base.compiled import BUILD
 from zkpy.base.errors import ConfigError, StorageError
 from zkpy.config import LOOPBACK, ClientAddress, Config
 from zkpy.config.member_lines import is_wildcard
-from zkpy.offline import markers, member_directory
-from zkpy.offline.data import OpenData, open_storage
-from zkpy.offline.start_plan import EtcdStart, markers_when_serving
 from zkpy.replica.core import Replica
 from zkpy.replica.status import Status, Tables, status_of
 from zkpy.server import signals
@@ -47,6 +44,7 @@ from zkpy.server.boot import (
     read_election_keys,
     read_member_logins,
 )
+from zkpy.server.client_memory import ClientMemory
 from zkpy.server.clock import monotonic_ms, monotonic_ns, wall_ms
 from zkpy.server.disk.housekeeping import Disk as OtherFiles
 from zkpy.server.disk.housekeeping import Housekeeping
@@ -58,11 +56,13 @@ from zkpy.server.http.admin_ports import HttpServer, Port, find_etcd_urls, impor
 from zkpy.server.members.connections import OtherMembers
 from zkpy.server.members.departure import depart, stop_when_removed
 from zkpy.server.resources import acquire
-from zkpy.server.scale import Scale
 from zkpy.server.zookeeper import descriptors
 from zkpy.server.zookeeper.browsers import answer_browser
 from zkpy.server.zookeeper.connection_view import reset_connections, show_connection
 from zkpy.server.zookeeper.tcp import TcpClients
+from zkpy.start import markers, member_directory
+from zkpy.start.data import OpenData, open_storage
+from zkpy.start.start_plan import EtcdStart, markers_when_serving
 from zkpy.storage.uring import KernelSync
 from zkpy.wire.other_protocols import HTTP
 from zkpy.zab.quorum import VoterSet
@@ -218,7 +218,7 @@ def prepare_etcd(
     own = certificates if config.etcd.tls else None
 
     def open_port(driver: Driver, reader: "Reader") -> EtcdPort:
-        hub = Hub(asyncio.get_running_loop(), config.admin.idle_ms / 1000, driver.scale)
+        hub = Hub(asyncio.get_running_loop(), config.admin.idle_ms / 1000, driver.memory)
         return EtcdPort(config, own, driver, reader, hub, urls)
 
     return open_port
@@ -298,7 +298,7 @@ class Server:
             submit_snapshot=lambda step: self._housekeeping.submit_snapshot(step),
             answer=self._answer,
             on_halt=self._halt,
-            scale=Scale(limits_of(config).data),
+            memory=ClientMemory(limits_of(config).data),
         )
         if config.audit:
             self.driver.audit = audit_log.info

@@ -25,9 +25,6 @@ from zkpy.config.access import Access, KerberosLogin
 from zkpy.config.principals import Names
 from zkpy.config.text import decode_text
 from zkpy.config.tls import Tls
-from zkpy.offline.data import find_server_id, fit_volume, propose_voters
-from zkpy.offline.memory_limit import find_memory, fit_memory, warn_of_bound
-from zkpy.offline.start_plan import Plan
 from zkpy.replica.core import Replica
 from zkpy.replica.leader.prepare import Rules
 from zkpy.replica.membership import VOTERS_MIN_STANDALONE, MembershipRules
@@ -37,6 +34,9 @@ from zkpy.replica.zookeeper.identities import Authenticator
 from zkpy.replica.zookeeper.local import LocalSessionRules
 from zkpy.server.clock import monotonic_ms, monotonic_ns, wall_ms
 from zkpy.server.sockets import bind, refusal_of, wait_to_bind
+from zkpy.start.data import find_server_id, fit_volume, propose_voters
+from zkpy.start.memory_limit import find_memory, fit_memory, warn_of_bound
+from zkpy.start.start_plan import Plan
 from zkpy.wire.peer import NO_TOKEN
 from zkpy.zab.member import ZabOptions
 

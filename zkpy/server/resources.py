@@ -13,10 +13,6 @@ import attrs
 
 from zkpy.base.errors import ConfigError
 from zkpy.config import Config
-from zkpy.offline import member_directory, start
-from zkpy.offline.data import OpenData, fit_volume, open_storage
-from zkpy.offline.start_plan import EtcdStart, Plan, plan_start
-from zkpy.offline.startup_checks import check_data, refuse_unmounted
 from zkpy.replica.core import Replica
 from zkpy.server.boot import (
     bind_clients,
@@ -31,6 +27,10 @@ from zkpy.server.disk.space import Space, measure_free, reserve_of
 from zkpy.server.http.admin_ports import Port, bind_http
 from zkpy.server.members.ports import Ports, bind_ports
 from zkpy.server.startup_retry import retry_start
+from zkpy.start import member_directory, procedure
+from zkpy.start.data import OpenData, fit_volume, open_storage
+from zkpy.start.start_plan import EtcdStart, Plan, plan_start
+from zkpy.start.startup_checks import check_data, refuse_unmounted
 from zkpy.storage import Storage
 
 log = logging.getLogger("zkpy.server")
@@ -118,12 +118,12 @@ def _acquire(
         opened_ns = monotonic_ns()
         storage, recovered = open_data(config, space.on_full, space.wait_for_room)
         try:
-            directory = start.describe_directory(config.data_dir, recovered)
-            plan = start.insist(plan_start(start.gather_facts(config, directory, etcd)))
+            directory = procedure.describe_directory(config.data_dir, recovered)
+            plan = procedure.insist(plan_start(procedure.gather_facts(config, directory, etcd)))
             check_data(config, recovered, measure_free((config.log_dir,)))
             recovered.identity = plan.identity or recovered.identity
             replica = build_replica(config, recovered, plan)
-            start.carry_out(plan, config.data_dir, storage, recovered)
+            procedure.carry_out(plan, config.data_dir, storage, recovered)
         except BaseException:
             storage.close()
             raise

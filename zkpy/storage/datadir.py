@@ -3,7 +3,7 @@
     dataDir/     lock      held while a server uses the directory
                  identity  the member's metadata: one record, replaced atomically
                  clock     by how much wall clocks have jumped; only after they did
-                 myid      the server's number; and the marker files of `zkpy.offline.markers`
+                 myid      the server's number; and the marker files of `zkpy.start.markers`
       gen-0001/  image.<zxid>, and log.<base zxid> unless dataLogDir is set
     dataLogDir/  lock
       gen-0001/  log.<base zxid>, log-spare.tmp (the next log file, being prepared)

@@ -23,7 +23,6 @@ from zkpy.config.sasl import with_users
 from zkpy.config.tokens import with_tokens
 from zkpy.consul.catalog import definitions, queries
 from zkpy.consul.errors import Refusal
-from zkpy.offline.data import open_storage
 from zkpy.replica.status import Tables, status_of
 from zkpy.server.app import Server
 from zkpy.server.boot import bind_clients, build_replica
@@ -32,6 +31,7 @@ from zkpy.server.consul.checks import Calls
 from zkpy.server.consul.datacenters import Datacenters
 from zkpy.server.consul.short_connections import Login, send_requests
 from zkpy.server.http.admin_ports import CATALOG, DNS, bind_http
+from zkpy.start.data import open_storage
 from zkpy.state.znode import data_of
 from zkpy.testing.realserver import free_ports
 from zkpy.wire.codes import OpCode

@@ -4,8 +4,8 @@ import asyncio
 from functools import partial
 
 from zkpy.base.data_limits import DataLimits
+from zkpy.server.client_memory import ClientMemory
 from zkpy.server.consul.long_answers import LongAnswers
-from zkpy.server.scale import Scale
 
 
 class Turns:
@@ -21,7 +21,7 @@ class Turns:
 
 
 async def test_one_long_answer_grows_at_a_time():
-    answers, taken = LongAnswers(Turns(), Scale(DataLimits())), []
+    answers, taken = LongAnswers(Turns(), ClientMemory(DataLimits())), []
 
     def begin(name, pauses):
         for _ in range(pauses):

@@ -8,7 +8,6 @@ from types import SimpleNamespace
 import pytest
 
 from zkpy.base.errors import StorageError
-from zkpy.offline.data import fit_volume
 from zkpy.server.disk.space import (
     AMPLE,
     HURRY,
@@ -18,6 +17,7 @@ from zkpy.server.disk.space import (
     measure_free,
     reserve_of,
 )
+from zkpy.start.data import fit_volume
 
 RESERVE = 1000
 

@@ -12,11 +12,11 @@ from tests.server import test_garbage
 from tests.server.etcd.members import HOST, ask
 from tests.waiting import until
 from zkpy.config import option_setting, standalone
-from zkpy.offline.data import open_storage
 from zkpy.replica.status import Tables, status_of
 from zkpy.server.app import Server
 from zkpy.server.boot import bind_clients, build_replica
 from zkpy.server.http.admin_ports import bind_http
+from zkpy.start.data import open_storage
 from zkpy.wire.hpack import literal
 from zkpy.wire.http2 import PREFACE
 

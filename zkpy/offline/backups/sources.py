@@ -20,8 +20,8 @@ import attrs
 from zkpy.base.errors import CorruptionError, StorageError
 from zkpy.offline import keys_file
 from zkpy.offline.backups import archive, bolt, etcd_snapshot
-from zkpy.offline.data import replayed
 from zkpy.offline.zookeeper_files import directory
+from zkpy.start.data import replayed
 from zkpy.state.apply import ReplicatedState
 from zkpy.state.keys.keyspaces import ETCD_AUTH
 from zkpy.storage import OsFileSystem

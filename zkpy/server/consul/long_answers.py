@@ -1,7 +1,7 @@
 """Makes long answers one after the other.
 
 A hundred clients may ask for all keys at once.  If their answers grew side by side, they would fill
-the memory before the first one reached its connection, where `zkpy.server.scale` weighs it.
+the memory before the first one reached its connection, where `zkpy.server.client_memory` weighs it.
 """
 
 import asyncio
@@ -12,14 +12,14 @@ import attrs
 from zkpy.base.steps import Steps
 from zkpy.consul.answers import PIECE_BYTES, Answer
 from zkpy.consul.errors import Refusal
+from zkpy.server.client_memory import ClientMemory
 from zkpy.server.http.step_runner import StepRunner
-from zkpy.server.scale import Scale
 
 
 @attrs.define(eq=False)
 class LongAnswers:
     _step_runner: StepRunner
-    _scale: Scale
+    _memory: ClientMemory
     _making: asyncio.Lock = attrs.field(factory=asyncio.Lock, init=False)
     _under_way: int = attrs.field(default=0, init=False)
 
@@ -41,13 +41,13 @@ class LongAnswers:
 
     def _weighed(self, steps: Steps[Answer], is_owed: bool) -> Steps[Answer]:
         size = 0
-        while is_owed or self._scale.admits(size):
+        while is_owed or self._memory.admits(size):
             try:
                 next(steps)
             except StopIteration as end:
                 answer: Answer = end.value
                 return answer
             size += PIECE_BYTES
-            self._scale.note_output(PIECE_BYTES)
+            self._memory.note_output(PIECE_BYTES)
             yield
         raise Refusal(503, "the server has no memory for so long an answer: ask for less")

@@ -84,8 +84,8 @@ class CatalogSite:
     ) -> None:
         settings = config.catalog
         assert settings.address is not None
-        scale, has_tls = driver.scale, config.web_tls is not None
-        self.connections_max = scale.fit_connections(share_for_port(find_limit()), has_tls=has_tls)
+        memory, has_tls = driver.memory, config.web_tls is not None
+        self.connections_max = memory.fit_connections(share_for_port(find_limit()), has_tls=has_tls)
         self._config = config
         self._names = config.own_names
         self._driver = driver
@@ -97,10 +97,11 @@ class CatalogSite:
         """What the description of the ensemble depends on, and that description."""
         self._tokens = Tokens(replica.options.authenticator, settings.tokens)
         self._machines = Machines(self._describe)
-        self._datacenters = Datacenters(settings.datacenters, scale.client_bytes // PASSED_PARTS)
-        catalog = Catalog(settings.path, settings.datacenter, scale.client_bytes // JSON_PARTS)
+        self._datacenters = Datacenters(settings.datacenters, memory.client_bytes // PASSED_PARTS)
+        catalog = Catalog(settings.path, settings.datacenter, memory.client_bytes // JSON_PARTS)
         self._watch = watch = CatalogWatch(driver, replica, step_runner, catalog)
-        long_answers, kept_bytes = LongAnswers(step_runner, scale), scale.client_bytes // KEPT_PARTS
+        long_answers = LongAnswers(step_runner, memory)
+        kept_bytes = memory.client_bytes // KEPT_PARTS
         self._reads = CatalogReads(
             replica, watch, step_runner, long_answers, self._describe, kept_bytes
         )

@@ -123,7 +123,7 @@ class PlainStreams(OtherStreams):
             answer = refusal or self._site.answer(request)
             response = await answer if isinstance(answer, Awaitable) else answer
             self._sizes[number] = self._sizes.get(number, 0) + response.size
-            self._hub.scale.note_output(response.size)
+            self._hub.memory.note_output(response.size)
             self._http2.respond(number, _encode_head(response), b"", b"")
             self._on_output()
             if request.method != "HEAD":

@@ -18,8 +18,8 @@ from websockets.protocol import Protocol, Side, State
 from websockets.utils import accept_key
 
 from zkpy.base.web import TEXT, Request, Response, say
+from zkpy.server.client_memory import Load
 from zkpy.server.http.connections import Room, Weighed
-from zkpy.server.scale import Load
 
 log = logging.getLogger("zkpy.server")
 
@@ -88,7 +88,7 @@ class WebSocket(asyncio.Protocol, Weighed):
                     self._has_message.set()
         self._flush()
         self._pause_or_resume()
-        self._room.scale.note_input(len(data))
+        self._room.memory.note_input(len(data))
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._room.leave(self)
@@ -167,7 +167,7 @@ class WebSocket(asyncio.Protocol, Weighed):
                 break
             if data:
                 self._transport.write(data)
-                self._room.scale.note_output(len(data))
+                self._room.memory.note_output(len(data))
             else:
                 self._transport.close()
         if self._frames.state is not State.OPEN and self._alarm is None:

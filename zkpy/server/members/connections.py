@@ -19,7 +19,6 @@ import attrs
 from zkpy.base.effects import Ready
 from zkpy.base.errors import ConfigError
 from zkpy.config import Config, ServerSpec
-from zkpy.offline.start_plan import Answer
 from zkpy.replica.membership import text_of, version_of
 from zkpy.replica.status import Status
 from zkpy.server.blocking_calls import aside
@@ -40,6 +39,7 @@ from zkpy.server.members.ports import (
 from zkpy.server.members.reconfig import MembershipWatch
 from zkpy.server.members.vote_links import VoteLinks
 from zkpy.server.members.votes import Votes
+from zkpy.start.start_plan import Answer
 from zkpy.wire.peer import NO_CLUSTER, Hello, Notification, Role
 from zkpy.zab.quorum import VoterSet
 

@@ -8,11 +8,11 @@ import asyncio
 from collections.abc import Callable
 from typing import Final
 
-from zkpy.offline.start_plan import JOIN_AGAIN
 from zkpy.replica.core import Replica
 from zkpy.replica.membership import known_to
 from zkpy.server.clock import monotonic_ms
 from zkpy.server.driver import Driver
+from zkpy.start.start_plan import JOIN_AGAIN
 from zkpy.wire.peer import Role
 
 ELECTION_S: Final = 0.3

@@ -17,10 +17,10 @@ from typing import IO, TYPE_CHECKING, Final
 
 from zkpy.base.membership import PeerAddress, parse_configuration, show, version_in
 from zkpy.config import Config
-from zkpy.offline.start_plan import Answer
 from zkpy.replica.zookeeper.digest_md5 import SaslError
 from zkpy.server.members.links import GREETING_S, QUESTION
 from zkpy.server.members.logins import NO_ID, Mechanism
+from zkpy.start.start_plan import Answer
 from zkpy.wire.errors import RemoteProtocolError
 from zkpy.wire.peer import DECODERS, FRAME, TYPES, Hello, Login, Step, encode_message
 

@@ -18,9 +18,13 @@ from zkpy.base.errors import ConfigError, StorageError
 from zkpy.base.membership import PeerAddress
 from zkpy.config import Config
 from zkpy.config.etcd_members import MemberList
-from zkpy.offline import start
-from zkpy.offline.member_directory import set_data_aside
-from zkpy.offline.start_plan import (
+from zkpy.server.boot import read_certificates, read_member_logins
+from zkpy.server.clock import wall_ms
+from zkpy.server.members.inquiry import ask_for_members
+from zkpy.server.resources import rehearse
+from zkpy.start import procedure
+from zkpy.start.member_directory import set_data_aside
+from zkpy.start.start_plan import (
     Answers,
     Ask,
     Directory,
@@ -31,10 +35,6 @@ from zkpy.offline.start_plan import (
     plan_start,
     stored_members,
 )
-from zkpy.server.boot import read_certificates, read_member_logins
-from zkpy.server.clock import wall_ms
-from zkpy.server.members.inquiry import ask_for_members
-from zkpy.server.resources import rehearse
 from zkpy.storage.disk import describe
 
 Load = Callable[[MemberList | None], Config]
@@ -46,14 +46,14 @@ def find_start(
     data_dir: str, is_forced: bool, load: Load, wants_snapshot: bool
 ) -> tuple[Config, EtcdStart]:
     """Raises ConfigError or StorageError, and NotYetError if the server has to wait."""
-    directory = start.peek(data_dir)
+    directory = procedure.peek(data_dir)
     config, etcd = _load(directory, is_forced, load)
     etcd = attrs.evolve(
         etcd, data=_find_etcd_data(config, directory), wants_snapshot=wants_snapshot
     )
     works: list[Work] = []
     while True:
-        outcome = plan_start(start.gather_facts(config, directory, etcd))
+        outcome = plan_start(procedure.gather_facts(config, directory, etcd))
         if isinstance(outcome, Ask):
             etcd = attrs.evolve(etcd, answers=_ask(config, outcome.addresses))
         elif isinstance(outcome, MemberList):
@@ -69,10 +69,12 @@ def find_start(
             directory = conversion.foresee()
             config, etcd = _load(directory, is_forced, load)
         elif outcome is Prepare.RECOVER:
-            _work(config, [partial(start.force_new_cluster, config)])
+            from zkpy.offline.recover import force_new_cluster
+
+            _work(config, [partial(force_new_cluster, config)])
             return find_start(data_dir, is_forced, load, wants_snapshot)
         else:
-            start.insist(outcome)
+            procedure.insist(outcome)
             _work(config, works)
             return config, etcd
 

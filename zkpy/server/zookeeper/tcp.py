@@ -19,8 +19,8 @@ from zkpy.admin.metrics import Metrics
 from zkpy.base.config_values import INT_MAX
 from zkpy.base.hosts import join_address
 from zkpy.base.limits import Limits
+from zkpy.server.client_memory import Load
 from zkpy.server.driver import Driver, Link
-from zkpy.server.scale import Load
 from zkpy.server.sockets import keep_alive, plain_host
 from zkpy.server.zookeeper import memory
 from zkpy.server.zookeeper.descriptors import share_for_clients
@@ -69,13 +69,13 @@ class TcpClients:
         """Connections that are admitted and served by reader processes."""
         self._open_files_max = self._room = 0
         """The limit of open files, and the connections that it leaves for clients; 0: any."""
-        self._fitting = driver.scale.fit_connections(INT_MAX, has_tls=has_tls)
+        self._fitting = driver.memory.fit_connections(INT_MAX, has_tls=has_tls)
         """The connections that there is memory for."""
         self._servers: list[asyncio.Server] = []
         self._trimming: asyncio.TimerHandle | None = None
         """Set while clients leave so much unread that memory must be given back afterwards."""
         driver.weigh = self.weigh
-        driver.scale.sources.append(self._find_loads)
+        driver.memory.sources.append(self._find_loads)
 
     async def listen(
         self,
@@ -172,7 +172,7 @@ class TcpClients:
         loads = [Load(link.unread, link.address, link.drop) for link in self.links.values()]
         if sum([load.size for load in loads]) > TRIM_BYTES and self._trimming is None:
             self._trim_later()
-        self.driver.scale.shed(
+        self.driver.memory.shed(
             loads, self.limits.output_total_bytes_max, "all clients left {} unread"
         )
 

@@ -5,8 +5,8 @@ from functools import partial
 import pytest
 
 from zkpy.base.data_limits import DataLimits
-from zkpy.server import scale as module
-from zkpy.server.scale import Load, Scale
+from zkpy.server import client_memory as module
+from zkpy.server.client_memory import ClientMemory, Load
 
 
 @pytest.mark.patches
@@ -22,10 +22,10 @@ from zkpy.server.scale import Load, Scale
 )
 def test_the_heaviest_loads_end_when_memory_is_short(used, sizes, dropped, monkeypatch):
     monkeypatch.setattr(module, "find_used", lambda: used)
-    scale, ended = Scale(DataLimits(client_bytes=1000, short_bytes=5000)), []
-    scale.sources.append(lambda: [Load(size, "a", partial(ended.append, size)) for size in sizes])
-    scale.note_output(10)
+    memory, ended = ClientMemory(DataLimits(client_bytes=1000, short_bytes=5000)), []
+    memory.sources.append(lambda: [Load(size, "a", partial(ended.append, size)) for size in sizes])
+    memory.note_output(10)
     assert not ended, "so little traffic is not worth a look"
-    scale.note_input(10)
+    memory.note_input(10)
     assert ended == dropped
-    assert scale.admits(200) == (used != 5500)
+    assert memory.admits(200) == (used != 5500)

@@ -12,7 +12,7 @@ import logging
 from contextlib import closing
 from typing import Final
 
-from zkpy.offline import markers
+from zkpy.start import markers
 from zkpy.storage.datadir import DataDir
 from zkpy.storage.fs import FileSystem, join, make_dirs, parent, write_new
 

@@ -1,7 +1,7 @@
 """Bounds the memory that clients hold at all ports: unread answers, unfinished requests, watches.
 
-The ports report their traffic.  After so much of it that memory may have grown noticeably, the
-scale asks the system how much the process has.  Only if memory is short does it weigh each
+The ports report their traffic.  After so much of it that memory may have grown noticeably,
+`ClientMemory` asks the system how much the process has.  Only if memory is short does it weigh each
 connection, and end the heaviest ones.  So a request costs nothing here, and an estimate that is too
 high, as for an answer that thousands of clients share, does no harm while there is memory.
 """
@@ -16,7 +16,7 @@ from zkpy.server.own_memory import find_used
 GROWTH: Final = 64
 """A byte from a client may take this much memory, if it belongs to a short watch."""
 LOOKS: Final = 16
-"""The scale looks each time the clients' memory may have grown by this part."""
+"""The process's memory is checked each time the clients' memory may have grown by this part."""
 SHORT_PARTS: Final = 2
 LAST_PARTS: Final = 8
 """Clients may hold their memory divided by these: when memory is short, and when it is nearly gone.
@@ -37,7 +37,7 @@ class Load(NamedTuple):
     end: Callable[[], None]
 
 
-class Scale:
+class ClientMemory:
     def __init__(self, limits: DataLimits) -> None:
         self.client_bytes = limits.client_bytes or _UNLIMITED
         self._short_bytes = limits.short_bytes

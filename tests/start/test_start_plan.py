@@ -1,4 +1,4 @@
-"""The rows of the table in `zkpy.offline.start_plan`.  This server is b, and a is another one."""
+"""The rows of the table in `zkpy.start.start_plan`.  This server is b, and a is another one."""
 
 from dataclasses import replace
 
@@ -8,7 +8,8 @@ import pytest
 from zkpy.base.effects import Identity
 from zkpy.base.membership import Configuration, parse_configuration
 from zkpy.config.etcd_members import MemberList
-from zkpy.offline.markers import (
+from zkpy.replica.membership import alone_in, founding_set
+from zkpy.start.markers import (
     FORCED,
     FRESH,
     HAS_MEMBER,
@@ -20,7 +21,7 @@ from zkpy.offline.markers import (
     TOKEN,
     UNNUMBERED,
 )
-from zkpy.offline.start_plan import (
+from zkpy.start.start_plan import (
     Answer,
     Ask,
     Directory,
@@ -35,7 +36,6 @@ from zkpy.offline.start_plan import (
     plan_start,
     stored_members,
 )
-from zkpy.replica.membership import alone_in, founding_set
 from zkpy.wire.peer import NO_CLUSTER
 from zkpy.zab.bootstrap import Permit
 from zkpy.zab.origin import id_with, origin_of

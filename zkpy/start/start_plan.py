@@ -53,7 +53,8 @@ from zkpy.base.effects import Identity
 from zkpy.base.membership import Configuration, PeerAddress, parse_configuration
 from zkpy.config.etcd_members import MemberList
 from zkpy.config.urls import to_peer_urls
-from zkpy.offline.markers import (
+from zkpy.replica.membership import alone_in, founding_set, known_to, text_of
+from zkpy.start.markers import (
     FORCED,
     FRESH,
     HAS_MEMBER,
@@ -65,7 +66,6 @@ from zkpy.offline.markers import (
     TOKEN,
     UNNUMBERED,
 )
-from zkpy.replica.membership import alone_in, founding_set, known_to, text_of
 from zkpy.wire.peer import NO_CLUSTER
 from zkpy.zab.bootstrap import Permit
 from zkpy.zab.origin import NO_ORIGIN, id_with, origin_for, origin_of

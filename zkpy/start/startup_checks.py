@@ -9,9 +9,9 @@ import os
 from zkpy.base.effects import Identity, Recovered
 from zkpy.base.errors import ConfigError, MissingError, NotYetError, StorageError
 from zkpy.config import Config
-from zkpy.offline.data import fit_volume
-from zkpy.offline.mounts import FSTAB, find_unmounted
-from zkpy.offline.spoiled_log import find_spoiled_end
+from zkpy.start.data import fit_volume
+from zkpy.start.mounts import FSTAB, find_unmounted
+from zkpy.start.spoiled_end import find_spoiled_end
 from zkpy.storage.datadir import generation_name, has_data, has_log
 from zkpy.storage.fs import OsFileSystem, join
 from zkpy.zab.quorum import VoterSet

@@ -2,7 +2,7 @@
 
 import pytest
 
-from zkpy.offline.mounts import find_unmounted
+from zkpy.start.mounts import find_unmounted
 
 
 @pytest.mark.parametrize(

@@ -1,23 +1,19 @@
 """Reads what `start_plan` has to know, and does what it decides about the data directory."""
 
-import logging
-import os
 import time
 
 from zkpy.base.effects import DiskBatch, Recovered, WriteIdentity
 from zkpy.base.errors import ConfigError, MissingError, NotYetError, StorageError
 from zkpy.base.membership import Configuration
 from zkpy.config import Config
-from zkpy.offline import markers
-from zkpy.offline.data import SERVER_ID
-from zkpy.offline.member_directory import read_note
-from zkpy.offline.start_plan import Directory, EtcdStart, Facts, Outcome, Plan, Refusal, Wait
+from zkpy.start import markers
+from zkpy.start.data import SERVER_ID
+from zkpy.start.member_directory import read_note
+from zkpy.start.start_plan import Directory, EtcdStart, Facts, Outcome, Plan, Refusal, Wait
 from zkpy.storage import Storage
 from zkpy.storage.fs import FileSystem
 from zkpy.storage.identity import read_identity
 from zkpy.zab.member import recovered_voters
-
-log = logging.getLogger("zkpy.server")
 
 
 def peek(data_dir: str, fs: FileSystem = markers.READ_ONLY) -> Directory:
@@ -76,17 +72,3 @@ def carry_out(
         storage.execute(DiskBatch(0, [WriteIdentity(plan.identity)]))
         recovered.identity = plan.identity
     markers.change(data_dir, plan.markers, fs)
-
-
-def force_new_cluster(config: Config) -> None:
-    """Do what `zkpy recover --accept-loss` does, and note that it is done."""
-    from zkpy.offline.recover import recover
-    from zkpy.offline.spoiled_log import cut_spoiled_end
-
-    def accept(found: object) -> bool:
-        log.warning("--force-new-cluster: %s", found)
-        return True
-
-    cut_spoiled_end(config, accept)
-    recover(config, os.urandom(16), time.time_ns() // 1_000_000, accept)
-    markers.change(config.data_dir, {markers.FORCED: ""})

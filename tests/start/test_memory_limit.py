@@ -4,7 +4,7 @@ import pytest
 
 from zkpy.config.etcd_flags import read_flags
 from zkpy.config.etcd_settings import load_flags
-from zkpy.offline.memory_limit import derive_bound, find_memory, fit_memory, warn_of_bound
+from zkpy.start.memory_limit import derive_bound, find_memory, fit_memory, warn_of_bound
 
 LIMIT = 200 << 20
 

@@ -9,9 +9,9 @@ from typing import Final, TypeAlias
 from zkpy.base.effects import EntryKind, Recovered
 from zkpy.base.errors import ConfigError, MissingError
 from zkpy.config import Config
-from zkpy.offline.memory_limit import LOG_PARTS, find_memory
 from zkpy.replica.membership import founding_set
 from zkpy.replica.snapshots import load_state
+from zkpy.start.memory_limit import LOG_PARTS, find_memory
 from zkpy.state.apply import ReplicatedState
 from zkpy.storage import OsFileSystem, Storage, StorageOptions
 from zkpy.wire import txn as txns
