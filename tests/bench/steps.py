@@ -9,9 +9,13 @@ machine change little.  `--largest` also plays the scenes of `products.py`.
 import argparse
 import gc
 import multiprocessing
+import sys
 from bisect import bisect_left
 from concurrent.futures import ProcessPoolExecutor
 from functools import partial
+from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[2]))  # behind the installed zkpy
 
 from tests.bench import products
 from tests.bench.metered import METER, Keys, ask, create_all, nested, peak_of, world_of
