@@ -68,6 +68,7 @@ def test_a_streamed_range_shows_one_revision_and_waits_for_its_client(scene):
 def test_what_is_not_there_says_what_to_do(scene):
     code, said = scene.ask("MemberAdd")
     assert code == 12 and "in zoo.cfg, or with `zkpy reconfig`" in said
+    assert "etcdManagesMembers=true" in said
     assert scene.ask("Alarm", AlarmRequest(action=1, alarm=2))[0] == 12
 
 

@@ -56,7 +56,8 @@ EMPTY_HASH: Final = crc32(b"key")
 UNIMPLEMENTED: Final = 12
 MEMBERS: Final = (
     "zkpy: etcd's clients can change the members only of a cluster that `zkpy etcd` runs with peer "
-    "URLs. Change the members of other ensembles in zoo.cfg, or with `zkpy reconfig`"
+    "URLs, or whose zoo.cfg has etcdManagesMembers=true. Change the members of other ensembles in "
+    "zoo.cfg, or with `zkpy reconfig`"
 )
 
 
