@@ -56,6 +56,15 @@ def test_the_site_leads_from_a_moved_page_to_its_new_place(tmp_path):
         assert not anchor or anchor in there, old
 
 
+def test_the_contents_list_every_page_and_keep_the_generated_ones_apart():
+    docs = ROOT / "docs"
+    parts = text_of(docs / "README.md").split("\n## Generated reference\n")
+    written, generated = ({docs / name for name, _ in LINK.findall(part)} for part in parts)
+    pages = {page for page in PAGES if docs in page.parents} - {docs / "README.md"}
+    assert generated == {page for page in pages if "<!-- Generated from" in text_of(page)}
+    assert written & pages == pages - generated
+
+
 def test_pages_that_code_names_exist():
     named = {name for path in CODE + PAGES for name in PAGE_NAMED.findall(text_of(path))}
     assert named
