@@ -15,7 +15,7 @@ from zkpy.base.effects import (
     Identity,
     chain_next,
 )
-from zkpy.wire.peer import NO_CLUSTER, Notification, Role, Standing
+from zkpy.wire.peer import Notification, Role, Standing
 from zkpy.zab.member import ZabOptions
 from zkpy.zab.quorum import VoterSet
 from zkpy.zab.window import Window
@@ -40,6 +40,16 @@ def log_to(*places, cluster=CLUSTER):
                 kind, data = EntryKind.CONFIG, VOTERS.encode()
             chain = chain_next(chain, zxid, kind, data)
             entries.append(Entry(zxid, int(kind), data, chain))
+    return entries
+
+
+def log_with(entries, *additions):
+    """The log with further entries in its last epoch: a voter set, or None for a transaction."""
+    entries = list(entries)
+    for voters in additions:
+        kind, data = (EntryKind.CONFIG, voters.encode()) if voters else (EntryKind.TXN, b"")
+        zxid, chain = entries[-1].zxid + 1, entries[-1].chain
+        entries.append(Entry(zxid, int(kind), data, chain_next(chain, zxid, kind, data)))
     return entries
 
 
@@ -106,8 +116,10 @@ class Driver:
 
     def pass_time(self, duration):
         """Let time pass, and call every timer when it is due."""
-        end = self.now + duration
+        end, repeats = self.now + duration, 0
         while (deadline := self.zab.deadline()) is not None and deadline <= end:
+            repeats = repeats + 1 if deadline <= self.now else 0
+            assert repeats < 100, "the timer is due again and again"
             self.now = max(self.now, deadline)
             self.zab.handle_timer(self.now)
         self.now = end
@@ -118,6 +130,15 @@ class Driver:
         self.zab.stood_still(self.now)
         self.zab.handle_timer(self.now)
 
+    def finish_write(self):
+        """The disk completes only the batch that it is writing."""
+        number, self.batch = self.batch.number, None
+        self.zab.saved(number, self.now)
+
+    def steps(self):
+        """The steps of the batch being written."""
+        return self.batch.steps if self.batch else []
+
     def is_writing(self):
         return self.batch is not None
 
@@ -126,8 +147,7 @@ class Driver:
 
     def written(self):
         """zxids in the batch being written."""
-        steps = self.batch.steps if self.batch else []
-        return [e.zxid for step in steps if isinstance(step, Append) for e in step.entries]
+        return [e.zxid for step in self.steps() if isinstance(step, Append) for e in step.entries]
 
 
 def vote_from(zab, sid, **changes):
@@ -146,6 +166,3 @@ def vote_from(zab, sid, **changes):
         epoch=0,
     )
     return attrs.evolve(notification, **changes)
-
-
-__all__ = ["CLUSTER", "NO_CLUSTER", "OPTIONS", "VOTERS", "Driver", "log_to", "member", "vote_from"]

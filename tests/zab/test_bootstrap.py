@@ -93,3 +93,25 @@ def test_no_backup_is_restored_beside_other_data(other, why):
     assert find_restore(b"backup", words) == b""
     said = explain_restore(1, b"backup", words)
     assert said is None if why is None else why in said
+
+
+@pytest.mark.parametrize(
+    ("word", "waits"),
+    [
+        (Word(Standing.FOUNDING, THEIRS, True), False),
+        (Word(Standing.FOUNDING, THEIRS, False, leader=1), False),
+        (Word(Standing.SUSPECT, NO_CLUSTER, True, leader=1), True),
+        (Word(Standing.MEMBER, THEIRS, False, leader=1), True),
+    ],
+)
+def test_a_seed_waits_only_for_members_that_may_hold_other_data(word, waits):
+    assert beginner(OURS, Permit.TOLD).may_begin({2: BLANK, 3: word}, 0, 0) != waits
+
+
+@pytest.mark.parametrize(
+    ("zxid", "since", "begins"), [(49, 0, True), (50, 1, False), (50, 0, True)]
+)
+def test_a_seed_gives_time_only_to_one_with_a_better_vote(zxid, since, begins):
+    words = {2: Word(Standing.MEMBER, THEIRS, True, 2, zxid, since), 3: BLANK}
+    now = PATIENCE - (zxid < 50)
+    assert beginner(OURS, Permit.HELD).may_begin(words, now, now) == begins

@@ -2,11 +2,16 @@
 
 from collections import deque
 
+import pytest
+
 from tests.zab.leaders import FIRST, gave_up, join, serving
+from tests.zab.learners import NEW, following, propose
+from tests.zab.scripted import OPTIONS
 from zkpy.base.effects import EntryKind
 from zkpy.wire.peer import Ack, Ping
-from zkpy.zab.disk_watch import LATE_MS, TELL_MS
+from zkpy.zab.disk_watch import LATE_MS, TELL_MS, DiskWatch
 from zkpy.zab.hand_over import SLOW_MS_MAX
+from zkpy.zab.window import Window
 
 STEP_MS = 250
 SYNC_MS = 3 * LATE_MS
@@ -64,3 +69,65 @@ def test_a_disk_that_keeps_up_again_is_forgiven():
     driver.save()
     driver.zab.member.watch_disk(driver.now + TELL_MS)
     assert not driver.zab.member.disk.is_slow
+
+
+# --- the watch alone
+
+
+def owing(sync_ms=SYNC_MS):
+    """A watch that has seen, at time 0, a batch and a committed entry that the disk lacks."""
+    watch, window = DiskWatch(sync_ms), Window()
+    window.append(FIRST, 0, b"")
+    window.committed = FIRST
+    watch.look(1, window, 0)
+    return watch, window
+
+
+def test_a_disk_is_slow_after_a_second_and_hangs_after_sync_limit():
+    watch, window = owing()
+    seen = []
+    for now in (LATE_MS - 1, LATE_MS, SYNC_MS, SYNC_MS + 1):
+        watch.look(1, window, now)
+        seen.append((watch.is_slow, watch.hangs))
+    assert seen == [(False, False), (True, False), (True, False), (True, True)]
+
+
+def test_a_disk_that_has_written_what_it_owed_is_not_late():
+    watch, window = owing()
+    window.note_saved(FIRST, window.size)
+    watch.look(0, window, 10 * SYNC_MS)
+    assert not watch.is_slow and watch.take_warning() is None
+
+
+def test_the_warning_names_the_delay_and_is_repeated_after_a_minute():
+    watch, window = owing()
+    watch.look(1, window, 5, stood_still=True)
+    told = []
+    for now in (LATE_MS + 4, LATE_MS + 5, TELL_MS + LATE_MS + 4, TELL_MS + LATE_MS + 5):
+        watch.look(1, window, now)
+        told.append(watch.take_warning())
+    assert told[0] is told[2] is None and f": {LATE_MS} ms" in told[1] and told[3]
+
+
+@pytest.mark.parametrize("sync_ms", [LATE_MS // 2, SYNC_MS])
+def test_delays_are_one_series_while_they_follow_each_other_closely(sync_ms):
+    watch, window = owing(sync_ms)
+    gap_ms = max(sync_ms, LATE_MS)
+    for now in (LATE_MS, LATE_MS + gap_ms):
+        watch.look(1, window, now)
+    assert (watch.was_slow_for(now + sync_ms), watch.was_slow_for(now + sync_ms + 1)) == (gap_ms, 0)
+    watch.look(1, window, now + gap_ms + 1)
+    assert watch.was_slow_for(now + gap_ms + 1) == 0
+
+
+@pytest.mark.parametrize("stands_still", [False, True])
+def test_a_follower_does_not_blame_its_disk_for_a_standstill(stands_still):
+    driver = following()
+    driver.tell(2, propose(NEW[5:], committed=NEW[5].zxid))
+    driver.tell(2, Ping(1))
+    driver.now += OPTIONS.sync_ms + 1
+    if stands_still:
+        driver.zab.stood_still(driver.now)
+    driver.tell(2, Ping(2))
+    assert driver.zab.status(driver.now).has_slow_disk != stands_still
+    assert driver.zab.member.may_lead == stands_still

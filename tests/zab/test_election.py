@@ -3,18 +3,16 @@
 import gc
 import random
 import sys
-from dataclasses import replace
 
 import pytest
 
 from tests.zab.scripted import (
     CLUSTER,
-    OPTIONS,
     Driver,
-    log_to,
     member,
     vote_from,
 )
+from tests.zab.voters import ELECTING, LOG, Voter
 from zkpy.wire.peer import (
     NO_VOTE,
     Notification,
@@ -23,33 +21,6 @@ from zkpy.wire.peer import (
 )
 from zkpy.wire.votes import decode_notification, encode_notification
 from zkpy.zab.election import JOINERS_MAX, ROUND_MAX
-
-LOG = log_to((1, 4))
-ELECTING = replace(OPTIONS, elects=True)
-
-
-class Voter(Driver):
-    """A member that looks for a leader; `hear` delivers votes, `said` holds its answers."""
-
-    def __init__(self, **changes):
-        super().__init__(member(1), LOG, LOG[3].zxid, options=ELECTING, **changes)
-        self.sequences = iter(range(1, 1000))
-        self.said()
-
-    def said(self):
-        self.sent()
-        votes = [(to, vote) for to, vote in self.votes if isinstance(vote, Notification)]
-        self.votes.clear()
-        return votes
-
-    def hear(self, sid, **changes):
-        changes = {"sequence": next(self.sequences), "zxid": LOG[3].zxid, "leader": sid} | changes
-        self.zab.receive_vote(sid, vote_from(self.zab, sid, **changes), self.now)
-        return self.said()
-
-    @property
-    def vote(self):
-        return self.zab.election.vote.leader
 
 
 def test_a_member_votes_for_itself_first():

@@ -16,10 +16,10 @@ from tests.zab.leaders import (
     serving,
     told_up_to_date,
 )
-from tests.zab.scripted import CLUSTER, NO_CLUSTER, OPTIONS, Driver, log_to, member
+from tests.zab.scripted import CLUSTER, OPTIONS, Driver, log_to, member
 from zkpy.base import zxid as zxids
 from zkpy.base.effects import EntryKind, Identity
-from zkpy.wire.peer import Ack, Joined, LeaderInfo, Role, Standing
+from zkpy.wire.peer import NO_CLUSTER, Ack, Joined, LeaderInfo, Role, Standing
 from zkpy.zab.bootstrap import Permit
 from zkpy.zab.origin import id_with, origin_for
 from zkpy.zab.quorum import VoterSet

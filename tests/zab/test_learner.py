@@ -4,7 +4,20 @@ every message out of order ends the link."""
 import attrs
 import pytest
 
-from tests.zab.scripted import CLUSTER, OPTIONS, VOTERS, Driver, log_to, member, vote_from
+from tests.zab.learners import (
+    NEW,
+    OLD,
+    SNAP,
+    SNAPSHOT,
+    TARGET,
+    following,
+    gave_up,
+    linked,
+    promised,
+    propose,
+    snap_wanted,
+)
+from tests.zab.scripted import CLUSTER, OPTIONS, Driver, log_to, member, vote_from
 from zkpy.base import zxid as zxids
 from zkpy.base.effects import (
     BeginGeneration,
@@ -41,46 +54,6 @@ from zkpy.wire.peer import (
 )
 from zkpy.zab.learner import LEGAL, Phase
 from zkpy.zab.quorum import VoterSet
-
-OLD = log_to((1, 4))
-NEW = log_to((1, 4), (3, 2))
-"""What the leader of epoch 3 has: its EPOCH entry and one transaction."""
-TARGET = NEW[4]
-
-
-def propose(entries, committed=0):
-    rows = [(entry.zxid, entry.kind, entry.data) for entry in entries]
-    return Propose(committed, 0, 0, entries[-1].chain, rows)
-
-
-def linked(driver, leader=2):
-    driver.zab.decide(leader, driver.now)
-    assert driver.zab.dial == leader
-    driver.zab.link_up(leader, driver.now)
-    return driver.sent(leader)
-
-
-def promised(driver):
-    linked(driver)
-    driver.tell(2, LeaderInfo(3, CLUSTER, False))
-    driver.save()
-    return driver
-
-
-def following(driver=None):
-    """Synchronised by DIFF, and up to date."""
-    driver = promised(driver or Driver(member(2), OLD, OLD[3].zxid))
-    driver.tell(2, Diff(OLD[3].zxid, OLD[3].chain, TARGET.zxid), propose(NEW[4:5]))
-    driver.save()
-    driver.tell(2, Commit(TARGET.zxid, 0, 0), UpToDate(TARGET.zxid))
-    assert driver.zab.serving and driver.zab.role is Role.FOLLOWING and driver.zab.epoch == 3
-    return driver
-
-
-def gave_up(driver):
-    driver.sent()
-    return driver.zab.role is Role.LOOKING and driver.zab.dial is None and driver.closed == [2]
-
 
 # --- discovery
 
@@ -284,22 +257,6 @@ def test_a_learner_leaves_a_leader_that_is_silent_after_a_pause():
 
 
 # --- SNAP
-
-SNAPSHOT = log_to((1, 4), (2, 6))
-SNAP = [
-    SnapBegin(
-        SNAPSHOT[6].zxid, SNAPSHOT[6].chain, SNAPSHOT[9].zxid, VOTERS.at(zxids.make(1, 2)).encode()
-    ),
-    SnapChunk(b"first"),
-    SnapChunk(b"second"),
-    SnapEnd(99),
-    propose(SNAPSHOT[7:9], committed=SNAPSHOT[7].zxid),
-    propose(SNAPSHOT[9:]),
-]
-
-
-def snap_wanted(**changes):
-    return promised(Driver(member(2), log_to((1, 2)), zxids.make(1, 2), **changes))
 
 
 def test_snap_is_adopted_whole():

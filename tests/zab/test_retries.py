@@ -4,7 +4,7 @@ import itertools
 
 import pytest
 
-from tests.zab.test_election import ELECTING, Voter
+from tests.zab.voters import ELECTING, Voter
 from zkpy.wire.peer import Role
 from zkpy.zab.retries import FREE_RETRIES, PAUSE_MS_MAX, REMIND_MS
 
@@ -81,7 +81,6 @@ def test_a_link_that_has_lasted_ends_the_series():
 
 def test_one_warning_a_minute_stands_for_all_attempts():
     voter, warnings = Voter(), []
-    voter.sequences = itertools.count(1)
     end = voter.now + REMIND_MS + 2 * PAUSE_MS_MAX
     while voter.now < end:
         fail_attempts(voter, 1)

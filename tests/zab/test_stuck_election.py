@@ -3,7 +3,7 @@
 import pytest
 
 from tests.zab.scripted import VOTERS
-from tests.zab.test_election import Voter
+from tests.zab.voters import Voter
 from zkpy.wire.peer import Role, Standing
 from zkpy.zab.election import REMIND_MS
 from zkpy.zab.quorum import VoterSet

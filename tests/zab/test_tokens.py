@@ -4,8 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from tests.zab.scripted import NO_CLUSTER, OPTIONS, Driver, log_to, member, vote_from
-from zkpy.wire.peer import NO_TOKEN, Role, Standing
+from tests.zab.scripted import OPTIONS, Driver, log_to, member, vote_from
+from tests.zab.voters import ELECTING, OTHER, Voter, record_of
+from zkpy.wire.peer import NO_CLUSTER, NO_TOKEN, Role, Standing
 
 OURS, THEIRS = 7, 8
 
@@ -46,3 +47,32 @@ def test_blank_members_found_a_cluster_only_with_one_token(token, leader):
     driver.sent()
     assert driver.zab.dial == leader
     assert {vote.token for _, vote in driver.votes} == {OURS}
+
+
+def test_another_token_is_reported_once_and_only_of_listed_servers():
+    driver = hear_leader(OURS, THEIRS)
+    driver.sent()
+    for sid in (3, 9):
+        vote = vote_from(driver.zab, sid, sequence=2, token=THEIRS)
+        driver.zab.receive_vote(sid, vote, driver.now)
+    driver.sent()
+    assert driver.last.alarm is None
+
+
+def test_the_report_of_another_token_ends_with_the_right_token_or_with_a_leader():
+    driver = hear_leader(OURS, THEIRS)
+    vote = vote_from(driver.zab, 3, role=Role.LEADING, epoch=1, token=OURS)
+    driver.zab.receive_vote(3, vote, driver.now)
+    why = driver.zab.status(driver.now).why_waiting
+    assert "server 2 has another" in why and "server 3" not in why
+    driver.pass_time(OPTIONS.resend_ms)
+    assert driver.zab.dial == 3 and driver.zab.status(driver.now).why_waiting is None
+
+
+@pytest.mark.parametrize(
+    "changes", [{"identity": record_of(OTHER)}, {"identity": None, "suspect": True}]
+)
+def test_a_member_that_knows_no_complete_cluster_as_its_own_heeds_the_token(changes):
+    voter = Voter(entries=[], options=replace(ELECTING, token=OURS), **changes)
+    voter.hear_of_leader(token=THEIRS)
+    assert voter.zab.dial is None

@@ -199,3 +199,92 @@ def test_marks_are_the_last_entries_of_each_epoch():
     assert window.ends_of_epochs(zxids.make(2, 1)) == marks((5, 2), (2, 1))
     assert window.ends_of_epochs(window.last) == marks((5, 2))
     assert Window().ends_of_epochs(0) == [(0, CHAIN_START)]
+
+
+def test_a_snapshot_is_committed_whatever_the_log_says():
+    assert Window(zxids.make(1, 5), 7, committed=zxids.make(1, 2)).committed == zxids.make(1, 5)
+
+
+def test_proposals_directly_behind_a_snapshot_are_found():
+    window = Window(zxids.make(1, 5), 7)
+    first, _ = window.append_next(0, b"a"), window.append_next(0, b"b")
+    assert window.position(first) == 1 and window.chain_at(first) == window.entries[0].chain
+
+
+def test_committed_entries_are_taken_in_portions():
+    entries = log_of([(1, 5)])
+    window = Window(0, CHAIN_START, entries, entries[-1].zxid)
+    portions = [window.take_committed(2) for _ in range(4)]
+    assert portions == [entries[:2], entries[2:4], entries[4:], []]
+
+
+def test_a_trimmed_window_writes_only_what_is_due():
+    entries = log_of([(1, 4)])
+    window = Window(0, CHAIN_START, entries, entries[-1].zxid, bytes_max=0)
+    window.take_committed()
+    window.trim(window.last)
+    due = window.append_next(0, b"")
+    window.release()
+    window.append_next(0, b"")
+    assert [entry.zxid for entry in window.take_unflushed()] == [due]
+
+
+def test_a_late_report_of_the_disk_takes_nothing_back():
+    entries = log_of([(1, 3)])
+    window = Window(0, CHAIN_START, entries, entries[-1].zxid, bytes_max=0)
+    window.note_saved(entries[0].zxid, 0)
+    window.note_saved(window.last, 0)
+    assert window.saved == window.ready == window.last
+
+
+def test_a_disk_that_is_far_behind_neither_takes_back_nor_adds_to_what_is_committed():
+    entries = log_of([(1, 4)])
+    window = Window(0, CHAIN_START, entries[:2], entries[0].zxid, bytes_max=ENTRY_OVERHEAD_BYTES)
+    window.append_next(0, b"too large")
+    assert window.ready == entries[0].zxid
+    window.applied = window.committed = window.last
+    assert window.ready == window.last
+
+
+def test_a_cut_forgets_the_epochs_behind_it_and_keeps_unwritten_entries_before_it():
+    entries = log_of([(1, 3), (2, 2), (3, 1)])
+    window = Window(0, CHAIN_START, entries[:2])
+    for entry in entries[2:]:
+        window.append(entry.zxid, entry.kind, entry.data)
+    window.truncate(entries[3].zxid)
+    assert window.saved == entries[1].zxid and window.take_unflushed() == entries[2:4]
+    window.append_next(0, b"")
+    window.append(zxids.first_of(4), 2, b"")
+    ends = [zxid for zxid, _ in window.ends_of_epochs(0)]
+    assert ends == [zxids.first_of(4), entries[4].zxid, entries[2].zxid, 0]
+    assert window.position(entries[4].zxid) == 5
+
+
+def test_trimming_begins_above_the_limit_and_frees_a_quarter():
+    window = Window(bytes_max=8 * ENTRY_OVERHEAD_BYTES)
+    held = []
+    for epoch in range(1, 10):
+        window.append(zxids.first_of(epoch), 2, b"")
+        window.saved = window.committed = window.applied = window.last
+        assert window.has_room(1) == (epoch <= 8)
+        window.trim(window.last)
+        held.append(len(window.entries))
+    assert held[-2:] == [8, 6]
+    assert len(window._firsts) == 6, "the index of the epochs does not grow without end"
+
+
+def test_entries_that_are_not_applied_take_no_room():
+    window = Window(bytes_max=ENTRY_OVERHEAD_BYTES)
+    for epoch in range(1, 4):
+        window.append(zxids.first_of(epoch), 2, b"")
+    window.applied = zxids.first_of(1)
+    assert window.has_room(1)
+    window.applied = zxids.first_of(2)
+    assert not window.has_room(1)
+
+
+def test_a_frame_ends_when_it_is_exactly_full():
+    window = Window()
+    for epoch in range(1, 4):
+        window.append(zxids.first_of(epoch), 2, b"")
+    assert len(window.after(0, 2 * ENTRY_OVERHEAD_BYTES)) == 2

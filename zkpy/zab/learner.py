@@ -162,7 +162,6 @@ class Learning(ActiveRole):
         member = self.member
         if info.founding and self.standing in FOUNDERS:
             epoch = max(info.epoch, member.accepted_epoch)
-            self._fresh = self._fresh and epoch == info.epoch
             member.write_identity(cluster_id=info.cluster_id, founding=True, accepted_epoch=epoch)
         elif self._fresh and member.cluster_id == info.cluster_id:
             member.write_identity(accepted_epoch=info.epoch)

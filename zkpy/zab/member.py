@@ -356,7 +356,6 @@ class Member:
         cluster_id: bytes | None = None,
         founding: bool | None = None,
         accepted_epoch: int | None = None,
-        generation: int | None = None,
     ) -> None:
         """Change the given fields of the identity record; the voter sets come from the log."""
         old = self.identity or self._blank_identity()
@@ -371,7 +370,7 @@ class Member:
                 epoch,
                 self.history.at(self.window.committed).encode(),
                 self.voters.encode(),
-                old.generation if generation is None else generation,
+                old.generation,
             )
         )
 
