@@ -77,7 +77,7 @@ class PresentRole:
         """(epoch, server, message) that arrived before this leader serves: see `receive`."""
         self._told = ""
         """The last notice about the role."""
-        self._entered: tuple[int | None, int, bool] | None = None
+        self._entered: tuple[int | None, int, bool] = None, -1, False
         """Zab's leader, epoch and `serving` when the backend was chosen."""
         self.backend = self._look(now)
 
@@ -90,8 +90,8 @@ class PresentRole:
         A change of members does not replace it, even if it takes this member's vote or removes it:
         the member serves as before, and the client that asked may be waiting here.
         """
-        zab = self._zab
-        return (zab.leader, zab.epoch, zab.serving) != self._entered
+        zab, (leader, epoch, serving) = self._zab, self._entered
+        return zab.epoch != epoch or zab.serving != serving or zab.leader != leader
 
     def change_role(self) -> None:
         """End the present role.  A backend that does not serve stays until the next one does."""
