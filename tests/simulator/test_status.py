@@ -34,11 +34,12 @@ def test_followers_count_the_entries_that_the_leader_proposed():
     write(opened(stage, leader), 10)
     here, was = status(stage, leader).counts, before[leader]
     assert (here.proposed - was.proposed, here.committed - was.committed) == (11, 11)
-    assert (here.received, here.diffs + here.snaps) == (0, 3)
+    timings = status(stage, leader).timings
+    assert (here.received, timings.diffs.count + timings.snaps.count) == (0, 3)
     for sid in learners:
         there, was = status(stage, sid).counts, before[sid]
         assert (there.received - was.received, there.told - was.told) == (11, 11)
-        assert (there.proposed, there.diffs, there.snaps) == (0, 0, 0)
+        assert there.proposed == status(stage, sid).timings.diffs.count == 0
         assert status(stage, sid).epoch == 1
 
 
@@ -188,7 +189,7 @@ def test_a_reset_starts_all_counts_at_zero():
     for member in stage.ensemble.members.values():
         member.replica.reset_counts()
     counts, timings = status(stage, leader.sid).counts, status(stage, leader.sid).timings
-    assert counts.looked == counts.proposed == counts.committed == counts.diffs == 0
+    assert counts.looked == counts.proposed == counts.committed == timings.diffs.count == 0
     assert (timings.election.count, timings.quorum_ack.summary().count) == (0, 0)
     raw.ask(1, *create("/a"))
     run(stage, SECOND)

@@ -23,8 +23,8 @@ def test_synchronisations_are_counted_with_those_of_their_kind_under_way():
         call(driver, sid)
         driver.tell(sid, AckEpoch(True, [], 0))
     join(driver, 4)
-    assert (driver.zab.counts.diffs, driver.zab.counts.snaps) == (2, 2)
-    assert (timings.diffs.count, timings.diffs.last, timings.snaps.last) == (2, 1, 2)
+    assert (timings.diffs.count, timings.snaps.count) == (2, 2)
+    assert (timings.diffs.last, timings.snaps.last) == (1, 2)
 
 
 def test_an_entry_is_timed_until_the_disk_and_the_quorum_have_it():

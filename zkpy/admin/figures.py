@@ -196,8 +196,8 @@ def _broadcast(view: ServerView) -> Answer:
         "leader_doubts_count": counts.doubts,
         "proposal_count": counts.proposed,
         "commit_count": counts.committed,
-        "diff_count": counts.diffs,
-        "snap_count": counts.snaps,
+        "diff_count": status.timings.diffs.count,
+        "snap_count": status.timings.snaps.count,
         "learner_proposal_received_count": counts.received,
         "learner_commit_received_count": counts.told,
     }

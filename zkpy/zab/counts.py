@@ -24,10 +24,6 @@ class Counts:
     """Entries proposed as a leader."""
     committed: int = 0
     """Entries proposed as a leader that were committed."""
-    diffs: int = 0
-    """Learners synchronised by DIFF or TRUNC."""
-    snaps: int = 0
-    """Learners synchronised by SNAP."""
     received: int = 0
     """Entries received as a learner."""
     told: int = 0

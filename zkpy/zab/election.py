@@ -63,14 +63,6 @@ NOBODY: Final = Vote(False, -1, NO_VOTE)
 
 
 @dataclass(slots=True)
-class _Peer:
-    """The newest datagram of a sender, to drop copies and late ones."""
-
-    incarnation: int
-    sequence: int
-
-
-@dataclass(slots=True)
 class _Ballot:
     vote: Vote
     at: int
@@ -103,7 +95,8 @@ class Election:
         self._epoch = 0
         self._ballots: dict[int, _Ballot] = {}
         self._claims: dict[int, _Claim] = {}
-        self._peers: dict[int, _Peer] = {}
+        self._peers: dict[int, Notification] = {}
+        """The newest datagram of each sender, to drop copies and late ones."""
         self._sequence = 0
         self._interval = 0
         self._resend_at = 0
@@ -221,13 +214,12 @@ class Election:
         configuration names."""
         peers = self._peers
         peers.pop(n.sid, None)
-        peers[n.sid] = _Peer(n.incarnation, n.sequence)
-        if len(peers) > JOINERS_MAX:
-            named = self._named()
-            joiners = [sid for sid in peers if sid not in named]
-            if len(joiners) > JOINERS_MAX:
-                for known in self._by_sender():
-                    known.pop(joiners[0], None)
+        peers[n.sid] = n
+        named = self._named()
+        joiners = [sid for sid in peers if sid not in named]
+        if len(joiners) > JOINERS_MAX:
+            for known in self._by_sender():
+                known.pop(joiners[0], None)
 
     def _named(self) -> dict[int, None]:
         member = self.member

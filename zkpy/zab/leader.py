@@ -596,8 +596,6 @@ class Leading(ActiveRole):
         return progress is not None and progress.stage is Stage.STREAMING
 
     def count(self, counts: Counts) -> None:
-        counts.diffs += self.counts.diffs
-        counts.snaps += self.counts.snaps
         if self.phase is not Phase.DISCOVERY:
             first = zxids.first_of(self.epoch)
             counts.proposed += self.window.last - first

@@ -13,18 +13,12 @@ class LeaderCounts:
         """The last entry that `time_proposals` has seen."""
         self.quorum_watch = Stopwatch(member.timings.quorum_ack)
         self.own_watch = Stopwatch(member.timings.acks_of(member.me))
-        self.diffs = self.snaps = 0
-        """Numbers of learners synchronised by DIFF or TRUNC, and by SNAP."""
 
     def count_synchronisation(self, stage: Stage) -> None:
         """A learner has entered this stage."""
         at_once = sum([p.stage is stage and not p.up_to_date for p in self._learners.values()])
-        if stage is Stage.SNAPSHOT:
-            self.snaps += 1
-            self._member.timings.snaps.add(at_once)
-        else:
-            self.diffs += 1
-            self._member.timings.diffs.add(at_once)
+        timings = self._member.timings
+        (timings.snaps if stage is Stage.SNAPSHOT else timings.diffs).add(at_once)
 
     def time_proposals(self, now: int) -> None:
         window = self._member.window

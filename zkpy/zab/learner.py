@@ -277,22 +277,19 @@ class Learning(ActiveRole):
             member.wants_snapshot = True
             raise RemoteProtocolError("the chain of the log differs from the leader's")
         self._maybe_finish()
-        self._commit(log, message.committed, message.digest_zxid, message.digest)
+        self.on_commit(message)
         self.maybe_adopt()
 
-    def on_commit(self, message: Commit) -> None:
-        """FollowerProcessCOMMIT."""
-        log = self.member.staging.window if self.member.staging else self.member.window
-        self._commit(log, message.committed, message.digest_zxid, message.digest)
-
-    def _commit(self, log: Window, committed: int, digest_zxid: int, digest: int) -> None:
+    def on_commit(self, message: Commit | Propose) -> None:
+        """FollowerProcessCOMMIT.  A proposal carries the latest commit, too."""
         member = self.member
-        if committed > log.last:
+        log = member.staging.window if member.staging else member.window
+        if message.committed > log.last:
             raise RemoteProtocolError("the leader committed an entry that it has not sent")
-        member.commit(committed)
-        if digest_zxid > log.applied:
+        member.commit(message.committed)
+        if message.digest_zxid > log.applied:
             digests = member.staging.digests if member.staging else member.digests
-            digests[digest_zxid] = digest
+            digests[message.digest_zxid] = message.digest
 
     def maybe_ack(self) -> None:
         """ACK all durable entries, which are part of the leader's log."""
@@ -444,10 +441,6 @@ class Learning(ActiveRole):
         """A change of voters can turn an observer into a follower, and back."""
         member = self.member
         return Role.FOLLOWING if member.voters.is_voter(member.me) else Role.OBSERVING
-
-    @property
-    def dial(self) -> int | None:
-        return self.leader
 
     def carries(self, sid: int) -> bool:
         return self.phase is Phase.BROADCAST

@@ -471,14 +471,13 @@ class Member:
 
     # --- a SNAP coming in
 
-    def begin_staging(self, window: Window, voters: VoterSet, target: int) -> Staging:
-        self.abandon_staging()
+    def begin_staging(self, window: Window, voters: VoterSet, target: int) -> None:
+        assert self.staging is None, "a search for a leader ends the last SNAP"
         self._flush()
         generation = (self.identity.generation if self.identity else 1) + 1
         self.staging = Staging(window, voters, generation, target)
         self._steps.append(BeginGeneration(generation, window.base, window.base_chain))
         self.snaps.append(SnapEvent(SnapStep.BEGIN, window.base))
-        return self.staging
 
     def stage_chunk(self, data: bytes) -> None:
         assert self.staging

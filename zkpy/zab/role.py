@@ -32,11 +32,6 @@ class ActiveRole:
         raise NotImplementedError
 
     @property
-    def dial(self) -> int | None:
-        """The member to which the shell has to keep a link."""
-        return None
-
-    @property
     def keep_until(self) -> int | None:
         """Until when a learner may keep its clients if its leader sends nothing more."""
         return None

@@ -183,7 +183,7 @@ class Zab:
     @property
     def dial(self) -> int | None:
         """The member to which the shell has to keep a link."""
-        return self.active.dial
+        return None if self.leader == self.me else self.leader
 
     @property
     def has_links(self) -> bool:

@@ -7,6 +7,7 @@ import pytest
 
 from tests.replica import lone_leader as ask
 from tests.replica.lone_leader import ANN, ANONYMOUS, BOB, JANE, SUPER, Preparing, Seat
+from tests.replica.zookeeper.watching import list_watches
 from zkpy.base.errors import ZkError
 from zkpy.base.steps import finish
 from zkpy.replica.zookeeper.reads import Reads
@@ -36,7 +37,7 @@ class Reading:
 
     @property
     def left(self):
-        return [(kind, path) for kind, path, _ in self.watches.paths_watched()]
+        return [(kind, path) for kind, path, _ in list_watches(self.watches)]
 
 
 def stat(created, **facts):

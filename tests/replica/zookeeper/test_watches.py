@@ -7,6 +7,7 @@ from hypothesis import strategies as st
 
 from tests.replica import lone_leader as ask
 from tests.replica.lone_leader import ANN, BOB, CLOSE, Preparing
+from tests.replica.zookeeper.watching import list_watches
 from zkpy.replica.zookeeper.watches import Kind, WatchTable
 from zkpy.state import paths
 from zkpy.state.table import PART
@@ -230,7 +231,7 @@ def test_forget_leaves_nothing_of_a_connection():
     table.forget(1)
     table.forget(3)
     assert (table.count, table.connection_count) == (1, 1)
-    assert [(kind, path, list(who)) for kind, path, who in table.paths_watched()] == [
+    assert [(kind, path, list(who)) for kind, path, who in list_watches(table)] == [
         (Kind.DATA, "/a", [2])
     ]
 
@@ -255,9 +256,9 @@ def test_remove_takes_one_type_of_one_connection(watcher_type, removed):
     assert not table.contains(watcher_type, "/a", 1)
     assert not table.remove(watcher_type, "/a", 1)
     assert not table.remove(watcher_type, "/a/b", 2)
-    left = {kind for kind, _, who in table.paths_watched() if 1 in who}
+    left = {kind for kind, _, who in list_watches(table) if 1 in who}
     assert left == set(Kind) - removed
-    assert all(2 in who for _, _, who in table.paths_watched())
+    assert all(2 in who for _, _, who in list_watches(table))
 
 
 # Against a plain list.
@@ -382,7 +383,7 @@ def test_the_table_equals_a_plain_list_of_watches(commands):
         assert watched.table.pair_count == len({(who, path) for who, _, path in model.watches})
     for connection in (1, 2, 3):
         watched.table.forget(connection)
-    assert (watched.table.count, list(watched.table.paths_watched())) == (0, [])
+    assert (watched.table.count, list_watches(watched.table)) == (0, [])
     assert watched.table.path_count == watched.table.pair_count == 0
 
 

@@ -188,12 +188,6 @@ class WatchTable:
                 self._drop(kind, path, connection)
         return connection not in self._paths
 
-    def paths_watched(self) -> Iterator[tuple[Kind, str, dict[int, None]]]:
-        """All watches, for tests."""
-        for kind in Kind:
-            for path, watchers in self._tables[kind].items():
-                yield kind, path, watchers
-
     def watched_paths(self) -> Iterator[str]:
         """Each watched path once.  The table may change during the iteration."""
         for kind in Kind:
