@@ -27,7 +27,7 @@ shows two of these).
 
 import asyncio
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import islice
@@ -40,6 +40,7 @@ from zkpy.recipes.locks.hold import Event, Hold, HoldState, OnChange
 from zkpy.recipes.locks.lock import Lock
 from zkpy.recipes.shared.aio import awaitable
 from zkpy.recipes.shared.backlog import Backlog, free_entries, priority_of
+from zkpy.recipes.shared.backlog import place_of as place_of
 from zkpy.recipes.shared.callbacks import awaited, scheduled
 from zkpy.recipes.shared.claims import NOT_MINE, Claim, GiveBack, UnusableError, read_entry
 from zkpy.recipes.shared.gate import ThreadGate
@@ -423,6 +424,16 @@ class Item(Running):
         """Delete the claim, if it may exist."""
         self._hold.release()
         return self.claim.give_back()
+
+
+def in_turn(entries: Iterable[str], taken: Iterable[str]) -> Iterator[str]:
+    """Kept for programs that import it from here."""
+    return iter(free_entries(entries, taken))
+
+
+def after_overflow(names: Iterable[str]) -> list[str]:
+    """Kept for programs that import it from here."""
+    return free_entries(names, ())
 
 
 __all__ = [

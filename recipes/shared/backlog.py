@@ -34,8 +34,12 @@ def free_entries(entries: Iterable[str], taken: Iterable[str]) -> list[str]:
     # Without negative numbers, the order is that of the names.
     if "--" in "".join(names):
         origin = number_of(names[0])
-        names.sort(key=lambda name: (priority_of(name), distance(origin, number_of(name))))
+        names.sort(key=lambda name: place_of(priority_of(name), number_of(name), origin))
     return names
+
+
+def place_of(priority: int, number: int, origin: int) -> tuple[int, int]:
+    return priority, distance(origin, number)
 
 
 def priority_of(name: str) -> int:

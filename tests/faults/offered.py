@@ -1,5 +1,10 @@
 """Prints as JSON what programs can name in the release that runs this: commands with their options,
-and the public names of the given modules, with the parameters of each."""
+and the public names of the given modules, with the parameters of each.
+
+    offered.py [--imported] MODULE...
+
+With `--imported`, what a module imports counts too, since a name may have moved to another module.
+"""
 
 import importlib
 import inspect
@@ -22,14 +27,15 @@ def parameters_of(thing):
     return [(each.name, each.kind.name, each.default is each.empty) for each in found]
 
 
-def names_in(home):
+def names_in(home, with_imported):
     """`home` is the module's name for programs of the older release."""
     module = importlib.import_module(home)
     listed = getattr(module, "__all__", ())
     for name, thing in vars(module).items():
         # What the module imports from others is an offer of its own only if `__all__` lists it.
-        made_here = str(getattr(thing, "__module__", "")).removeprefix("zkpy.").startswith(home)
-        if name in listed or (made_here and not name.startswith("_")):
+        made_in = str(getattr(thing, "__module__", "")).removeprefix("zkpy.")
+        made_here = made_in.startswith(home.removeprefix("zkpy."))
+        if name in listed or ((made_here or with_imported) and not name.startswith("_")):
             yield f"{home}.{name}", parameters_of(thing)
             if inspect.isclass(thing):
                 public = [each for each in dir(thing) if not each.startswith("_")]
@@ -52,6 +58,6 @@ def options_of(command, path):
 
 if __name__ == "__main__":
     offered = dict(options_of(zkpy, "zkpy"))
-    for home in sys.argv[1:]:
-        offered.update(names_in(home))
+    for home in sorted({*sys.argv[1:]} - {"--imported"}):
+        offered.update(names_in(home, "--imported" in sys.argv))
     print(json.dumps(offered))
