@@ -73,7 +73,7 @@ def test_kafka_starts_after_our_controller(release, start, hosts, connect):
     for each in (1, 2):
         start(release, each)
     until(lambda: sorted(list_brokers(zk)) == [1, 2], START_S)
-    until(lambda: (led := read(zk, CONTROLLER, decode_controller)) and led.broker_id != 100)
+    until(lambda: read(zk, CONTROLLER, decode_controller) in (1, 2), START_S)
     create_topic(zk, "t", assignment={0: [1], 1: [2]})
     view = ClusterView(connect(hosts), ["t"])
     view.start()

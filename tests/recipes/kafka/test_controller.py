@@ -1,6 +1,5 @@
 """Controllers on a server: election, fencing, and a whole story with faults at each request."""
 
-import logging
 from queue import SimpleQueue
 
 import attrs
@@ -451,15 +450,15 @@ def test_unreadable_znodes_do_not_stop_the_controller(start, scene, caplog):
     client.create(f"{paths.isr_change()}0000000001", b"{", makepath=True)
     create_topic(scene.witness.zk, "t", assignment={0: [1, 2], 1: [1, 2]})
     client.create(paths.state(P0), b"{", makepath=True)
-    with caplog.at_level(logging.ERROR):
-        start()
-        scene.until_led(P1, lambda led: led.leader == 1)
+    start()
+    scene.until_led(P1, lambda led: led.leader == 1)
     for path in (paths.REASSIGN_PARTITIONS, paths.PREFERRED_ELECTION):
         scene.until_gone(path)
     scene.witness.until_children(paths.ISR_CHANGES, lambda names: not names)
     found = scene.witness.read(paths.state(P0))
     assert found is not None and found.data == b"{"
-    assert "is left alone" in caplog.text
+    # The controller logs its errors at the end of a step, after the writes.
+    until(lambda: "is left alone" in caplog.text)
     delete_topic(scene.witness.zk, "broken")
     scene.until_gone(paths.topic("broken"))
 

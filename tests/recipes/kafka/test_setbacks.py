@@ -369,5 +369,5 @@ def test_consumer_reads_the_topics_that_it_may(path, acl, scene):
         until(lambda: assigned == [GOOD])
     until(lambda: assigned == [GOOD, BAD])
     with protected(scene, paths.owners("g", "bad"), READ_ONLY):
-        consumer.stop()
+        consumer.stop(LIMIT_S)
     assert not any(map(client.exists, (consumer.path, paths.owner("g", GOOD))))
