@@ -5,10 +5,11 @@ connection breaks and the watch with it; its `DoubleBarrier.enter` treats errors
 `Barrier` uses the same nodes as kazoo's, `DoubleBarrier` does not.
 """
 
+from collections.abc import Mapping
 from contextlib import suppress
 
 from kazoo.client import KazooClient
-from kazoo.exceptions import NodeExistsError, NoNodeError
+from kazoo.exceptions import BadVersionError, NodeExistsError, NoNodeError
 
 from zkpy.recipes.shared.aio import awaitable
 from zkpy.recipes.shared.nodes import Removal, SessionNode
@@ -25,6 +26,9 @@ from zkpy.recipes.shared.wait import (
 from zkpy.recipes.shared.watches import Change
 
 READY = "ready"
+PREFIX = "m-"
+OLD_LENGTH = 32
+"""Up to 0.2.0, the name of a member's node was a bare uuid.  Such a member answers no question."""
 
 
 class Barrier:
@@ -90,19 +94,20 @@ class DoubleBarrier:
     last round still has members inside waits for them to leave, and enters with the next round.
     """
 
-    # PATH/<uuid>   one for each member, ephemeral, with its identifier as data
+    # PATH/m-<uuid> one for each member, ephemeral, with its identifier as data.  An odd version
+    #               asks whether the member is alive, and the member answers with the next write.
     # PATH/ready    created by the member that completes the number, deleted by the last to leave;
     #               if that member's session has ended, by the next to come.  Its data names the
     #               nodes of the round.  Up to 0.2.0 it was empty, which admits every node.
 
     def __init__(self, client: KazooClient, path: str, size: int, identifier: str = "") -> None:
-        """Members with the same `identifier` count once, such as a restarted program and its old
-        session.  Each member without an identifier counts."""
+        """A program that is killed, and restarts with the same `identifier`, counts once although
+        its old session lives on.  Running members may share an identifier, and each one counts."""
         if size < 1:
             raise ValueError("a barrier has at least one member")
         self._client, self._path, self._size = client, path.rstrip("/"), size
         self._ready = f"{self._path}/{READY}"
-        self._node = SessionNode(client, self._path, data=identifier.encode())
+        self._node = SessionNode(client, self._path, PREFIX, identifier.encode())
         self._names: set[str] = set()
         """The names that this member's node has had in this round, one for each session."""
         self._round: int | None = None
@@ -139,8 +144,8 @@ class DoubleBarrier:
             change = Change(wait)
             ready = wait.follow(wait.read, self._ready, change.of(self._ready))
             if ready is None:
-                if not self._open(wait):
-                    wait.until(change.has_come)
+                if not self._open(wait, change):
+                    self._stand_by(wait, change)
             elif self._join(ready):
                 return
             else:
@@ -152,17 +157,42 @@ class DoubleBarrier:
             self._round = ready[1].czxid
         return self._round is not None
 
-    def _open(self, wait: Wait) -> bool:
-        """Create `ready`, unless a member has withdrawn by then.  False if members are missing."""
+    def _stand_by(self, wait: Wait, change: Change) -> None:
+        """Answer each question, until `change` comes or this member's node has gone."""
+        path = self._node.path
+        while not change.has_come():
+            question = Change(wait)
+            found = wait.read(path, question.of(path))
+            if found is None:
+                return
+            if found[1].version % 2:
+                self._rewrite(wait, {self._node.name: found})
+            wait.until(lambda: change.has_come() or question.has_come())  # noqa: B023
+
+    def _rewrite(self, wait: Wait, nodes: Mapping[str, Found]) -> None:
+        """Raise the versions of these nodes by one, unless they have changed."""
+        for sent in [
+            self._client.set_async(f"{self._path}/{name}", data, stat.version)
+            for name, (data, stat) in nodes.items()
+        ]:
+            with suppress(BadVersionError, NoNodeError):
+                wait.result(sent)
+
+    def _open(self, wait: Wait, change: Change) -> bool:
+        """Create `ready`, unless a member has withdrawn by then.  False if members are missing, or
+        have to answer first: `change` then comes with an answer."""
         names = members_of(wait.children(self._path) or [])
         if self._node.name not in names:
             self._node.forget()
             return True
         if len(names) < self._size:
             return False
-        asked = {name: self._client.get_async(f"{self._path}/{name}") for name in names}
-        there = {name: found[0] for name in names if (found := wait.found(asked[name]))}
-        if len({identifier or name for name, identifier in there.items()}) < self._size:
+        paths = {name: f"{self._path}/{name}" for name in names}
+        asked = {name: self._client.get_async(its, change.of(its)) for name, its in paths.items()}
+        there = {name: found for name in names if (found := wait.found(asked[name]))}
+        doubtful = find_doubtful(there)
+        if len(there) - len(doubtful) < self._size:
+            self._rewrite(wait, {n: its for n, its in doubtful.items() if its[1].version % 2 == 0})
             return False
         request = self._client.transaction()
         for name in there:
@@ -229,6 +259,18 @@ class DoubleBarrier:
 
 def members_of(children: list[str]) -> list[str]:
     return sorted(name for name in children if name != READY)
+
+
+def find_doubtful(nodes: Mapping[str, Found]) -> dict[str, Found]:
+    """The nodes that a restart may have left: their member has not answered since the newest node
+    with the same identifier was created."""
+    newest = dict(sorted((identifier, stat.czxid) for identifier, stat in nodes.values()))
+    return {
+        name: (identifier, stat)
+        for name, (identifier, stat) in nodes.items()
+        if identifier and len(name) != OLD_LENGTH and stat.czxid < newest[identifier]
+        if stat.version % 2 or stat.mzxid < newest[identifier]
+    }
 
 
 def create(wait: Wait, asked: object) -> None:

@@ -62,7 +62,8 @@ class Watch:
         self._told()
 
     def close(self) -> None:
-        for shared in self._shared.values():
+        # A copy: one path's watch may fire while the caller of `of` adds another.
+        for shared in list(self._shared.values()):
             shared.watches.pop(self, None)
         self._shared.clear()
 

@@ -45,7 +45,8 @@ def test_barrier_asks_a_server_that_lags_behind_to_catch_up(make_proxy, connect,
     assert [seen.operation for seen in proxy.seen] == ["sync", "get"]
 
 
-def test_double_barrier_can_be_used_again(connect, root, spawn):
+@pytest.mark.parametrize("identifiers", ["abcd", "aaab"])
+def test_double_barrier_can_be_used_again(identifiers, connect, root, spawn):
     client, inside = connect(), []
 
     def take_part(barrier):
@@ -54,7 +55,7 @@ def test_double_barrier_can_be_used_again(connect, root, spawn):
             inside.append(number)
             assert barrier.leave()
 
-    members = [DoubleBarrier(connect(), root, 4, str(i)) for i in range(4)]
+    members = [DoubleBarrier(connect(), root, 4, each) for each in identifiers]
     for each in [spawn(take_part, member) for member in members]:
         each.result(LIMIT_S)
     assert inside == sorted(inside)
@@ -226,6 +227,37 @@ def test_restarted_member_counts_once(connect, root, spawn):
     client.create(f"{root}/third", b"c", ephemeral=True)
     assert DoubleBarrier(client, root, 3, "b").enter(LIMIT_S)
     assert entered.result(LIMIT_S)
+
+
+def test_member_that_has_answered_and_is_killed_counts_once(connect, proxy, root, spawn):
+    """All members have one identifier.  A silent network stands for the kill."""
+    client, killed = connect(), connect(proxy.hosts)
+
+    def versions():
+        return sorted(client.exists(f"{root}/{each}").version for each in client.get_children(root))
+
+    def enter(client):
+        return spawn(DoubleBarrier(client, root, 3, "a").enter)
+
+    client.create(f"{root}/first-killed", b"a", ephemeral=True, makepath=True)
+    enter(killed)
+    until(lambda: len(versions()) == 2)
+    entered = [enter(client)]
+    until(lambda: versions() == [0, 1, 2])
+    proxy.stall()
+    entered.append(enter(client))
+    until(lambda: versions() == [0, 1, 2, 3])
+    assert not client.exists(f"{root}/ready")
+    entered.append(enter(client))
+    assert [each.result(LIMIT_S) for each in entered] == [True] * 3
+    proxy.flow()
+
+
+def test_waiting_member_whose_znode_is_deleted_joins_again(client, root, spawn):
+    entered = spawn(DoubleBarrier(client, root, 2).enter)
+    (name,) = until(lambda: client.exists(root) and client.get_children(root))
+    client.delete(f"{root}/{name}")
+    assert DoubleBarrier(client, root, 2).enter(LIMIT_S) and entered.result(LIMIT_S)
 
 
 def before_the_next_multi(proxy, act):

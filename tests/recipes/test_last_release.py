@@ -80,8 +80,8 @@ def test_counters_queues_tasks_and_barriers(old, new, spawn):
 
 @pytest.mark.parametrize("last", ["old", "new"])
 def test_rounds_of_a_barrier_that_either_release_opens(last, old, new, spawn):
-    old("b = barriers.DoubleBarrier(client, '/b', 2, 'old')")
-    ours = barriers.DoubleBarrier(new, "/b", 2, "new")
+    old("b = barriers.DoubleBarrier(client, '/b', 2, 'one host')")
+    ours = barriers.DoubleBarrier(new, "/b", 2, "one host")
     steps = {
         "old": lambda: old("assert b.enter(30) and b.leave(30)") or True,
         "new": lambda: ours.enter(LIMIT_S) and ours.leave(LIMIT_S),
