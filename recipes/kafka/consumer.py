@@ -195,7 +195,7 @@ class Consumer(Worker):
     def commit(self, where: TopicPartition, offset: int) -> None:
         """Commit the next offset to read.  Raises NotOwner if this consumer has lost the partition,
         which another consumer may be reading already.  Raises UnknownOutcomeError if the answer
-        was lost, and another offset has been written since."""
+        was lost, and another client may have written or deleted the offset since."""
         path, exists, is_unsure = paths.offset(self.group, where), True, False
         began = self.client.last_zxid
         while True:
@@ -222,10 +222,19 @@ class Consumer(Worker):
         try:
             data, stat = self.zk.call(self.client.get_async, path)
         except NoNodeError:
+            if self._may_be_deleted(path, began):
+                raise UnknownOutcomeError(f"{path} may have been written, and deleted") from None
             return False
         if stat.mzxid > began and data != dump_number(offset):
             raise UnknownOutcomeError(f"{path} has been written since the commit of {offset} began")
         return bool(stat.mzxid > began)
+
+    def _may_be_deleted(self, path: str, began: int) -> bool:
+        """Whether the offset, or a directory above it, may have been deleted after `began`."""
+        above = [path.rsplit("/", levels)[0] for levels in (1, 2, 3)]
+        stats = filter(None, (self.zk.call(self.client.exists_async, each) for each in above))
+        # `cversion` counts creations and deletions.
+        return any(each.pzxid > began and each.cversion != each.numChildren for each in stats)
 
     def _await_session(self, where: TopicPartition) -> None:
         """Wait until a commit can be sent.  Raises NotOwner."""

@@ -165,9 +165,9 @@ def change_isr(scene):
     assert len(scene.children(paths.ISR_CHANGES)) == sum(shrunk)
 
 
-@row("Consumer.commit", "undo")
+@row("Consumer.commit", "undo replace finish")
 def commit_offset(scene):
-    """An operator resets the offset."""
+    """An operator resets the offset, or deletes it, or deletes all offsets of the group."""
     add_brokers(scene, 1)
     make_topic(scene)
     consumer = kafka.Consumer(scene.mine, "g", kafka.Subscription({"t": 1}))
@@ -180,8 +180,17 @@ def commit_offset(scene):
         if scene.data(path) == b"7":
             reset.append(scene.other.set(path, b"0"))
 
-    call = partial(consumer.commit, P0, 7)
-    scene.play(call, unknown=(kafka.NotOwner, UnknownOutcomeError), undo=undo)
+    def delete(above):
+        if scene.data(path) == b"7":
+            reset.append(scene.remove(above))
+
+    scene.play(
+        partial(consumer.commit, P0, 7),
+        unknown=(kafka.NotOwner, UnknownOutcomeError),
+        undo=undo,
+        replace=partial(delete, path),
+        finish=partial(delete, "/consumers/g/offsets"),
+    )
     undo()
     scene.check(len(reset))
 
