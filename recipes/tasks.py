@@ -36,7 +36,7 @@ from typing import Any, Final, Self
 
 import attrs
 from kazoo.client import KazooClient, TransactionRequest
-from kazoo.exceptions import CancelledError, NoNodeError
+from kazoo.exceptions import CancelledError, NodeExistsError, NoNodeError
 
 from zkpy.formats.contenders import NUMBER
 from zkpy.recipes.shared.aio import awaitable, in_task
@@ -166,9 +166,10 @@ def decode_payload(data: bytes) -> Any:
         return Unreadable(f"the payload is not JSON: {why}")
 
 
-def decode_outcome(data: bytes) -> Outcome:
+def decode_outcome(data: bytes) -> tuple[Outcome, str]:
+    """The outcome, and the id of the claim that reported it."""
     plain = json.loads(data)
-    return Outcome(plain["ok"], plain["result"], plain["worker"], plain["token"])
+    return Outcome(plain["ok"], plain["result"], plain["worker"], plain["token"]), plain["claim"]
 
 
 class TaskBoard:
@@ -176,7 +177,7 @@ class TaskBoard:
 
     def __init__(self, client: KazooClient, path: str) -> None:
         self.client, self.path = client, path.rstrip("/")
-        self._once = Once(client, f"{self.path}/notes")
+        self._once = Once(client, f"{self.path}/notes", needs_note=False)
 
     def submit(self, payload: Any, *, timeout: float | None = None) -> str:
         """Submit a task, and return its name.  The task is not submitted twice, even if an answer
@@ -193,7 +194,9 @@ class TaskBoard:
             while True:
                 before = wait.persist(lambda: self._last_changes(wait))
                 try:
-                    raise_first(self._once.commit(wait, lambda writes: writes.create(path, data)))
+                    results = self._once.commit(wait, lambda writes: writes.create(path, data))
+                    # The name is unique, so a task that exists comes from a request that was late.
+                    raise_first(results, but=(NodeExistsError,))
                 except UnknownOutcomeError:
                     if wait.persist(lambda: self._is_known(wait, task)):
                         return task
@@ -233,7 +236,7 @@ class TaskBoard:
                     is_deleted = True
         if not is_deleted:
             Removal(self.client, f"{self.path}/results", task)
-        return decode_outcome(data)
+        return decode_outcome(data)[0]
 
     submit_async = awaitable(submit)
     take_async = awaitable(take)

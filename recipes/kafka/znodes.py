@@ -14,7 +14,6 @@ import attrs
 from kazoo.client import KazooClient, TransactionRequest
 from kazoo.exceptions import (
     ConnectionLoss,
-    NoAuthError,
     NodeExistsError,
     OperationTimeoutError,
     SessionExpiredError,
@@ -179,17 +178,11 @@ class Znodes:
         def send(wait: Wait) -> list[Any]:
             # The caller has read `seen` in another Wait, and perhaps before a lost connection.
             wait.was_away = True
-            try:
-                return Once(self.client, NOTES).commit(wait, fill, seen)
-            except NoAuthError:
-                # A client that may not create a note sends the transaction only once.
-                transaction = self.transaction()
-                fill(transaction)
-                return self.commit(transaction)
+            return Once(self.client, NOTES, needs_note=False).commit(wait, fill, seen)
 
         try:
             return first_error(self._once(send))
-        except (UnknownOutcomeError, ConnectionLoss, OperationTimeoutError) as why:
+        except UnknownOutcomeError as why:
             path, data = shows
             found = self._once(lambda wait: wait.persist(lambda: _read_synced(wait, path)))
             if found is None or found[0] != data:

@@ -24,7 +24,15 @@ from typing import Any, Final
 
 import attrs
 from kazoo.client import KazooClient, TransactionRequest
-from kazoo.exceptions import BadVersionError, NodeExistsError, NoNodeError, SessionExpiredError
+from kazoo.exceptions import (
+    BadVersionError,
+    ConnectionLoss,
+    NoAuthError,
+    NodeExistsError,
+    NoNodeError,
+    OperationTimeoutError,
+    SessionExpiredError,
+)
 
 from zkpy.recipes.shared.gate import ThreadGate
 from zkpy.recipes.shared.hooks import module_lock
@@ -58,8 +66,10 @@ _MUTEX: Final = module_lock()
 class Once:
     """Sends one multi at a time; other threads wait for their turn, within their own timeouts."""
 
-    def __init__(self, client: KazooClient, parent: str) -> None:
-        self.client, self.parent = client, parent
+    def __init__(self, client: KazooClient, parent: str, *, needs_note: bool = True) -> None:
+        """Without `needs_note`, a client that may not create a note sends each multi only once, so
+        that any lost answer raises UnknownOutcomeError."""
+        self.client, self.parent, self._needs_note = client, parent, needs_note
         self._note, self._version = SessionNode(client, parent), 0
         self._sent = False
         """Whether the present multi may have been carried out."""
@@ -130,11 +140,16 @@ class Once:
         """The results; None if the note did not exist and so nothing was written."""
         if self._sent and session_of(self.client) not in (None, self._note.session):
             raise UnknownOutcomeError(self.parent)
-        if self._note.create(wait):
-            self._version = 0
+        try:
+            if self._note.create(wait):
+                self._version = 0
+        except NoAuthError:
+            if self._needs_note:
+                raise
+            return self._send_without_note(wait, fill, seen)
         request = TransactionRequest(self.client)
         request.set_data(self._note.path, b"", self._version)
-        gone = [each for each in seen if wait.was_away and wait.czxid(each) != seen[each]]
+        gone = find_gone(wait, seen)
         if not gone:
             # Otherwise the note's write goes alone, and tells whether the multi was carried out.
             fill(request)
@@ -151,6 +166,18 @@ class Once:
         wait.was_away |= isinstance(noted, NoNodeError)
         return self._judge(noted, [NoNodeError(gone[0])] if gone else results, again)
 
+    def _send_without_note(self, wait: Wait, fill: Fill, seen: Seen) -> list[Any]:
+        if gone := find_gone(wait, seen):
+            return [NoNodeError(gone[0])]
+        request = TransactionRequest(self.client)
+        fill(request)
+        check_size(request)
+        try:
+            return list(wait.result(request.commit_async()))
+        except (ConnectionLoss, OperationTimeoutError) as why:
+            message = f"the answer was lost, and this client may not keep a note in {self.parent}"
+            raise UnknownOutcomeError(message) from why
+
     def _judge(self, noted: Any, results: list[Any], again: bool) -> list[Any] | None:
         if again and isinstance(noted, BadVersionError):
             self._version += 1
@@ -163,6 +190,11 @@ class Once:
             return None
         self._version += not isinstance(noted, Exception)
         return results
+
+
+def find_gone(wait: Wait, seen: Seen) -> list[str]:
+    """The znodes that were deleted or replaced while the client was away."""
+    return [each for each in seen if wait.was_away and wait.czxid(each) != seen[each]]
 
 
 def create_once(wait: Wait, path: str) -> None:

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from kazoo.security import OPEN_ACL_UNSAFE, make_acl
 
 from tests.recipes.faults import meet_all, until
-from tests.recipes.obstacles import OBSTACLES
+from tests.recipes.obstacles import OBSTACLES, allow_only
 from zkpy.recipes.tasks import (
     Failures,
     Outcome,
@@ -245,6 +245,25 @@ def test_any_error_of_the_work_frees_the_task_after_a_pause(error, client, root)
     assert times[1] - times[0] >= 0.25
 
 
+def test_task_is_given_back_when_async_work_ends_the_event_loop(client, root):
+    board = TaskBoard(client, root)
+    task = board.submit(1)
+
+    async def work(job):
+        raise SystemExit
+
+    async def main():
+        async with worker:
+            await asyncio.Event().wait()
+
+    worker = TaskWorker(client, root, "exits", work)
+    with pytest.raises(SystemExit):
+        asyncio.run(main())
+    assert worker.stop(LIMIT_S)
+    with TaskWorker(client, root, "w", double):
+        assert board.take(task, timeout=LIMIT_S) == Outcome(True, 2, "w", 2)
+
+
 @pytest.mark.parametrize("obstacle", OBSTACLES)
 def test_unusable_task_is_skipped_until_it_is_repaired(obstacle, connect, proxy, root, caplog):
     board = TaskBoard(connect(), root)
@@ -323,6 +342,20 @@ def test_task_whose_result_is_taken_meanwhile_is_not_submitted_again(expires, co
         board.submit(1, timeout=LIMIT_S)
     assert fault.seen.operation == "multi"
     assert left_behind(other.client, root) == []
+
+
+def test_client_that_may_not_create_a_note_submits_each_task_once(fault_at, connect, victims):
+    other = connect()
+
+    def play(fault):
+        with victims(fault) as (victim, path, _):
+            for each in ("tasks", "claims", "results"):
+                other.ensure_path(f"{path}/{each}")
+            allow_only(other, path, read=True)
+            task = TaskBoard(victim, path).submit(1, timeout=LIMIT_S)
+            assert left_behind(other, path) == [f"tasks/{task}"]
+
+    assert 3 < meet_all(play, fault_at, LIMIT) < LIMIT
 
 
 # --- faults ------------------------------------------------------------------------------------
