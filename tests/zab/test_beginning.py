@@ -359,3 +359,65 @@ def test_a_founder_does_not_go_on_asking_like_a_seed():
     voter.pass_time(ELECTING.beat_ms)
     assert voter.zab.role is Role.LEADING
     assert [vote for _, vote in voter.said() if vote.echo == 0] == []
+
+
+def test_a_blank_member_does_not_take_a_joiners_half_copy_for_a_founding():
+    voter = blank()
+    voter.hear(2, **BLANK | {"zxid": LOG[-1].zxid})
+    assert voter.zab.member.may_found
+
+
+def test_a_founder_that_hears_of_data_keeps_its_word_on_its_leader():
+    voter = blank()
+    for sid in (2, 3):
+        voter.hear(sid, **BLANK | {"leader": 3})
+    ((_, answer),) = voter.hear(4)
+    assert (answer.role, answer.leader) == (Role.FOLLOWING, 3)
+
+
+def test_a_restored_member_founds_from_its_backup_or_not_at_all():
+    voter = restored()
+    assert voter.zab.member.may_found
+    voter.hear(9, **BLANK)
+    voter.zab.member.restores = b""
+    assert not voter.zab.member.may_found
+
+
+def test_a_founding_with_a_voter_set_in_the_log_is_never_begun_again():
+    assert not Voter(record_of(CLUSTER, epoch=1), options=TOLD).zab.member.may_found
+
+
+def test_a_damaged_member_founds_nothing():
+    voter = Voter(None, [], options=TOLD, suspect=True)
+    assert not voter.zab.member.may_found and voter.vote == NO_VOTE
+
+
+def test_a_blank_member_joins_an_ensemble_that_was_restored():
+    voter = blank()
+    voter.hear_of_leader(cluster_id=RESTORED)
+    assert voter.zab.leader == 3
+
+
+def test_a_founder_that_is_elected_to_begin_again_waits_for_all_voters():
+    voter = Voter(record_of(OTHER, epoch=1), [])
+    repeat(voter, 2 * WAIT_MS, 2, **BLANK)
+    assert voter.zab.leader is None
+
+
+def test_the_reason_for_waiting_ends_with_the_search_that_found_it():
+    voter = restored()
+    repeat(voter, 1000, 2, **OTHER_COPY)
+    voter.hear(3, cluster_id=id_with(ORIGIN, b"other"), role=Role.LEADING)
+    voter.now += ELECTING.resend_ms
+    voter.hear(3, cluster_id=id_with(ORIGIN, b"other"), role=Role.LEADING)
+    assert voter.zab.leader == 3 and why_waiting(voter) is None
+
+
+def test_a_new_reason_for_waiting_is_logged_at_once():
+    voter, alarms = restored(), []
+    for word in (OTHER_COPY, {"standing": Standing.SUSPECT}):
+        voter.hear(2, **word)
+        voter.pass_time(2 * ELECTING.resend_cap_ms)
+        voter.sent()
+        alarms.append(voter.last.alarm)
+    assert "different backups" in alarms[0] and "still has the data" in alarms[1]

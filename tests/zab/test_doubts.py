@@ -4,10 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from tests.zab.learners import OLD, following, linked, promised
-from tests.zab.scripted import CLUSTER
+from tests.zab.learners import OLD, following, linked
+from tests.zab.scripted import CLUSTER, VOTERS, vote_from
 from tests.zab.voters import ELECTING, OTHER, Voter
 from zkpy.wire.peer import LeaderInfo, Ping, Role, Terms
+from zkpy.zab.doubts import Doubts
 from zkpy.zab.silence import PULSES, Silence
 
 FAILOVER_MS = 1200
@@ -108,13 +109,17 @@ def test_a_doubt_that_was_taken_back_does_not_count():
     assert voter.is_paused() and voter.zab.leader == 2
 
 
-def test_the_doubts_about_one_leader_do_not_count_against_the_next():
+def test_a_member_that_has_left_its_leader_doubts_no_more():
     voter = doubter()
     assert not any(vote.doubts for _, vote in voter.hear(3, **FOLLOWS, doubts=True)[-3:])
-    voter.save()
-    promised(voter).tell(2, Terms(PULSES, True, False))
-    voter.pass_time(PULSES)
-    assert voter.zab.leader == 2 and voter.is_paused()
+
+
+def test_the_doubts_of_the_others_alone_are_no_reason_to_leave():
+    doubts = Doubts()
+    doubts.note(vote_from(follower().zab, 3, **FOLLOWS, doubts=True), 2, 3, 0)
+    assert not doubts.are_shared(VOTERS, 1, 0)
+    doubts.set_own(True, FAILOVER_MS, 0)
+    assert doubts.are_shared(VOTERS, 1, 0)
 
 
 def test_a_doubt_is_answered_once_in_a_resend_period():

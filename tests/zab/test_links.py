@@ -289,3 +289,42 @@ def test_a_write_can_go_to_the_disk_before_the_rest_of_its_pass():
     zxid = driver.zab.propose(EntryKind.TXN, b"", meaning)
     (append,) = driver.zab.take_batch(0, 0, driver.now).steps
     assert [(entry.zxid, entry.meaning) for entry in append.entries] == [(zxid, meaning)]
+
+
+def test_a_leader_that_has_failed_serves_no_more_whatever_comes_in_the_same_pass():
+    driver = leaders.serving()
+    leading = driver.zab.active
+    leading.fail("a test")
+    leading.maybe_serve()
+    assert not leading.serving
+
+
+def test_only_a_leader_hurries_its_disk():
+    assert not following().zab.hurry(0)
+
+
+def test_the_last_zxid_of_an_epoch_ends_the_service_at_once():
+    driver = leaders.serving(options=replace(OPTIONS, epoch_entries_max=2))
+    driver.zab.propose(EntryKind.TXN, b"")
+    assert not driver.zab.serving
+
+
+def test_a_hand_over_under_way_keeps_its_successor():
+    driver = leaders.with_followers(3)
+    leaders.write(driver, 2)
+    assert driver.zab.hand_over(3, "first", driver.now)
+    driver.zab.hand_over(2, "second", driver.now)
+    driver.sent()
+    assert driver.zab.role is Role.LEADING, "server 3 still lacks an entry"
+
+
+def test_a_voter_set_that_the_replica_proposes_is_in_force_at_once():
+    driver = leaders.serving()
+    zxid = driver.zab.propose(EntryKind.CONFIG, driver.zab.voters.encode())
+    assert driver.zab.voters.version == zxid
+
+
+def test_the_shortest_tick_does_not_make_the_timer_spin():
+    driver = leaders.serving(options=replace(OPTIONS, tick_ms=1))
+    driver.pass_time(2)
+    assert driver.zab.serving

@@ -4,9 +4,10 @@ import itertools
 
 import pytest
 
-from tests.zab.voters import ELECTING, Voter
-from zkpy.wire.peer import Role
-from zkpy.zab.retries import FREE_RETRIES, PAUSE_MS_MAX, REMIND_MS
+from tests.zab.scripted import CLUSTER
+from tests.zab.voters import ELECTING, LOG, Voter
+from zkpy.wire.peer import Diff, LeaderInfo, Role, UpToDate
+from zkpy.zab.retries import FREE_RETRIES, PAUSE_MS_MAX, REMIND_MS, Retries
 
 STEP_MS = 100
 
@@ -88,3 +89,54 @@ def test_one_warning_a_minute_stands_for_all_attempts():
     assert len(warnings) == 2 and voter.zab.election.retries.is_repeating(voter.now)
     assert warnings[0].startswith("3 attempts in a row with server 3 as the leader have failed (")
     assert "the link to the leader was closed" in warnings[0]
+
+
+@pytest.mark.parametrize(("init_ms", "longest"), [(2000, 500), (100 * PAUSE_MS_MAX, PAUSE_MS_MAX)])
+def test_a_pause_ends_well_before_a_new_leader_stops_waiting(init_ms, longest):
+    retries = Retries(init_ms)
+    for _ in range(20):
+        retries.begin(3, 1, 0)
+    assert retries.next_at == longest
+
+
+def test_the_first_attempts_are_logged_and_the_warning_stands_for_the_rest():
+    retries, seen = Retries(20_000), []
+    for now in (0, 0, 0, 0, 0, *range(5000, REMIND_MS + 1, 5000)):
+        retries.begin(3, 1, now)
+        seen.append((retries.is_repeating(now), retries.take_warning("why", now) is not None))
+    assert seen[:5] == [(False, False)] * 3 + [(True, True), (True, False)]
+    assert seen[5:] == [(True, False)] * 11 + [(True, True)]
+    for _ in range(FREE_RETRIES + 2):
+        retries.begin(2, 1, now)
+    assert "3 attempts in a row with server 2" in retries.take_warning("why", now)
+
+
+def elect(voter):
+    for sid in (2, 3):
+        voter.hear(sid, leader=3, round=voter.zab.election.round)
+    return voter.zab.dial
+
+
+def test_a_winner_of_elections_that_never_leads_is_tried_with_pauses_too():
+    voter = Voter()
+    for _ in range(FREE_RETRIES + 1):
+        assert elect(voter) == 3 and not voter.zab.is_retrying(voter.now)
+        lose_link(voter)
+    assert elect(voter) is None
+    voter.pass_time(STEP_MS)
+    assert voter.zab.dial == 3 and voter.zab.is_retrying(voter.now)
+
+
+def test_an_election_that_has_led_to_service_is_no_retry():
+    voter = Voter()
+    for _ in range(FREE_RETRIES + 1):
+        elect(voter)
+        if voter.zab.counts.looked <= FREE_RETRIES:
+            lose_link(voter)
+    voter.zab.link_up(3, voter.now)
+    voter.tell(3, LeaderInfo(2, CLUSTER, False))
+    voter.save()
+    voter.tell(3, Diff(LOG[-1].zxid, LOG[-1].chain, 0), UpToDate(0))
+    assert voter.zab.serving
+    voter.zab.link_down(3, voter.now)
+    assert elect(voter) == 3

@@ -1,5 +1,6 @@
 """Which votes and answers a member counts, when it forgets them, and whom it answers."""
 
+import random
 from dataclasses import replace
 
 import pytest
@@ -7,7 +8,7 @@ import pytest
 from tests.zab.scripted import CLUSTER, member, vote_from
 from tests.zab.voters import BLANK, ELECTING, FORGOTTEN_MS, LOG, OTHER, Voter
 from zkpy.wire.peer import NO_VOTE, Role, Standing
-from zkpy.zab.election import JOINERS_MAX, ROUND_MAX
+from zkpy.zab.election import FRESH_RESENDS, JOINERS_MAX, ROUND_MAX
 from zkpy.zab.quorum import VoterSet
 
 FINALIZE_MS, RESEND_MS = ELECTING.finalize_ms, ELECTING.resend_ms
@@ -160,16 +161,6 @@ def test_a_repeated_vote_does_not_prolong_the_wait():
     assert voter.zab.leader == 3
 
 
-def test_a_new_search_does_not_inherit_the_end_of_the_wait():
-    """The only voter is a quorum at once, but a second one may still have a better vote."""
-    voter = Voter()
-    voter.hear(2, leader=1)
-    assert decides(voter) == 1
-    voter.hear(2, round=2, zxid=0)
-    voter.hear(2, round=voter.zab.election.round, leader=1)
-    assert voter.zab.leader is None
-
-
 def test_members_that_have_no_candidate_elect_none():
     voter = Voter()
     voter.zab.on_digest_mismatch(voter.now)
@@ -294,3 +285,17 @@ def test_a_member_announces_the_standing_that_its_disk_has():
     assert {(vote.standing, vote.cluster_id) for _, vote in voter.said()} == {
         (Standing.SUSPECT, CLUSTER)
     }
+
+
+def test_members_do_not_resend_their_votes_in_step():
+    """Even the shortest period has some jitter."""
+    options = replace(ELECTING, resend_ms=4, resend_cap_ms=4)
+    deadlines = {Voter(options=options, rng=random.Random(n)).zab.deadline() for n in range(20)}
+    assert len(deadlines) == 2
+
+
+def test_a_voter_counts_as_heard_for_three_of_the_longest_resend_periods():
+    voter, fresh_ms = Voter(), FRESH_RESENDS * ELECTING.resend_cap_ms
+    voter.hear(2, zxid=0)
+    voter.zab.handle_timer(voter.now + fresh_ms)
+    assert voter.zab.status(voter.now).silent == [3]

@@ -107,3 +107,12 @@ def test_a_member_votes_only_when_it_knows_which_log_it_has():
     voter.save()
     assert voter.events[-1].step is SnapStep.ADOPT
     assert {vote.zxid for _, vote in voter.said()} == {zxids.make(2, 6)}
+
+
+def test_a_snapshot_that_was_given_up_is_not_adopted_with_the_next_one():
+    driver = snap_wanted()
+    driver.tell(2, *SNAP)
+    driver.zab.link_down(2, driver.now)
+    driver.zab.snap_loaded(driver.now)
+    driver.save()
+    assert driver.zab.record.generation == 1 and driver.zab.log.entries == SHORT

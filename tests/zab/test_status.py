@@ -113,3 +113,12 @@ def test_an_entry_that_has_arrived_already_is_not_timed():
     watch.start(5, 5, 0)
     watch.arrived(6, 100)
     assert samples.summary().count == 0
+
+
+def test_the_time_without_service_is_counted_for_the_leader_too():
+    driver = leaders.leading()
+    driver.now += 7
+    leaders.join(driver, 2)
+    driver.save()
+    driver.tell(2, Ack(leaders.FIRST))
+    assert status(driver).timings.leader_unavailable.total == 7

@@ -137,3 +137,18 @@ def test_a_deposed_leaders_own_entry_is_cut():
     assert plan_sync(marks, Window(0, CHAIN_START, ours)) == Plan(
         Way.TRUNC, ours[1].zxid, ours[1].chain
     )
+
+
+@pytest.mark.parametrize(
+    ("floor", "way"), [((1, 1), Way.TRUNC), ((1, 2), Way.TRUNC), ((1, 3), Way.SNAP)]
+)
+def test_no_plan_cuts_a_log_below_its_commit(floor, way):
+    learner = Window(0, CHAIN_START, log_of([(1, 4)]))
+    leader = Window(0, CHAIN_START, log_of([(1, 2), (2, 1)]))
+    assert plan_sync(learner.ends_of_epochs(zxids.make(*floor)), leader).way is way
+
+
+def test_an_entry_of_an_epoch_that_the_learner_has_skipped_is_not_common():
+    learner = Window(0, CHAIN_START, log_of([(1, 2), (3, 1)]))
+    leader = Window(0, CHAIN_START, log_of([(1, 2), (2, 1), (4, 1)]))
+    assert plan_sync(learner.ends_of_epochs(0), leader).zxid == zxids.make(1, 2)

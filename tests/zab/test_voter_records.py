@@ -32,8 +32,16 @@ def after(entry):
         (FIRST_SET, NEW_SET, OLD, {}, FIRST_SET),
         (FIRST_SET, NEW_SET, [], after(CHANGED[-1]), NEW_SET),
         (NEW_SET, NEW_SET, OLD, {}, NEW_SET),
+        (FIRST_SET, NEW_SET, [], after(OLD[-1]), FIRST_SET),
     ],
-    ids=["the record", "a later entry", "a cut entry", "a snapshot", "an earlier entry"],
+    ids=[
+        "the record",
+        "a later entry",
+        "a cut entry",
+        "a snapshot",
+        "an earlier entry",
+        "a cut log",
+    ],
 )
 def test_where_a_restart_finds_the_voters(committed, proposed, entries, changes, voters):
     record = member(1, voters=committed.encode(), proposed_voters=proposed.encode())

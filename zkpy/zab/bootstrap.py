@@ -85,7 +85,7 @@ class Beginner:
         return [
             sid
             for sid in self._strangers(words)
-            if words[sid].looks and words[sid].standing in SETTLED
+            if words[sid].looks
             if self.permit < Permit.HELD or self._comes_after(sid, words[sid], now)
         ]
 
@@ -117,7 +117,7 @@ class Beginner:
 
     def _has_enough(self, silent: list[int]) -> bool:
         there = [sid for sid in self.listed.voters() if sid not in silent]
-        return (self.is_seed and self.permit >= Permit.TOLD) or self.listed.won(there)
+        return self.permit >= Permit.TOLD or self.listed.won(there)
 
     def explain(self, words: Mapping[int, Word], now: int) -> str:
         """Why it waits, for the operator."""

@@ -200,7 +200,7 @@ class Election:
         self._other_tokens.pop(n.sid, None)
         self._remember(n)
         self._meet(n, now)
-        asks = n.role == Role.LOOKING and not self.looking
+        asks = n.role == Role.LOOKING
         if self.looking:
             asks = self._note(n, now)
         elif self._is_kin(n) and member.voters.is_voter(n.sid):
