@@ -57,7 +57,7 @@ STEPS = (
 )
 """The calls of a replica that do the work of a server."""
 KEY_STEPS = ("write", "read", "watch", "unwatch", "take_watches", "read_watch", "take_answers")
-"""Those of its keys."""
+"""The calls of a replica's keys that do the work of a server."""
 
 
 class Meter:
@@ -160,7 +160,7 @@ class Keys:
         )
 
     def run(self) -> None:
-        """Until nothing is left to do."""
+        """Work until nothing is left to do."""
         idle = 0
         while idle < 3:
             more = self.world.step() or self.world.replica.deadline() <= self.world.now
@@ -196,7 +196,7 @@ class Keys:
 
 
 def frame(kind, flags, stream, payload):
-    """One of HTTP/2."""
+    """A frame of HTTP/2."""
     head = len(payload).to_bytes(3, "big") + bytes([kind, flags]) + stream.to_bytes(4, "big")
     return head + payload
 
