@@ -54,23 +54,20 @@ class CallFailedError(Exception):
     """A call with FailBack has failed. `call.attempts[0]` has the instance, and the error or the
     client's response."""
 
-    def __init__(self, call: "Call | str", was_sent: bool = True) -> None:
-        """A task queue that keeps only `args` makes the error again from the text and `was_sent`.
-        Such an error has no `call`."""
+    def __init__(self, call: "Call | str") -> None:
+        """A task queue that keeps only the text, as Celery does in JSON, makes the error again from
+        it.  Such an error has no `call`, and its `was_sent` is true."""
+        super().__init__(str(call))
         if not isinstance(call, str):
             self.call: Call = call
-            is_unsent = all(each.fault is Fault.UNSENT for each in call.attempts)
-            was_sent = call._is_later_hop or not is_unsent
-        super().__init__(str(call), was_sent)
-
-    def __str__(self) -> str:
-        return str(self.args[0])
 
     @property
     def was_sent(self) -> bool:
         """Whether an instance may have carried out the call, or a request that led to it by a
         redirect, an authentication or a retry.  If not, the call is safe to repeat."""
-        return bool(self.args[1])
+        if not hasattr(self, "call") or self.call._is_later_hop:
+            return True
+        return any(each.fault is not Fault.UNSENT for each in self.call.attempts)
 
 
 @attrs.define(eq=False, getstate_setstate=False)
@@ -229,6 +226,8 @@ class Call:
         """Whether the call is safe to carry out twice."""
         self._rests: dict[str, float] = {}
         """The instances that failed, by id, with the time from which they may be tried again."""
+        self._is_over_budget = False
+        """Whether the next attempt has no budget, and so must go to another tier of instances."""
 
         with service.mutex:
             service.budget.note_call(self.began)
@@ -304,7 +303,15 @@ class Call:
         if self._rests and not self._has_others():
             soon = now + EARLY_S
             self._rests = {id: until for id, until in self._rests.items() if until > soon}
-        return self._service.consumer.begin(self._attributes, key=self._key, tried=self._rests)
+        tried = self._find_skipped() or self._rests
+        return self._service.consumer.begin(self._attributes, key=self._key, tried=tried)
+
+    def _find_skipped(self) -> Collection[str]:
+        left = 1 if self._is_over_budget else self.strategy.retries + 2 - len(self.attempts)
+        try:
+            return self._service.consumer.find_skipped(self._attributes, self._rests, left)
+        except (NoInstanceError, NotAdmittedError):
+            return ()
 
     def _on_answer(self, attempt: Attempt, headers: Mapping[str, str]) -> None:
         has_failed = attempt.status in self._service.failures
@@ -357,7 +364,11 @@ class Call:
             return pause  # The service has had no work with that attempt.
         with service.mutex:
             turn = service.budget.take(now, patience if strategy.pause else 0.0)
-        return None if turn is None else max(pause, turn)
+        self._is_over_budget = turn is None
+        if turn is None:
+            # Another zone gets the call once, as it would if the first one were known to be down.
+            return pause if self._find_skipped() else None
+        return max(pause, turn)
 
     def _has_others(self) -> bool:
         try:

@@ -72,8 +72,8 @@ class ServiceAdapter(HTTPAdapter):
             with call.next() as attempt:
                 sent, limit = addressed(request, attempt), shortened(timeout, attempt)
                 # Proxies are for the world outside.  After a redirect, the session has put the
-                # proxy's password into the request.
-                if select_proxy(request.url or "", proxies):
+                # password of the scheme's proxy into the request, even for an exempted host.
+                if select_proxy(request.url or "", proxies) or (proxies or {}).get(call.scheme):
                     sent.headers.pop("Proxy-Authorization", None)
                 response = super().send(sent, stream, limit, verify, cert, {})
                 if attempt.ends_with(response, response.status_code, response.headers):

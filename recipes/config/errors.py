@@ -1,5 +1,6 @@
 """Errors of publishing and reading configurations."""
 
+import re
 from collections.abc import Iterable
 
 from zkpy.recipes.shared.wait import UnknownOutcomeError
@@ -13,12 +14,9 @@ class InvalidConfigError(ConfigError):
     """A schema or a check refuses the values."""
 
     def __init__(self, problems: Iterable[str]) -> None:
-        self.problems = list(problems)
+        self.problems = problems.split("; ") if isinstance(problems, str) else list(problems)
         """One message for each invalid value, such as `pools[2].size: not an int`."""
-        super().__init__(self.problems)
-
-    def __str__(self) -> str:
-        return "; ".join(self.problems)
+        super().__init__("; ".join(self.problems))
 
 
 class FormatError(ConfigError):
@@ -28,12 +26,11 @@ class FormatError(ConfigError):
 class ConflictError(ConfigError):
     """Another client has published in the meantime."""
 
-    def __init__(self, expected: int, found: int) -> None:
+    def __init__(self, expected: int | str, found: int = 0) -> None:
+        if isinstance(expected, str):
+            found, expected = map(int, re.findall(r"-?\d+", expected))
         self.expected, self.found = expected, found
-        super().__init__(expected, found)
-
-    def __str__(self) -> str:
-        return f"revision {self.found} is in force, not {self.expected}"
+        super().__init__(f"revision {found} is in force, not {expected}")
 
 
 class TooLargeError(ConfigError):

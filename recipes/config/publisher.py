@@ -94,7 +94,8 @@ class ConfigPublisher(Generic[T]):
         if keep < 1:
             raise ValueError("keep must be at least 1")
         self.client, self.path, self.schema = client, path.rstrip("/"), Schema(kind)
-        self._check = None if check is None else Callbacks().awaited(check)
+        self._callbacks = Callbacks()
+        self._check = None if check is None else self._callbacks.awaited(check)
         self._keep, self._by, self._timeout = keep, by, timeout
         self._history = f"{self.path}/{HISTORY}"
 
@@ -161,6 +162,7 @@ class ConfigPublisher(Generic[T]):
     def _accept(self, value: T) -> dict[str, Any]:
         values = self.schema.write(value)
         if self._check is not None:
+            self._callbacks.start()
             check_value(self._check, value)
         return values
 

@@ -23,6 +23,7 @@ from kazoo.retry import InterruptedError
 from zkpy.recipes.kafka.paths import DELETE_TOPICS
 from zkpy.recipes.shared.callbacks import refuse_async
 from zkpy.recipes.shared.children import Followed, K, T
+from zkpy.recipes.shared.errors import describe_owner
 from zkpy.recipes.shared.once import Fill, Once, Seen
 from zkpy.recipes.shared.wait import (
     CheckedWait,
@@ -52,12 +53,9 @@ UNKNOWN_OUTCOME: Final[tuple[type[Exception], ...]] = (ConnectionLoss, Operation
 class SomebodyElse(Exception):
     """An ephemeral znode belongs to another live session."""
 
-    def __init__(self, path: str, session: int) -> None:
-        super().__init__(path, session)
-        self.path, self.session = path, session
-
-    def __str__(self) -> str:
-        return f"{self.path} belongs to session 0x{self.session & (1 << 64) - 1:x}"
+    def __init__(self, path: str, session: int | None = None) -> None:
+        self.path, self.session, text = describe_owner(path, session)
+        super().__init__(text)
 
 
 class LostWrite(UnknownOutcomeError, SessionExpiredError):  # type: ignore[misc]

@@ -113,9 +113,13 @@ class ServiceConsumer(Running):
     def start(self) -> None:
         """Begin to follow the instances and the rules of the service."""
         self.config.start()
-        if self._dubbo is not None:
-            self._dubbo.start()
-        self.view.start()
+        try:
+            if self._dubbo is not None:
+                self._dubbo.start()
+            self.view.start()
+        except BaseException:
+            self.stop()
+            raise
 
     def stop(self) -> None:
         """Stop following the service."""
@@ -158,7 +162,8 @@ class ServiceConsumer(Running):
         failure: Exception | None = None
         while True:
             try:
-                instance = self.begin(attributes, key=key, tried=tried).instance
+                skipped = self.find_skipped(attributes, tried, retries + 1 - len(tried))
+                instance = self.begin(attributes, key=key, tried=skipped or tried).instance
             except NoInstanceError as why:
                 raise failure or why from None
             tried.append(instance.id)
@@ -227,6 +232,17 @@ class ServiceConsumer(Running):
         """Whether a call with these attributes could go to an instance that is not in `tried`."""
         tiers = self._select().tiers(attributes)
         return any(id not in tried for tier in tiers for id in tier.ids)
+
+    def find_skipped(
+        self, attributes: Mapping[str, str], tried: Collection[str], attempts: int
+    ) -> Collection[str]:
+        """Return the ids that a retry should pass to `begin` in place of `tried`, or none.
+
+        A call with only `attempts` left may need them all for the working instances that its routes
+        like less.  It then skips all instances that the routes like as well as a tried one."""
+        if not tried:
+            return ()
+        return self._chooser.find_skipped(self._select().tiers(attributes), tried, attempts)
 
     # --- steps --------------------------------------------------------------------------------
 

@@ -109,8 +109,8 @@ class ServiceInstance:
     address: str | None = None
     port: int | None = None
     id: str = attrs.field(factory=new_id, validator=_is_id)
-    """The instance's id, unique in its service.  The default is random, and a process that was
-    forked afterwards registers the instance with a new one."""
+    """The instance's id, unique in its service.  The default is random.  If several forked
+    processes register the instance, each does so with an id of its own."""
     ssl_port: int | None = None
     payload: Any = None
     """Any value that JSON can hold."""

@@ -42,6 +42,7 @@ from zkpy.recipes.registry.instance import (
 )
 from zkpy.recipes.registry.payload import form_of, like
 from zkpy.recipes.shared.aio import awaitable
+from zkpy.recipes.shared.errors import describe_owner
 from zkpy.recipes.shared.hooks import is_forked
 from zkpy.recipes.shared.loop import END_S, Loop
 from zkpy.recipes.shared.running import LEAVE_S, Running, patience
@@ -59,12 +60,9 @@ class SomebodyElseError(Exception):
     """Another session has registered the instance's id.  `session` names that session, and is 0 if
     the znode is not ephemeral."""
 
-    def __init__(self, path: str, session: int) -> None:
-        self.path, self.session = path, session
-        super().__init__(path, session)
-
-    def __str__(self) -> str:
-        return f"{self.path} belongs to session 0x{self.session & (1 << 64) - 1:x}"
+    def __init__(self, path: str, session: int | None = None) -> None:
+        self.path, self.session, text = describe_owner(path, session)
+        super().__init__(text)
 
 
 class ServiceRegistration(Running):
@@ -229,18 +227,23 @@ class ServiceRegistration(Running):
     # --- the loop -----------------------------------------------------------------------------
 
     def _begin(self) -> None:
-        """Each registration warms up anew, and each process has random ids of its own."""
+        """Each registration warms up anew."""
         instance, service = self._instance, self.path.rpartition("/")[0]
         is_elsewhere = self._process != os.getpid()
         if self._started or is_elsewhere:
             instance = stamp(attrs.evolve(instance, registered_at=self._given.registered_at))
-        if is_inherited(instance.id):
-            instance = with_id(instance, new_id())
-        if is_elsewhere:
-            self._process, self._forms = os.getpid(), Forms(self._loop, service)
-        self.path = f"{service}/{instance.id}"
         self._started, self._leaving, self.rival = True, False, None
         self._show(instance)
+        if is_elsewhere:
+            self._process, self._forms = os.getpid(), Forms(self._loop, service)
+            if is_inherited(instance.id):
+                self._take_new_id()
+
+    def _take_new_id(self) -> None:
+        """Replace a random id that other processes have too, since it was made before a fork."""
+        with self._loop.change():
+            self._show(with_id(self._instance, new_id()))
+            self.path = f"{self.path.rpartition('/')[0]}/{self._instance.id}"
 
     def _on_broken(self) -> None:
         """The znode may have gone with the session, so it has to be read again."""
@@ -301,8 +304,14 @@ class ServiceRegistration(Running):
         session = self._session()
         found = wait.read(self.path, self._watch.of(self.path))
         owner = None if found is None else int(found[1].ephemeralOwner)
-        self._set_rival(None if owner is None or self._is_mine(owner) else owner)
-        if self.rival is not None:
+        rival = None if owner is None or self._is_mine(owner) else owner
+        # Not earlier: the parent that made the instance may look for its id.
+        if rival is not None and is_inherited(self._instance.id):
+            self._take_new_id()
+            self._loop.wake()
+            return False
+        self._set_rival(rival)
+        if rival is not None:
             return False
         if found is not None and owner == session and found[0] == wanted:
             self._there = wanted

@@ -13,6 +13,7 @@ claims      claims on the items of a queue, or on tasks
 backlog     the entries of a queue in turn, without a listing for each take
 gate        lets one thread or task at a time use an object
 aio         lets a task of asyncio run the code that waits
+errors      the text and fields of an error about a znode of another session
 callbacks   a program's callbacks, which may be `async def`
 running     the base of objects for `with` and `async with`
 loop        `Loop`: a thread that reads again after each change on the server

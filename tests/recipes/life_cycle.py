@@ -310,7 +310,6 @@ ERRORS = {
     config.InvalidConfigError: (["rate: not a number", "size: missing"],),
     kafka.SomebodyElse: ("/brokers/ids/1", -7),
     registry.SomebodyElseError: ("/services/orders/a", -7),
-    calls.CallFailedError: ("GET http://orders/", False),
 }
 """The arguments of errors that take more than a text.  Other errors, and enums, need no row."""
 PARTS = {

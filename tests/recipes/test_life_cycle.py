@@ -63,6 +63,7 @@ def as_celery_does(why):
 @pytest.mark.parametrize("kind", [e for e in PUBLIC if issubclass(e, BaseException)], ids=name_of)
 def test_an_error_survives_pickle_copy_and_celery(kind):
     why = kind(*ERRORS.get(kind, ["the reason"]))
+    assert why.args == (str(why),)
     for made in (
         pickle.loads(pickle.dumps(why)),
         copy.copy(why),

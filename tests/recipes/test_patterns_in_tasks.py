@@ -205,6 +205,7 @@ def test_async_callbacks_without_an_event_loop_are_refused(client, root):
     subscription = kafka.Subscription({"t": 1})
     for hand_over in (
         lambda: ConfigSubscriber(client, root, Settings, accept=callback).start(),
+        lambda: ConfigPublisher(client, root, Settings, check=callback).publish(Settings()),
         lambda: listen_and_start(ConfigSubscriber(client, root, Settings)),
         lambda: ServiceRegistration(client, root, ORDERS, health=callback).register(),
         lambda: start_and_listen(ServiceView(client, root, "orders")),
@@ -219,9 +220,6 @@ def test_async_callbacks_without_an_event_loop_are_refused(client, root):
     ):
         with pytest.raises(TypeError, match="callback"):
             hand_over()
-    # A publisher has no start, so its check is refused when it is needed.
-    with pytest.raises(InvalidConfigError, match="callback is a coroutine function"):
-        ConfigPublisher(client, root, Settings, check=callback).publish(Settings())
 
 
 # --- cancellation -----------------------------------------------------------------------------

@@ -87,7 +87,8 @@ class DubboRoutes:
     """The conditions for the instances that `narrow` was given."""
 
     def narrow(self, instances: Sequence[ServiceInstance]) -> "DubboRoutes":
-        """The same routes, with a `variant_of` for calls to these instances."""
+        """A copy whose `variant_of` also knows the routes of the instances' services and
+        applications."""
         keys = {*map(name_of_service, instances), *map(application_of, instances)}
         return DubboRoutes(self._routes, [each for key in keys for each in self._list_sides(key)])
 

@@ -52,6 +52,9 @@ class Network:
                 tls.sni_callback = lambda link, name, _: setattr(link, "asked_for", name)
             site = self.sites[host, scheme] = Site(host, tls)
             self._stack.callback(site.close)
+            # aiohttp's DigestAuthMiddleware never closes the answer with the challenge.  If a body
+            # arrives after the headers, the garbage collector warns of it in a later test.
+            site.body = b""
             site.on_request = lambda request: self._answer(site, host, request)
         return self.sites[host, scheme]
 
@@ -170,8 +173,8 @@ def by_requests(calls, ca, asks, **inner):
     with requests.Session() as http:
         adapter = ServiceAdapter(calls, **inner)
         for name in SERVICES if calls else ():
-            http.mount(f"http://{name}", adapter)
-            http.mount(f"https://{name}", adapter)
+            for prefix in "http://", "https://", "https://ann:secret@":
+                http.mount(f"{prefix}{name}", adapter)
         found = [
             http.request(
                 each.method,
@@ -217,6 +220,7 @@ def redirect(origin, to, status=302):
 ORIGINS = [f"{scheme}://{host}" for host in (*SERVICES, "outside") for scheme in ("http", "https")]
 ASKS = [
     Ask("http://orders:80/a%2Fb//c?d=%26#e"),
+    Ask(redirect("https://ann:secret@orders", "https://stock/")),
     Ask("https://ORDERS:443/", headers={"Host": "virtual"}),
     Ask("http://orders/", headers={"Proxy-Authorization": "for a sidecar"}),
     Ask("https://orders/digest", "POST", body=b"new", digest=True),
@@ -268,6 +272,14 @@ def test_password_of_a_proxy_reaches_no_instance(network, by, monkeypatch):
     by(network.calls(), network.authority.path, asks)
     found = [(each[0], "Proxy-Authorization" in dict(each[4])) for each in network.seen]
     assert found == [("gate", True), ("orders", False), ("stock", False), ("orders", False)]
+
+
+def test_password_of_a_proxy_reaches_no_instance_that_is_exempt_from_it(network):
+    gate = f"http://bob:secret@127.0.0.1:{network.port('gate', 'http')}"
+    with requests.Session() as http:
+        http.mount("http://", ServiceAdapter(network.calls()))
+        http.get(redirect("http://orders", "/"), proxies={"http": gate, "http://orders": ""})
+    assert ["Proxy-Authorization" in dict(each[4]) for each in network.seen] == [False, False]
 
 
 # --- certificates -------------------------------------------------------------------------------
@@ -337,7 +349,7 @@ def test_was_sent_covers_all_hops_of_one_call(network, by, url, was_sent):
     for each in error, copy.copy(error), copy.deepcopy(error), pickle.loads(pickle.dumps(error)):
         assert (each.was_sent, str(each)) == (was_sent, str(error))
         assert each.call.attempts[0].instance == error.call.attempts[0].instance
-    assert CallFailedError(*error.args).was_sent == was_sent
+    assert CallFailedError(*error.args).was_sent
 
 
 @each_client

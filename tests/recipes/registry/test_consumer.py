@@ -155,6 +155,18 @@ def test_last_failure_is_raised_if_the_other_instances_leave_meanwhile():
         consumer.call(fail, retries=3)
 
 
+def test_start_that_is_refused_leaves_nothing_running(client, root):
+    async def told(event):
+        raise AssertionError(event)
+
+    consumer = ServiceConsumer(client, root, "orders")
+    consumer.view.add_listener(told)
+    for _ in range(2):
+        with pytest.raises(TypeError, match="needs an event loop"):
+            consumer.start()
+    assert not consumer.config._loop.is_running
+
+
 def test_retries_are_bounded_and_use_other_instances(providers, connect, root):
     asked = []
 

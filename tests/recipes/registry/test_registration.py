@@ -468,6 +468,18 @@ def test_each_forked_process_registers_a_random_id_of_its_own(connect, root, mon
     assert (renamed.metadata, renamed.weight) == ({"zone": "y"}, 100)
 
 
+def test_forked_process_keeps_the_random_id_of_its_parent_unless_it_is_taken(
+    connect, root, monkeypatch
+):
+    instance = ServiceInstance("orders", "h", 80)
+    monkeypatch.setattr("zkpy.recipes.registry.instance.os", SimpleNamespace(getpid=lambda: -2))
+    first, second = (ServiceRegistration(connect(), root, instance) for _ in range(2))
+    with first, second:
+        assert first.instance.id == instance.id != second.instance.id
+        assert find(connect(), root, "orders").instances.keys() == {instance.id, second.instance.id}
+    assert not find(connect(), root, "orders").instances
+
+
 def test_error_about_a_rival_survives_pickle():
     error = pickle.loads(pickle.dumps(SomebodyElseError("/a", 255)))
     assert (error.path, error.session, str(error)) == ("/a", 255, "/a belongs to session 0xff")

@@ -10,7 +10,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.recipes.calls.sites import consumer_of, show
-from tests.recipes.calls.test_call import UNSENT, World
+from tests.recipes.calls.test_call import UNSENT, UNSURE, World
+from zkpy.recipes.calls import FailFast, FailOver
 from zkpy.recipes.calls.budget import Budget
 from zkpy.recipes.registry import (
     Call,
@@ -27,6 +28,7 @@ from zkpy.recipes.registry import (
 )
 from zkpy.recipes.registry.balancers import Candidates
 from zkpy.recipes.registry.dubbo.rules import DubboRoutes, read_rule
+from zkpy.recipes.registry.outages import FAILED
 from zkpy.recipes.registry.selection import TIERS_PER_INSTANCE, Selection
 
 ZONE = Route("=> zone=$zone")
@@ -77,8 +79,9 @@ def test_zone_gets_calls_while_one_of_its_instances_can_take_them():
     eject(consumer, "x2")
     assert {choose(consumer).instance.id for _ in range(4)} == {"y1", "y2"}
     eject(consumer, "y1", "y2")
-    choice = choose(consumer)
-    assert (choice.instance.id[0], choice.reason) == ("x", Reason.ALL_FAILED)
+    choices = [choose(consumer, False) for _ in range(4)]
+    assert [each.instance.id[0] for each in choices] == list("xyxy")
+    assert {each.reason for each in choices} == {Reason.ALL_FAILED}
 
 
 def test_forced_route_is_never_left():
@@ -96,12 +99,85 @@ def test_preference_yields_to_a_later_forced_route():
     assert [each.id for each in consumer.candidates()] == ["y1"]
 
 
-def test_large_zone_that_refuses_connections_fails_no_call():
-    ids = [*(f"x{n}" for n in range(50)), "y1"]
-    world = World(ids, budget=Budget())
-    world.service.consumer = consumer_in_x([instance(each) for each in ids])
-    world.does = dict.fromkeys(ids, UNSENT) | {"y1": 200}
-    assert [world.call(method="POST") for _ in range(60)] == [200] * 60
+def world_of(size, does, *routes):
+    """The zone x has `size` instances, which all fail.  The zone y has five that work."""
+    own, others = [f"x{n}" for n in range(size)], [f"y{n}" for n in range(5)]
+    world = World(own + others, budget=Budget())
+    instances = [instance(each, rack=each[-1]) for each in own + others]
+    world.service.consumer = consumer_in_x(instances, *routes)
+    world.does |= dict.fromkeys(own, does)
+    return world
+
+
+@pytest.mark.parametrize("size", [1, 4, 50])
+@pytest.mark.parametrize("retries", [1, 2, 9])
+@pytest.mark.parametrize(("does", "method"), [(UNSENT, "POST"), (UNSURE, "GET"), (503, "GET")])
+def test_zone_that_is_down_fails_no_call_that_may_be_repeated(size, retries, does, method):
+    world = world_of(size, does)
+    world.service.budget = Budget(0, 1)
+    assert [world.call(FailOver(retries=retries), method) for _ in range(20)] == [200] * 20
+
+
+def test_each_retry_reaches_one_more_tier():
+    world = world_of(50, 503, ZONE, Route("=> rack=1"))
+    assert world.call() == 200
+    assert (world.asked.count("x"), world.asked.count("y")) == (2, 1)
+
+
+def test_function_is_called_in_another_zone_with_the_last_retry():
+    def ask(chosen):
+        if chosen.id[0] == "x":
+            raise ConnectionError
+        return chosen.id
+
+    assert consumer_in_x(FOUR).call(ask, retries=1) == "y1"
+
+
+def test_retry_stays_in_its_zone_if_the_others_are_failing():
+    world = world_of(2, 503)
+    eject(world.service.consumer, *(f"y{n}" for n in range(5)))
+    world.does["x1"] = 200
+    assert (world.call(FailOver(retries=1)), world.asked) == (200, "x0x1")
+
+
+def test_retries_need_the_budget_when_all_zones_are_down():
+    world = world_of(50, 503)
+    world.does, world.service.budget = dict.fromkeys(world.does, 503), Budget(0, 0)
+    assert [world.call() for _ in range(100)] == [503] * 100
+    assert world.asked.count("x") + world.asked.count("y") <= 100 + FAILED
+
+
+def test_large_zone_that_is_down_gets_only_trials_until_it_answers(monkeypatch):
+    world = world_of(50, 503)
+    consumer = world.service.consumer
+    monkeypatch.setattr("zkpy.recipes.registry.chooser.now_ms", lambda: int(world.clock.now * 1000))
+
+    def count_calls_to_x():
+        world.asked = ""
+        for _ in range(20):
+            world.call(FailFast())
+        return world.asked.count("x")
+
+    assert count_calls_to_x() == FAILED
+    show(consumer, *consumer.view.instances.values(), instance("y0", changed=True))
+    assert count_calls_to_x() == 0
+    world.clock.now += 30
+    trial = consumer.begin({}).instance.id
+    assert (trial[0], count_calls_to_x()) == ("x", 0)
+    consumer.end(trial, False)
+    show(consumer, *consumer.view.instances.values(), instance("x0", restarted=True))
+    assert count_calls_to_x() == FAILED
+    world.does = dict.fromkeys(world.does, 200)
+    world.clock.now += 30
+    assert count_calls_to_x() == 20
+
+
+def test_zone_in_which_some_instances_answer_is_not_down():
+    world = world_of(50, 503)
+    world.does |= {f"x{n}": 200 for n in range(0, 50, 2)}
+    for _ in range(200):
+        world.call(FailFast())
+    assert "y" not in world.asked
 
 
 def test_calls_that_routes_tell_apart_have_their_own_instances():
@@ -244,6 +320,7 @@ def test_nothing_is_kept_of_instances_that_have_gone(balancer):
     assert chooser._ejection._records.keys() <= {"x0"}
     assert getattr(chooser._balancer, "_turns", {}).keys() <= {"x0"}
     assert not getattr(chooser._balancer, "_rings", [])
+    assert not chooser._outages._known and not chooser._tiers
 
 
 def test_tiers_for_ever_new_values_are_bounded():
