@@ -84,21 +84,28 @@ def older(request, tmp_path_factory):
     return source
 
 
-def find_offered(source, modules):
+def find_offered(source, *arguments):
     """What that release offers to programs."""
-    command = [*release_command(source), ROOT / "tests/faults/offered.py", *modules]
+    command = [*release_command(source), ROOT / "tests/faults/offered.py", *arguments]
     return json.loads(subprocess.check_output(command))
 
 
-@pytest.mark.parametrize("older", find_older_releases()[:1], indirect=True)
+FIRST_AND_LAST = dict.fromkeys(find_older_releases()[place] for place in (0, -1))
+DOCUMENTED = re.compile(
+    r"(?:\nfrom |names from `)((?:zkpy\.)?(?:recipes\.|testing|embedded)[\w.]*)"
+)
+"""The modules that the examples of a manual import, or that its reference describes."""
+
+
+@pytest.mark.parametrize("older", [*FIRST_AND_LAST], indirect=True)
 def test_programs_of_the_older_release_find_what_they_name(older):
     """Parameters keep their names and places, and new ones are optional."""
-    pages = (older / "docs").rglob("recipes/*.md")
+    pages = (older / "docs").rglob("*.md")
     documented = "".join(page.read_text(encoding="utf-8") for page in pages)
-    modules = sorted(set(re.findall(r"^from (recipes\.\w+) import", documented, re.MULTILINE)))
+    modules = set(DOCUMENTED.findall(documented))
     assert len(modules) >= 10
-    before, now = (find_offered(source, modules) for source in (older, ROOT))
-    assert before.keys() <= now.keys()
+    before, now = find_offered(older, *modules), find_offered(ROOT, "--imported", *modules)
+    assert not before.keys() - now.keys()
     for name, parameters in before.items():
         ours = {each[0]: each for each in now[name]}
         by_place = [each[0] for each in parameters if each[1].startswith("POSITIONAL")]
