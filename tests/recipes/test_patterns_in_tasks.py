@@ -244,7 +244,7 @@ async def take(client):
 
 
 async def enter(client):
-    await DoubleBarrier(client, "/pair", 2).enter_async(0.05)
+    await DoubleBarrier(client, "/pair", 2).enter_async(0)
 
 
 def inside(make):
