@@ -27,6 +27,6 @@ ENV ZKPY_DATA_DIR=/data
 ENV ZOO_CONF_DIR=/conf
 USER 1000:1000
 VOLUME /data
-# Clients of ZooKeeper, etcd, Consul and DNS; the admin server; the other members
-EXPOSE 2181 2379 8500 8600 8600/udp 8080 2888 3888/udp
+# Clients of ZooKeeper, etcd, Consul and DNS; the admin server and metrics; the other members
+EXPOSE 2181 2379 8500 8600 8600/udp 8080 7000 2888 3888/udp
 CMD ["zkpy", "serve", "-D", "clientPortAddress=0.0.0.0"]

@@ -30,6 +30,7 @@ import attrs
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
 from scripts.run_tox import count_junit
+from tests import images_trial
 from tests.explorer.scenarios import SCENARIOS
 from tests.explorer.search import deepen
 from tests.explorer.traces import trace_of
@@ -411,8 +412,6 @@ def run_faults(task: Task, what: str, *options: object) -> dict[str, Any]:
     return found
 
 
-# --- the scorecard
-
 # --- real programs
 
 
@@ -466,6 +465,15 @@ def _kubeadm_row() -> Row:
     return Row(name, "True", str(works), works)
 
 
+# --- container images
+
+
+def run_images(task: Task) -> list[Row]:
+    """The whole trial, whatever time it takes."""
+    found = images_trial.run_trial(task.scratch)
+    return [Row(f"images: {name}", "passes", seen, well) for name, (seen, well) in found.items()]
+
+
 SECTIONS: Final[dict[str, tuple[Section, float, str]]] = {
     "simulation": (simulate, 0.20, "seeds under faults, with elections and with an oracle"),
     "starts": (start_in_any_order, 0.05, "empty and old servers in every order: one ensemble"),
@@ -481,9 +489,13 @@ SECTIONS: Final[dict[str, tuple[Section, float, str]]] = {
     "recipes": (storm_recipes, 0.10, "locks, leaders and consumers under faults: no overlap"),
     "slow": (run_sweeps, 0.0, "the tests with the marker `sweep`, which are too slow for CI"),
     "kubernetes": (run_kubernetes, 0.0, "its control plane moves from etcd; leaders freeze"),
+    "images": (run_images, 0.0, "both container images, built and run by podman; needs root"),
     "beside": (run_beside, 0.0, "Kafka, Solr and other Java programs, with recipes; needs mvn"),
 }
 """Name -> function, share of the time, description."""
+
+
+# --- the scorecard
 
 
 def main() -> int:

@@ -1,7 +1,7 @@
 """The steps of the Containerfile in a plain Debian, and the files of the page on containers.
 
 Debian's mmdebstrap makes the system, which needs root.  There is no C compiler in it: tests of the
-installation compile the core."""
+installation compile the core.  `images_trial.py` runs the images under a container engine."""
 
 import os
 import shutil
@@ -32,6 +32,12 @@ def read_steps():
     lines = (ROOT / "Containerfile").read_text().replace("\\\n", "").splitlines()
     split = (line.partition(" ") for line in lines if line and line[0] != "#")
     return [(name, arguments) for name, _, arguments in split]
+
+
+def find_base():
+    """The name of the base image, and its release of Debian."""
+    image = next(arguments.split()[0] for name, arguments in read_steps() if name == "FROM")
+    return image, image.removeprefix("debian:").removesuffix("-slim")
 
 
 def read_compose():
@@ -70,11 +76,9 @@ class System:
 def test_the_steps_of_the_containerfile_make_a_server(tmp_path):
     if os.geteuid() != 0 or not debian.install("mmdebstrap", lambda: shutil.which("mmdebstrap")):
         pytest.skip("making a plain Debian needs root, and apt-get install mmdebstrap")
-    steps = read_steps()
-    image = next(arguments.split()[0] for name, arguments in steps if name == "FROM")
-    system = System(tmp_path / "system", image.removeprefix("debian:").removesuffix("-slim"))
+    system = System(tmp_path / "system", find_base()[1])
     user = command = ""
-    for name, arguments in steps:
+    for name, arguments in read_steps():
         if name == "RUN":
             system.run(arguments.replace(COMPILER, ""))
         elif name == "COPY" and not arguments.startswith("--from"):
