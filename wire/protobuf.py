@@ -164,9 +164,13 @@ def _write_packed(out: BytesWriter, field: FieldLayout, values: object) -> None:
 def _to_i64(value: object) -> i64:
     """A number as the 64 bits that are sent: those of an uint64 may look negative."""
     assert isinstance(value, int)
-    if value > 0x7FFFFFFFFFFFFFFF:
-        return value - (1 << 64)
-    return value
+    return signed(value)
+
+
+def signed(number: int) -> int:
+    """Only compiled code wraps numbers at 64 bits by itself.  A comparison with 2^63 would make an
+    object of each number there, and the shift does not."""
+    return number - (1 << 64) if number >> 63 > 0 else number
 
 
 # --- reading
@@ -274,8 +278,7 @@ def _to_python(kind: i64, number: i64) -> object:
         return value & 0xFFFFFFFF
     if kind == UINT64:
         return value & 0xFFFFFFFFFFFFFFFF
-    # Only compiled code wraps numbers at 64 bits by itself.
-    return value - (1 << 64) if value > 0x7FFFFFFFFFFFFFFF else value
+    return signed(value)
 
 
 def _read_packed(kind: i64, raw: bytes, pos: i64, end: i64) -> list[object]:

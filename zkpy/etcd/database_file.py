@@ -151,7 +151,9 @@ def _add_by_revision(rows: list[bytes], blocks: list[list[bytes]]) -> Steps[None
         if width > 1 and len(run) > _SORTED_AT_ONCE:
             yield from _add_by_revision(rows, list(batched(run)))
         elif run:
-            rows += sorted(run, key=_revision_of) if width > 1 else run
+            if width > 1:
+                run.sort(key=_revision_of)
+            rows += run
             yield
 
 

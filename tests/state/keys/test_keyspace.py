@@ -22,7 +22,7 @@ def items_of(rows):
 
 
 def test_a_row_is_a_packed_key_value():
-    for value, lease in ((b"", 0), (b"v" * 200, 0), (b"", 1 << 62), (b"x", 7)):
+    for value, lease in ((b"", 0), (b"v" * 200, 0), (b"", 1 << 62), (b"x", 7), (b"x", -7)):
         for key in (b"k", b"k" * 127, b"k" * 128, b"k" * 70_000):
             row = pack(key, 5, 300, 1 << 40, value, lease)
             made = pb.KeyValue(

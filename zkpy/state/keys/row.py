@@ -11,7 +11,7 @@ from typing import Final
 from librt.strings import BytesWriter
 from mypy_extensions import i64
 
-from zkpy.wire.protobuf import read_varint, write_varint
+from zkpy.wire.protobuf import read_varint, signed, write_varint
 
 SHARED_ROW_BYTES: Final = 16 * 1024
 """The answer to a range refers to a longer row until it is sent, and does not copy it."""
@@ -77,7 +77,7 @@ def number_of(row: bytes, tag: i64) -> i64:
         found: i64 = row[at]
         number, at = read_varint(row, at + 1, end)
         if found == tag:
-            return _signed(number)
+            return signed(number)
         if found == _VALUE:
             at += number
     return 0
@@ -117,11 +117,6 @@ def _find_value(row: bytes) -> tuple[i64, i64]:
     return at, at
 
 
-def _signed(number: int) -> int:
-    """Only compiled code wraps numbers at 64 bits by itself."""
-    return number - (1 << 64) if number > 0x7FFFFFFFFFFFFFFF else number
-
-
 class Fields:
     """The numbers and the value of a row, unpacked."""
 
@@ -140,7 +135,7 @@ class Fields:
         if at < end and row[at] == _VALUE:
             size, at = read_varint(row, at + 1, end)
             at += size
-        self.lease: i64 = _signed(read_varint(row, at + 1, end)[0]) if at < end else 0
+        self.lease: i64 = signed(read_varint(row, at + 1, end)[0]) if at < end else 0
 
     @property
     def value(self) -> bytes:
