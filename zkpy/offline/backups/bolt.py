@@ -36,7 +36,7 @@ class Database:
         size = pages * self._page_bytes
         if len(data) < size:
             raise CorruptionError(f"the snapshot is cut short: {len(data):,} of {size:,} bytes")
-        self._buckets = dict(self._walk(data, top * self._page_bytes, 0))
+        self._buckets = dict(self._walk(data, top * self._page_bytes))
 
     def _descriptions(self) -> Iterator[tuple[int, int, int]]:
         """Yield the transaction, the top page and the number of pages of each valid description."""
@@ -56,19 +56,28 @@ class Database:
             return iter(())
         top, _ = BUCKET.unpack_from(stored)
         if top == 0:
-            return self._walk(stored, BUCKET.size, 0)
-        return self._walk(self._data, top * self._page_bytes, 0)
+            return self._walk(stored, BUCKET.size)
+        return self._walk(self._data, top * self._page_bytes)
 
-    def _walk(self, data: Contents, start: int, depth: int) -> Iterator[tuple[bytes, bytes]]:
+    def _walk(self, data: Contents, start: int) -> Iterator[tuple[bytes, bytes]]:
+        for leaf, places in self._find_leaves(data, start, 0):
+            for at in places:
+                _, offset, key_bytes, value_bytes = ENTRY.unpack_from(leaf, at)
+                middle = at + offset + key_bytes
+                yield leaf[at + offset : middle], leaf[middle : middle + value_bytes]
+
+    def _find_leaves(
+        self, data: Contents, start: int, depth: int
+    ) -> Iterator[tuple[Contents, range]]:
+        """Yield the bytes that hold each leaf of a tree, and the places of its entries in them."""
         _, kind, count, _ = PAGE.unpack_from(data, start)
         if kind not in (LEAF, BRANCH) or depth > _DEPTH_MAX:
             raise CorruptionError(f"the snapshot is damaged: no page of a tree at byte {start:,}")
         first = start + PAGE.size
-        for at in range(first, first + count * ENTRY.size, ENTRY.size):
-            if kind == BRANCH:
-                child = CHILD.unpack_from(data, at)[2]
-                yield from self._walk(self._data, child * self._page_bytes, depth + 1)
-            else:
-                _, offset, key_bytes, value_bytes = ENTRY.unpack_from(data, at)
-                middle = at + offset + key_bytes
-                yield data[at + offset : middle], data[middle : middle + value_bytes]
+        places = range(first, first + count * ENTRY.size, ENTRY.size)
+        if kind == LEAF:
+            yield data, places
+            return
+        for at in places:
+            child = CHILD.unpack_from(data, at)[2]
+            yield from self._find_leaves(self._data, child * self._page_bytes, depth + 1)
