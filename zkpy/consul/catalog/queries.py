@@ -126,22 +126,22 @@ def services(query: Query, view: View, rest: str) -> Steps[Answer]:
             return False
         return test is None or test(consul_json.show_instance(entry))
 
-    def show(entries: list[Entry]) -> Iterator[bytes | None]:
-        if test is not None or is_wanted is not None:
-            entries = yield from _keep(entries, fits)
-        if len(entries) == 1:  # most services of a large catalog
-            known = entries[0].encoded.get(services)
-            if known is None:
-                encoded = member(entries[0].service.name, (yield from _encode_tags(entries)))
-                known = view.catalog.kept_json.keep(entries[0], services, encoded)
-            yield known
-        elif entries:
-            yield member(entries[0].service.name, (yield from _encode_tags(entries)))
-        else:
-            yield None
+    def show_all() -> Iterator[bytes | None]:
+        for entries in view.services():
+            if test is not None or is_wanted is not None:
+                entries = yield from _keep(entries, fits)
+            if len(entries) == 1:  # most services of a large catalog
+                known = entries[0].encoded.get(services)
+                if known is None:
+                    encoded = member(entries[0].service.name, (yield from _encode_tags(entries)))
+                    known = view.catalog.kept_json.keep(entries[0], services, encoded)
+                yield known
+            elif entries:
+                yield member(entries[0].service.name, (yield from _encode_tags(entries)))
+            else:
+                yield None
 
-    shown = chain.from_iterable(map(show, view.services()))
-    return (yield from _list(query, view, shown, index, b"{", b"}"))
+    return (yield from _list(query, view, show_all(), index, b"{", b"}"))
 
 
 def _keep(entries: list[Entry], fits: Callable[[Entry], bool]) -> Steps[list[Entry]]:

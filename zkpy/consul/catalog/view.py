@@ -47,7 +47,8 @@ class View:
 
     def services(self) -> Iterator[list[Entry]]:
         """The instances of one service after the other."""
-        return map(self.instances, sorted({*self.catalog.names(), SERVERS}))
+        names = dict.fromkeys([*self.catalog.names(), SERVERS])  # a set would lose their order
+        return map(self.instances, sorted(names))
 
     def servers(self) -> Sequence[Entry]:
         return _entries_of(self.ensemble)
