@@ -43,7 +43,11 @@ AREAS = (
     ),
     Area("shared", "zkpy/recipes/shared", RECIPES),
     Area("locks", "zkpy/recipes/locks", "tests/recipes/locks tests/recipes/test_election.py"),
-    Area("members", "zkpy/server/members", "tests/server/members"),
+    Area(
+        "members",
+        "zkpy/server/members",
+        "tests/server/members tests/cli/test_etcdutl.py tests/offline/test_refusals.py",
+    ),
     Area(
         "start",
         "zkpy/start/start_plan.py",
@@ -53,14 +57,21 @@ AREAS = (
         "zookeeper-rights",
         """
         zkpy/state/acl.py
+        zkpy/state/grants.py
+        zkpy/state/networks.py
+        zkpy/state/x500.py
         zkpy/replica/zookeeper/authentication.py
         zkpy/replica/zookeeper/identities.py
-        zkpy/replica/zookeeper/reads.py get_acl _read_item _check
-        zkpy/replica/zookeeper/events.py notify
-        zkpy/replica/leader/prepare.py _delete _reconfig _check
+        zkpy/replica/zookeeper/reads.py get_data exists get_acl _read_item _readable _check
+        zkpy/replica/zookeeper/events.py may_read _check notify _count_checks _acls_at_event
+        zkpy/replica/leader/prepare.py _create_as _delete _is_consuls _delete_container
+        zkpy/replica/leader/prepare.py _set_data _set_acl _check_version _reconfig _check
+        zkpy/replica/leader/consul_znodes.py
         """,
-        """tests/state/test_acl.py tests/replica/zookeeper tests/replica/leader
+        """tests/state/test_acl.py tests/state/test_grants.py
+        tests/replica/zookeeper tests/replica/leader
         tests/replica/test_standalone.py tests/replica/test_limits.py tests/replica/test_reconfig.py
+        tests/server/consul/test_access.py tests/server/consul/test_signing_key.py
         tests/server/zookeeper/test_skip_acl.py tests/server/zookeeper/test_secure.py""",
     ),
     Area(
@@ -69,45 +80,54 @@ AREAS = (
         zkpy/etcd/auth.py
         zkpy/etcd/permissions.py
         zkpy/etcd/tokens.py
-        zkpy/etcd/api.py start permit admits confirm judge write read update_rights
+        zkpy/etcd/users.py
+        zkpy/etcd/api.py start permit admits confirm write read update_rights _keep_tokens
         zkpy/etcd/watches.py _why_not
         zkpy/replica/keys/rights.py
         """,
-        """tests/etcd/test_auth.py tests/etcd/test_tokens.py tests/replica/keys/test_rights.py
-        tests/etcd/test_backup.py""",
+        """tests/etcd/test_auth.py tests/etcd/test_roles.py tests/etcd/test_tokens.py
+        tests/replica/keys/test_rights.py tests/etcd/test_backup.py""",
     ),
     Area(
         "consul-rights",
         """
         zkpy/consul/tokens.py
-        zkpy/consul/kv.py permits readable require
+        zkpy/consul/kv.py permits may_read readable check _find_closed require _without_gaps
         zkpy/consul/catalog/changes.py may_change
         zkpy/consul/catalog/check_signatures.py
         zkpy/consul/catalog/view.py may_read instances at_node node
         zkpy/server/consul/callers.py
-        zkpy/server/consul/key_store.py _unless_refused _pass_judgement
-        zkpy/server/consul/port.py answer _answer
+        zkpy/server/consul/checks.py admit _find_addresses _allows _is_callers
+        zkpy/server/consul/key_store.py is_current judge write _pass_judgement _unless_refused
+        zkpy/server/consul/keys.py _show_key _begin_list _show_txn
+        zkpy/server/consul/port.py answer _answer look
         zkpy/server/consul/registrations.py _own_machine deregister_entity
         zkpy/server/consul/sessions.py _judge
+        zkpy/server/consul/signing_key.py
         """,
-        """tests/consul/catalog tests/server/consul/test_access.py tests/server/rights
-        tests/server/consul/test_catalog_keys.py tests/server/consul/test_nodes.py
-        tests/server/consul/test_checks.py""",
+        """tests/consul/test_rights.py tests/server/consul/test_callers.py
+        tests/consul/catalog tests/server/consul/test_access.py
+        tests/server/consul/test_signing_key.py tests/server/consul/test_catalog_keys.py
+        tests/server/consul/test_catalog.py tests/server/consul/test_nodes.py
+        tests/server/consul/test_checks.py tests/server/rights""",
     ),
     Area(
         "admin-rights",
         """
-        zkpy/admin/web.py respond _check_change
-        zkpy/admin/tables.py is_public
+        zkpy/admin/web.py _is_for_backup respond _list_paths _change _check_change
+        zkpy/admin/tables.py is_public _shown _list_ephemerals
+        zkpy/base/web_pages.py
+        zkpy/config/reach.py
         zkpy/console/csrf.py
         zkpy/console/tree.py sees may
+        zkpy/replica/status.py may_read
         zkpy/server/http/backup_rights.py
-        zkpy/server/http/backups.py answer_admin _prepare _check
-        zkpy/server/http/console.py _answer _check_reach _find_hosts _read_user
+        zkpy/server/http/backups.py answer_admin _log_in _prepare _check
+        zkpy/server/http/console.py answer _show_file _answer _check_reach _read_user
         zkpy/server/http/console_sessions.py
         """,
-        """tests/admin/test_web.py tests/console/test_rights.py tests/console/test_console.py
-        tests/server/http/test_backups.py tests/server/rights tests/console/test_repairs.py
-        tests/console/test_stores.py""",
+        """tests/admin/test_web.py tests/base/test_web_pages.py tests/console/test_rights.py
+        tests/console/test_console.py tests/server/http/test_backups.py
+        tests/console/test_repairs.py tests/console/test_stores.py tests/server/rights""",
     ),
 )

@@ -22,6 +22,8 @@ OUT = ROOT / "prove" / "mutation"
 COPIED = ("zkpy", "wire", "recipes", "tests", "scripts", "docs", "README.md", "setup.cfg")
 SECONDS = 20
 """A mutant counts as a survivor when it has passed tests that take this long together."""
+PATIENCE = 15
+"""A mutant hangs if a test takes four times as long with it, and this many seconds more."""
 
 
 @dataclass
@@ -49,6 +51,7 @@ class Choice:
     survivors: bool = False
     tests: list[str] = field(default_factory=list)
     seconds: float = SECONDS
+    patience: float = PATIENCE
     jobs: int = os.cpu_count() or 1
     out: Path = OUT
 
@@ -66,6 +69,7 @@ def main():
     parser.add_argument("--survivors", action="store_true", help="skip what a run has killed")
     parser.add_argument("--tests", nargs="+", metavar="PATH", help="not the tests of the area")
     parser.add_argument("--seconds", type=float, help=f"of tests for a mutant; default {SECONDS}")
+    parser.add_argument("--patience", type=float, help=f"seconds of a hang; default {PATIENCE}")
     parser.add_argument("--jobs", type=int, help="mutants at once")
     parser.add_argument("--out", type=Path, help="directory for results; default prove/mutation")
     try:
@@ -90,7 +94,7 @@ def list_files(area, paths, root):
         for file in sorted((root / path).rglob("*.py")) or [root / path]:
             below = any(file.resolve().is_relative_to((root / each).resolve()) for each in paths)
             if below or not paths or area.name in paths:
-                found[str(file.relative_to(root))] = functions
+                found.setdefault(str(file.relative_to(root)), []).extend(functions)
     return found
 
 
@@ -109,13 +113,15 @@ def judge(area, files, choice, root):
     for path, functions in files.items():
         sources[path], found = instrument((root / path).read_text(), path, count)
         count += len(found)
+        if stale := set(functions) - {each.function for each in found}:
+            raise ValueError(f"{path} has no function with a guard named {min(stale)}")
         lines = choice.diff and find_changed_lines(choice.diff, root / path)
         found = [each for each in found if lines is None or each.line in lines]
         mutants += [each for each in found if not functions or each.function in functions]
     saved = choice.out / f"{area.name}.json"
     verdicts = json.loads(saved.read_text()) if saved.exists() else {}
     equivalents = area.read_equivalents()
-    settled = {name for name, each in verdicts.items() if choice.survivors and "why" not in each}
+    settled = {name for name, each in verdicts.items() if choice.survivors and "killer" in each}
     waiting = {each.number: each for each in mutants if each.name not in settled}
     waiting = {number: each for number, each in waiting.items() if each.name not in equivalents}
     for result in run_trials(
@@ -123,17 +129,24 @@ def judge(area, files, choice, root):
     ):
         mutant = waiting[result["number"]]
         verdict = read_verdict(mutant, result)
-        if "killer" in verdict or mutant.name not in verdicts or not choice.tests:
+        if not choice.tests or tells_more(verdict, verdicts.get(mutant.name), result["mark"]):
             verdicts[mutant.name] = verdict
     choice.out.mkdir(parents=True, exist_ok=True)
     saved.write_text(json.dumps(verdicts, indent=0))
     return report(area, mutants, verdicts, equivalents)
 
 
+def tells_more(verdict, before, mark):
+    """Whether the verdict of some chosen tests replaces that of an earlier run."""
+    if "killer" in verdict or not before:
+        return True
+    return "killer" not in before and bool(mark) and bool(verdict or mark & probes.VOID)
+
+
 def read_verdict(mutant, result):
     """A survivor's verdict says why it lives.  A mutant that fits no value has an empty verdict."""
     if result["killer"]:
-        return {"killer": result["killer"]}
+        return {"killer": result["killer"], "hangs": result["hangs"]}
     if result["of"]:
         return {"why": f"{result['tried']} of {result['of']} tests that it changes were run"}
     if not result["mark"] & probes.APPLIES:
@@ -154,6 +167,7 @@ def run_trials(sources, mutants, count, tests, choice, root):
             "tests": tests,
             "computing": tiers.COMPUTING,
             "seconds": choice.seconds,
+            "patience": choice.patience,
             "jobs": choice.jobs,
         }
         (copy.parent / "order.json").write_text(json.dumps(order))

@@ -46,6 +46,17 @@ def test_loop():
     assert not is_fresh(20, 0, 0)
 
 
+SEEN = []
+
+
+def test_that_prepares_the_next_one():
+    SEEN.append(True)
+
+
+def test_that_fails_alone():
+    assert is_fresh(0, 0, 1) in (True, False) and SEEN
+
+
 def test_that_fails_anyway():
     assert receive(1, False, True)
 """
@@ -76,7 +87,8 @@ def find_survivors(project, **chosen):
 
 
 def test_guards_without_a_test_survive_until_they_get_one(project):
-    """The mutant whose loop never ends is killed, and a test that always fails kills none."""
+    """The mutant whose loop never ends is killed.  A test that fails without a mutant, or without
+    another test, kills none."""
     votes = {"`signed or trusts` is True", "`may_vote(signed)` gets True", "`not has_tls` is True"}
     times = {
         "`now < then` is False",
@@ -93,6 +105,11 @@ def test_guards_without_a_test_survive_until_they_get_one(project):
 def test_a_path_outside_the_areas_is_refused(project):
     with pytest.raises(ValueError, match=r"zkpy/other\.py is in no area"):
         find_survivors(project, paths=["zkpy/other.py"])
+
+
+def test_a_function_that_is_not_there_is_refused(project):
+    with pytest.raises(ValueError, match="no function with a guard named may_lead"):
+        mutate(Choice(), [Area("guard", "zkpy/guard.py may_vote may_lead", "tests/zab")], project)
 
 
 @pytest.mark.parametrize("area", AREAS, ids=lambda area: area.name)

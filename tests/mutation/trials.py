@@ -21,8 +21,12 @@ from _pytest.runner import runtestprotocol
 WORK = Path.cwd().parent
 RECORDING_S = 300
 """A test that takes longer without a mutant is left out."""
-SLOWER, SPARE_S, SPARE_CPU_S = 4, 15, 1.5
+SLOWER, SPARE_CPU_S = 4, 1.5
 """A mutant hangs if a test takes four times as long with it, and some seconds more."""
+HANGS = (signal.SIGALRM, signal.SIGPROF)
+"""The statuses of a fork whose time was up."""
+NO_MUTANT = 2**30
+"""A number that no mutant has."""
 DISTANCE = 3
 """A test counts as this many times as costly for each path that stands before its own."""
 
@@ -55,6 +59,8 @@ class Trials:
         """A mutant -> the tests in which it changes a value."""
         self.killers = collections.defaultdict(collections.Counter)
         """A function -> the tests that have killed its mutants."""
+        self.passes_alone = {}
+        """A test that has failed with a mutant -> whether it passes by itself without one."""
 
     def run(self):
         files = collections.defaultdict(list)
@@ -65,7 +71,9 @@ class Trials:
 
     def record(self, names):
         """Note what the tests of one file reach.  A test that fails by itself is not used."""
-        lines, _ = yield lambda folder: self.run_tests(folder, names, -1)
+        lines, status = yield lambda folder: self.run_tests(folder, names, -1)
+        if status:
+            tell({"unused": f"{lines[-1]['test']}, and the rest of its file"})
         for line in filter(lambda line: "marks" in line, lines):
             self.costs[line["test"]] = line["cost"]
             for number, mark in line["marks"]:
@@ -76,42 +84,55 @@ class Trials:
             tell({"unused": line["test"], "failure": line["failure"]})
 
     def judge(self, number):
-        mark, killer = self.marks[number], None
+        mark, killer, status = self.marks[number], None, 0
         names = self.rank(number) if mark & probes.APPLIES else []
         waiting = self.afford(names)
         tried = len(waiting)
         while waiting and killer is None:
-            lines, passed = yield lambda folder, w=waiting: self.run_tests(folder, w, number)
-            if passed:
+            lines, status = yield lambda folder, w=waiting: self.run_tests(folder, w, number)
+            if not status:
                 break
-            killer = lines[-1]["test"]
-            waiting = waiting[waiting.index(killer) + 1 :]
-            # A test with real timers may fail on a busy machine, so it has to fail twice.
-            if not killer.startswith(tuple(self.order["computing"])):
-                _, passed = yield lambda folder, k=killer: self.run_tests(folder, [k], number)
-                killer = None if passed else killer
+            failed = lines[-1]["test"]
+            waiting = waiting[waiting.index(failed) + 1 :]
+            killer = failed if (yield from self.confirm(failed, number, status)) else None
         if killer is not None:
             self.killers[self.functions[number]][killer] += 1
-        tell({"number": number, "mark": mark, "killer": killer, "tried": tried, "of": len(names)})
+        result = {"number": number, "mark": mark, "tried": tried, "of": len(names)}
+        tell(result | {"killer": killer, "hangs": status in HANGS})
+
+    def confirm(self, name, number, status):
+        """Whether the mutant is the cause of the failure.  A test may also fail on a busy machine,
+        or without the tests that stand before it in its file."""
+        if status in HANGS or not name.startswith(tuple(self.order["computing"])):
+            _, status = yield lambda folder: self.run_tests(folder, [name], number)
+        if status and not self.passes_alone.get(name):
+            _, failure = yield lambda folder: self.run_tests(folder, [name], NO_MUTANT)
+            self.passes_alone[name] = not failure
+        return status and self.passes_alone[name]
+
+    def price(self, name):
+        """Processor time, which a busy machine does not inflate, unless other processes work."""
+        wall_s, cpu_s = self.costs[name]
+        return wall_s if self.items[name].get_closest_marker("served") else cpu_s
 
     def rank(self, number):
         """The likely killers come first: those of the function's other mutants, then near and cheap
         tests.  The cases of one parametrized test take turns with other tests."""
         killers, cases, scores = self.killers[self.functions[number]], collections.Counter(), {}
-        for name in sorted(self.witnesses[number], key=self.costs.get):
+        for name in sorted(self.witnesses[number], key=self.price):
             cases[family := name.partition("[")[0]] += 1
             paths = self.order["tests"]
             far = next((n for n, path in enumerate(paths) if name.startswith(path)), 0)
-            score = (self.costs[name][0] + 0.01) * cases[family] * (1 + DISTANCE * far)
+            score = (self.price(name) + 0.01) * cases[family] * (1 + DISTANCE * far)
             scores[name] = score / (1 + 20 * killers[name])
         return sorted(scores, key=scores.get)
 
     def afford(self, names):
         chosen, seconds = [], 0
         for name in names:
-            if seconds < self.order["seconds"] and self.costs[name][0] < 3 * self.order["seconds"]:
+            if seconds < self.order["seconds"] and self.price(name) < 3 * self.order["seconds"]:
                 chosen.append(name)
-                seconds += self.costs[name][0]
+                seconds += self.price(name)
         return chosen
 
     def run_tests(self, folder, names, number):
@@ -126,7 +147,7 @@ class Trials:
                 line = {"test": item.nodeid}
                 print(json.dumps(line), file=out)
                 wall_s, cpu_s = self.costs.get(item.nodeid, (RECORDING_S, RECORDING_S))
-                signal.setitimer(signal.ITIMER_REAL, SLOWER * wall_s + SPARE_S)
+                signal.setitimer(signal.ITIMER_REAL, SLOWER * wall_s + self.order["patience"])
                 signal.setitimer(signal.ITIMER_PROF, SLOWER * cpu_s + SPARE_CPU_S)
                 began = time.process_time()
                 reports = runtestprotocol(item, log=False, nextitem=following)
@@ -151,20 +172,28 @@ def tell(result):
 
 def run_all(jobs, at_once):
     """Each job is a generator.  It yields a function to run in a fork, and gets that fork's lines
-    and whether the fork ended well."""
+    and its status."""
     running, waiting = {}, collections.deque((job, None) for job in jobs)
-    while waiting or running:
-        if waiting and len(running) < at_once:
-            job, answer = waiting.popleft()
-            with contextlib.suppress(StopIteration):
-                running[fork(job.send(answer))] = job
-        else:
-            pid, status = os.wait()
+    try:
+        while waiting or running:
+            if waiting and len(running) < at_once:
+                job, answer = waiting.popleft()
+                with contextlib.suppress(StopIteration):
+                    running[fork(job.send(answer))] = job
+            else:
+                pid, status = os.wait()
+                waiting.appendleft((running.pop(pid), (collect(pid), status)))
+    finally:
+        for pid in running:  # Ctrl-C does not reach their sessions.
             end_session(pid)
-            text = (WORK / str(pid) / "lines").read_text()
-            shutil.rmtree(WORK / str(pid), ignore_errors=True)
-            lines = [json.loads(line) for line in text.splitlines()]
-            waiting.appendleft((running.pop(pid), (lines, status == 0)))
+
+
+def collect(pid):
+    """Clean up after a fork that has ended, and return its lines."""
+    end_session(pid)
+    text = (WORK / str(pid) / "lines").read_text()
+    shutil.rmtree(WORK / str(pid), ignore_errors=True)
+    return [json.loads(line) for line in text.splitlines()]
 
 
 def fork(work):
