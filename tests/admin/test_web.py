@@ -7,12 +7,15 @@ import attrs
 import pytest
 
 from tests.admin.test_admin import CONFIG, CONNECTIONS, SESSION, STATUS, FakeTables, make_view
+from tests.consul.trees import Tree
 from zkpy.admin import documents
 from zkpy.admin.commands import COMMANDS, WITHOUT_WORD
 from zkpy.admin.long_answers import PIECE_CHARACTERS
-from zkpy.admin.web import Pages, respond
+from zkpy.admin.tables import is_public
+from zkpy.admin.web import AdminSite, Pages, respond
 from zkpy.base.web import HTML, JSON, Request
-from zkpy.config import parse, read_properties
+from zkpy.config import option_setting, parse, read_properties, standalone
+from zkpy.wire.records import ACL
 
 SITE = Pages("/commands", ("*",))
 MEMBER = """\
@@ -173,6 +176,56 @@ def test_the_list_links_commands_that_only_read():
     names = [line.partition(">")[2].partition("<")[0] for line in text.splitlines() if "<a" in line]
     assert all(ask(f"/commands/{name}").status == 200 for name in names)
     assert "stat_reset" not in names and "stat_reset (POST)" in text
+
+
+@pytest.mark.parametrize(
+    ("site", "method", "target", "host", "status"),
+    [
+        (SITE, "GET", "/commands/snap", "localhost", "a backup"),
+        (SITE, "POST", "/commands/snap", "localhost", 405),
+        (SITE, "GET", "/commands/snap", "page.example", 403),
+        (SITE, "GET", "/other/snap", "localhost", 404),
+        (SITE, "GET", "ruok", "localhost", 404),
+        (Pages(None), "GET", "/commands/snap", "localhost", 404),
+    ],
+)
+def test_only_a_get_of_the_command_asks_for_a_backup(site, method, target, host, status):
+    request = Request(method, target, {"host": host, "user-agent": "Mozilla/5.0"}, True)
+    answer = AdminSite(site, view_of, ask_backup=lambda request: "a backup").answer(request)
+    assert getattr(answer, "status", answer) == status
+
+
+def test_a_browser_may_use_any_name_from_outside():
+    more = {"user-agent": "Mozilla/5.0"}
+    assert ask("/metrics", host="zk.example", on_loopback=False, more=more).status == 200
+
+
+def tables_with_a_hidden_root():
+    class Hiding(FakeTables):
+        tree = Tree().data
+
+    Hiding.tree.acls["/"] = (ACL(31, "digest", "ann:x"),)
+    return Hiding()
+
+
+@pytest.mark.parametrize(
+    ("lines", "on_loopback", "shown"),
+    [
+        ([], True, {}),
+        (["skipACL=yes"], True, {str(SESSION): ["/a", "/b"]}),
+        (["skipACL=yes"], False, None),
+        (["enforce.auth.enabled=true", "enforce.auth.schemes=digest"], True, None),
+    ],
+)
+def test_paths_are_listed_only_as_far_as_the_client_port_would_show_them(lines, on_loopback, shown):
+    config = standalone("data", 2181, map(option_setting, lines))
+    view = view_of(config=config, tables=tables_with_a_hidden_root())
+    found = document("dump", site=Pages("/commands"), view=view, on_loopback=on_loopback)
+    assert found.get("session_id_to_ephemeral_paths") == shown
+
+
+def test_every_client_knows_the_root():
+    assert is_public(tables_with_a_hidden_root(), "/")
 
 
 # --- answers ----------------------------------------------------------------------------

@@ -47,3 +47,18 @@ def test_a_browser_may_use_the_names_of_this_server(host, refused, tmp_path, mon
     monkeypatch.setattr(web_pages, "_NAME_FILES", [tmp_path / "hosts", tmp_path / "resolv.conf"])
     monkeypatch.setattr(socket, "gethostname", lambda: "box")
     assert is_refused(host, names=("proxy.example", "*.home.example")) is refused
+
+
+@pytest.mark.parametrize(
+    ("host", "refused"),
+    [
+        *[(host, False) for host in ("", "box", "box.corp.example", "box.lan")],
+        *[(host, True) for host in ("box.page.example", "box.rotate", "myproxy.example")],
+    ],
+)
+def test_a_name_is_this_machines_only_as_its_files_say(host, refused, tmp_path, monkeypatch):
+    (tmp_path / "hosts").write_text("0.0.0.0 box.page.example\n")
+    (tmp_path / "resolv.conf").write_text("\n# a comment\noptions rotate\ndomain lan\n")
+    monkeypatch.setattr(web_pages, "_NAME_FILES", [tmp_path / "hosts", tmp_path / "resolv.conf"])
+    monkeypatch.setattr(socket, "gethostname", lambda: "box.corp.example")
+    assert is_refused(host, names=("proxy.example",)) is refused

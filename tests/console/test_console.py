@@ -9,15 +9,24 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from tests.console.inside import HEADERS, News, asking
+from tests.offline.backups.states import apply
 from tests.server.fakes import until
+from tests.server.http.test_backups import SUPERUSER
+from tests.simulator.single_server import Solo
+from zkpy.base.errors import ZkError
 from zkpy.base.web import Request, Response
 from zkpy.base.zxid import show
+from zkpy.config import option_setting, standalone
 from zkpy.console.csrf import find_refusal
+from zkpy.console.tree import Refused
+from zkpy.replica.status import Tables
 from zkpy.replica.zookeeper.identities import digest_id
-from zkpy.server.http import console
+from zkpy.server.http import console, console_sessions
 from zkpy.server.in_process_client import InProcessClient
-from zkpy.wire.codes import CreateMode, OpCode, Perm
+from zkpy.state.apply import ReplicatedState
+from zkpy.wire.codes import CreateMode, ErrorCode, OpCode, Perm
 from zkpy.wire.records import ACL, OPEN_ACL, CreateRequest, GetDataRequest, SetDataRequest
+from zkpy.wire.txn import CloseSessionTxn, CreateSessionTxn
 
 ANN = ["ann", "secret"]
 ANNS = [ACL(int(Perm.ALL), "digest", digest_id(b"ann:secret"))]
@@ -325,6 +334,10 @@ MALFORMED = [
     ("node", b'{"path": "/a/"}'),
     ("node", b'{"path": "/", "login": "ann"}'),
     ("node", b'{"path": "/", "login": ["a:b", ""]}'),
+    ("node", b'{"path": "/", "login": "ab"}'),
+    ("node", b'{"path": "/", "login": ["ann"]}'),
+    ("node", b'{"path": "/", "login": ["", "secret"]}'),
+    ("end", b'{"id": "1"}'),
     ("children", b'{"path": "/", "size": 0}'),
     ("children", b'{"path": "/", "size": 9, "after": 1}'),
     ("search", b'{"below": "/"}'),
@@ -359,3 +372,79 @@ async def test_the_page_may_load_nothing_but_its_own_files(tmp_path):
             assert "default-src 'none'" in policy and "unsafe" not in policy
         assert get("/", "evil.example").status == 403
         assert get("/console/../setup.py").status == 404
+
+
+def test_a_program_may_name_any_host():
+    headers = {"host": "proxy.example", "content-type": "application/json"}
+    assert find_refusal(Request("POST", "/console/api/node", headers, True), "", set) is None
+
+
+async def test_a_request_is_a_post_for_a_known_store_and_a_file_is_read_by_get(tmp_path):
+    async with staged(tmp_path) as scene:
+        for method, path in (("GET", "/console/api/node"), ("POST", "/")):
+            assert scene.page.console.answer(Request(method, path, HEADERS, True)).status == 405
+        assert (await scene.page.ask("redis/node"))[0] == 404
+
+
+async def ask_from_afar(scene, name, **question):
+    body = json.dumps(question).encode()
+    request = Request("POST", f"/console/api/{name}", HEADERS, False, body=body)
+    return await scene.page.console.answer(request)
+
+
+async def test_a_client_from_afar_gets_nothing_of_a_port_for_this_machine(tmp_path):
+    async with staged(tmp_path) as scene:
+        answer = await ask_from_afar(scene, "node", path="/")
+        assert answer.status == 403 and b"own machine" in answer.body
+
+
+async def test_the_log_gets_each_change_with_its_target_and_its_user_but_no_password(tmp_path):
+    async with staged(tmp_path) as scene:
+        for name, question, change in (
+            ("node", {"path": "/"}, ""),
+            ("create", {"path": "/a", "data": ""}, "console: create '/a'"),
+            ("end", {"id": "0x1", "login": ANN}, "console: end '0x1' by 'ann'"),
+        ):
+            assert (await scene.page.send(name, json.dumps(question).encode())).change == change
+
+
+def test_a_reader_without_a_connection_sees_no_protected_znode():
+    world = Solo()
+    world.connect().ask(OpCode.CREATE, CreateRequest("/a", b"", ANNS, 0))
+    assert [Tables(world.replica).may_read(99, path) for path in ("/", "/a")] == [True, False]
+
+
+class Ending:
+    """A member that learns of the session, and of its end, only when it catches up."""
+
+    def __init__(self, monkeypatch, *, on_loopback=True, error=None):
+        self.state, self.on_loopback, self.identities = ReplicatedState.founded(), on_loopback, ()
+        self.tables = Mock(state=self.state, owned_by=lambda session: ["/a", "/b"])
+        self.rest, self.may = AsyncMock(), lambda perm, path: True
+        self.send = AsyncMock(side_effect=error)
+        monkeypatch.setattr(console_sessions, "send_requests", self.send)
+
+    async def catch_up(self):
+        apply(self.state, CloseSessionTxn() if self.send.called else CreateSessionTxn(9, b""), -2)
+
+    async def end(self, *lines):
+        config = standalone("data", 2181, map(option_setting, lines))
+        await console_sessions.end_session(None, config, self, "0xfffffffffffffffe")
+
+
+async def test_a_session_of_a_server_with_a_high_id_is_ended_by_the_current_state(monkeypatch):
+    member = Ending(monkeypatch)
+    await member.end()
+    assert (member.send.call_count, member.rest.call_count) == (1, 2)
+    with pytest.raises(ZkError):
+        await Ending(monkeypatch, error=ZkError(ErrorCode.NO_AUTH)).end()
+
+
+@pytest.mark.parametrize(
+    ("lines", "advice"),
+    [([], "Define one with"), ([SUPERUSER], "Log in as")],
+)
+async def test_a_client_from_afar_ends_no_session_of_a_local_port(monkeypatch, lines, advice):
+    with pytest.raises(Refused) as refusal:
+        await Ending(monkeypatch, on_loopback=False).end(*lines)
+    assert advice in refusal.value.document["error"]

@@ -2,12 +2,13 @@
 
 import json
 
+import attrs
 import pytest
 
 from tests.server.all_ports import encode, serving
 from tests.server.authority import Authority, lines_of
 from zkpy.config import option_setting, standalone
-from zkpy.config.reach import CONSUL, ETCD, ZOOKEEPER, why_out_of_reach
+from zkpy.config.reach import CONSUL, ETCD, ZOOKEEPER, Entrance, entrances_of, why_out_of_reach
 from zkpy.console.key_requests import ON_CONSUL, ON_ETCD
 from zkpy.replica.zookeeper.identities import digest_id
 from zkpy.server.http.console import ON_TREE
@@ -148,6 +149,8 @@ CERTIFIED = "admin.forceHttps=true admin.needClientAuth=true"
             True,
             "same trust store",
         ),
+        (ETCD, "etcdPort=1 etcdTls=true admin.enableServer=false", True, "certificate"),
+        (ETCD, "etcdPort=1 secureClientPort=2", True, ""),
         (CONSUL, "catalogPort=1", False, "own machine"),
         (CONSUL, f"catalogPort=1 catalogHttps=true {CERTIFIED}", True, ""),
         (ZOOKEEPER, "", False, "own machine"),
@@ -159,3 +162,37 @@ def test_a_port_is_in_reach_if_the_client_could_connect(stores, protocol, lines,
     config = standalone("/data", 2181, map(option_setting, (*stores, *lines.split())))
     found = why_out_of_reach(config, protocol, on_loopback=on_loopback)
     assert why in found and bool(found) == bool(why)
+
+
+@pytest.mark.parametrize(
+    ("admin", "port", "is_in_reach"),
+    [
+        ({}, {}, True),
+        ({"crl": True}, {"crl": True}, True),
+        ({"crl": True}, {}, True),
+        ({}, {"crl": True}, False),
+        ({"client_auth": "want"}, {}, False),
+        ({"trust_store": None}, {}, False),
+        ({}, {"trust_store": None}, False),
+    ],
+)
+def test_a_certificate_counts_only_if_the_protocols_port_would_take_it(
+    stores, admin, port, is_in_reach
+):
+    config = standalone("/data", 2181, map(option_setting, (*stores, "etcdPort=1", "etcdTls=true")))
+    via = Entrance(config.client, attrs.evolve(config.tls, **admin))
+    config = attrs.evolve(config, tls=attrs.evolve(config.tls, **port))
+    assert (not why_out_of_reach(config, ETCD, on_loopback=True, via=via)) == is_in_reach
+
+
+@pytest.mark.parametrize(
+    ("lines", "needs"),
+    [
+        ("", ""),
+        ("catalogHttps=true", "TLS"),
+        (f"catalogHttps=true {CERTIFIED}", "TLS and a certificate"),
+    ],
+)
+def test_the_operator_is_told_what_a_port_needs(stores, lines, needs):
+    settings = map(option_setting, (*stores, "catalogPort=1", *lines.split()))
+    assert entrances_of(standalone("/data", 2181, settings), CONSUL)[0].needs == needs

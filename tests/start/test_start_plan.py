@@ -32,6 +32,7 @@ from zkpy.start.start_plan import (
     Prepare,
     Refusal,
     Wait,
+    judge_removal,
     markers_when_serving,
     plan_start,
     stored_members,
@@ -357,3 +358,149 @@ def test_what_the_directory_member_says_of_the_data(identity, had, note, data, o
     found = plan_start(facts)
     assert found is outcome or type(found) is outcome
     assert isinstance(plan_start(attrs.evolve(facts, etcd=None)), Plan), "zoo.cfg ignores `member`"
+
+
+# --- damaged and half-founded directories
+
+
+def plan_damaged(markers=(), members=THREE, autocreate=None, note=None, **etcd):
+    directory = Directory("DIR", None, dict(markers), is_damaged=True, note=note)
+    flags = EtcdStart("b", **etcd) if etcd else None
+    return plan_start(Facts(directory, 2, members, autocreate, 0, etcd=flags))
+
+
+def test_data_without_a_sound_identity_is_not_taken_for_an_empty_directory():
+    assert plan_damaged(members=NONE, autocreate=False) == Plan(False)
+    assert isinstance(plan_damaged(note=OURS.hex(), answers={}), Plan)
+    assert isinstance(plan_damaged(data=EtcdData.USED, answers={}), Plan)
+    assert says(plan_damaged(data=EtcdData.RESTORED), Refusal, "holds zkpy's data")
+    assert plan_damaged({TOKEN: "ours\n"}, answers={}).token == "ours"
+    assert plan_damaged(autocreate=True, is_new=True, answers={A: RUNS}) == MemberList(2, THREE)
+    assert plan_damaged(is_forced=True, answers={A: RUNS}) is Prepare.RECOVER
+    assert says(plan_damaged(is_forced=True, answers={A: RUNS, C: RUNS}), Refusal, "second cluster")
+
+
+def test_a_marker_alone_makes_no_data_and_spoils_none():
+    assert plan(None, {RESTORED: ""}) == Plan() and judge_removal(Directory("DIR")) is None
+    assert plan(record(ALL), {IMPORTING: ""}) == Plan(False)
+    assert says(plan(markers={IMPORTING: ""}, answers={}), Refusal, "did not finish")
+
+
+def test_a_half_founded_single_server_is_not_refused_as_an_empty_one():
+    half = replace(record(ALONE), founding=True)
+    assert plan(half, members=NONE, autocreate=False) == Plan(False)
+
+
+def test_a_single_server_is_forced_without_asking():
+    assert plan(record(ALL), members=NONE, is_forced=True) is Prepare.RECOVER
+    assert plan(record(ALL), members=alone_in(THREE, 2), is_forced=True) is Prepare.RECOVER
+
+
+def test_a_seed_and_restored_data_ask_the_others_before_they_begin():
+    assert plan(record(ALONE), answers=None) == Ask((A, C))
+    assert plan(COPY, {RESTORED: ""}, answers=None) == Ask((A, C))
+    assert isinstance(plan(record(ALONE), answers={A: Answer(THREE, 1, OURS)}), Plan)
+
+
+def test_only_a_fresh_seed_is_refused_with_existing():
+    assert isinstance(plan(record(ALONE), autocreate=False, answers={}), Plan)
+    assert isinstance(plan(record(ALONE), {SEED: FRESH}, autocreate=True, answers={}), Plan)
+    founder = plan(COPY, {RESTORED: ""}).identity
+    assert isinstance(plan(founder, {RESTORED: ""}, autocreate=False, answers={}), Plan)
+    forced = plan(COPY, {RESTORED: ""}, autocreate=False, is_forced=True, answers={})
+    assert forced == MemberList(2, alone_in(THREE, 2))
+
+
+def test_a_member_never_founds_another_ensemble():
+    assert not plan(record(ALL), autocreate=True).may_found
+
+
+def test_restored_data_that_has_found_its_cluster_starts_with_that_list():
+    running = {A: Answer(THREE, 1, id_with(BACKUP, b"a"))}
+    assert plan(COPY, {RESTORED: ""}, answers=running, has_list=True).identity.founding
+
+
+def test_a_restore_whose_founding_has_reached_the_log_can_only_go_on():
+    founder = replace(plan(COPY, {RESTORED: ""}).identity, proposed_voters=ALL.encode())
+    other = {A: Answer(THREE, 1, id_with(ANOTHER, b"a"))}
+    for more in ({}, {"answers": other}, {"answers": {}, "is_forced": True}):
+        found = plan(founder, {RESTORED: "", SEED: FRESH}, autocreate=False, **more)
+        assert (found.may_found, found.permit, found.identity) == (False, Permit.TOLD, None)
+    is_copying = replace(COPY, cluster_id=NO_CLUSTER, founding=True)
+    found = plan(is_copying, {RESTORED: ""}, answers={A: Answer(THREE, 1, THEIRS)})
+    assert isinstance(found, Plan), "that cluster has no backup"
+
+
+def test_the_backup_of_an_earlier_release_waits_beside_any_running_cluster():
+    earlier, marked = replace(COPY, cluster_id=OURS), {UNNUMBERED: ""}
+    theirs = id_with(BACKUP, b"a")
+    assert says(plan(earlier, marked, answers={A: Answer(THREE, 1, theirs)}), Wait, "another one")
+    assert plan(earlier, marked, answers={A: Answer(THREE, 0, theirs)}).identity.founding
+
+
+def test_a_restored_seed_serves_alone_with_etcds_flags_too_and_keeps_its_epoch():
+    found = plan(COPY, {RESTORED: "", SEED: FRESH}, answers={})
+    assert (found.identity.founding, found.identity.accepted_epoch) == (False, 5)
+    assert SEED not in plan(COPY, {RESTORED: ""}, NONE).markers, "no operator has made it a seed"
+
+
+def test_a_copy_that_happens_to_have_the_id_and_the_voters_is_founded_anew():
+    same = record(founding_set(THREE, 0), cluster_id=id_with(BACKUP, b""))
+    assert plan(same, {RESTORED: ""}).identity.founding
+
+
+def test_a_standalone_server_takes_only_the_data_of_a_single_voter():
+    assert isinstance(plan(record(ALONE), members=NONE), Plan)
+    assert says(plan(record(VoterSet.of([1]).at(1)), members=NONE), Refusal, "with voters 1,")
+    for backup, named in ((record(founding_set(THREE, 0)), ""), (COPY, "8\nserver.8=a:1:1")):
+        assert isinstance(plan(backup, {RESTORED: named}, NONE), Plan)
+
+
+def test_the_members_in_the_data_count_only_once_they_are_in_its_log():
+    assert stored_members(Directory("DIR", record(founding_set(THREE, 0)))) is None
+    stale = Directory("DIR", record(ALL), {RESTORED: f"8\n{RENUMBERED}"})
+    assert stored_members(stale) == MemberList(2, THREE)
+
+
+def test_a_time_that_is_no_number_gives_sessions_the_longest_time():
+    assert plan(record(ALONE), {MOVED: "soon"}).return_ms == 120_000
+
+
+def test_the_operator_is_shown_urls_with_the_scheme_of_the_flags():
+    assert says(plan(autocreate=False, answers={A: "down"}, has_tls=True), Wait, "https://a:1")
+
+
+def test_data_that_has_come_beside_an_old_directory_member_is_served():
+    directory = Directory("DIR", record(ALL), note=THEIRS.hex())
+    assert isinstance(plan_start(Facts(directory, 2, THREE, None, 0, etcd=EtcdStart("b"))), Plan)
+    bare = Directory("DIR", note="")
+    etcd = EtcdStart("b", data=EtcdData.USED)
+    assert says(plan_start(Facts(bare, 2, THREE, None, 0, etcd=etcd)), Refusal, "etcd's data")
+
+
+def test_a_founding_goes_on_although_a_snapshot_is_asked_for():
+    half = replace(record(ALL), founding=True)
+    assert isinstance(plan(half, autocreate=True, answers={}, wants_snapshot=True), Plan)
+
+
+@pytest.mark.parametrize(
+    ("voters", "markers", "members"),
+    [(VoterSet.of([1, 2, 3]).at(1), {}, THREE), (ALONE, {}, NONE), (ALONE, {SEED: ""}, THREE)],
+    ids=["one of three", "alone for good", "recovered"],
+)
+def test_a_member_that_invites_no_other_keeps_its_token(voters, markers, members):
+    found = plan(record(voters), {TOKEN: "old\n"} | markers, members, token="new", answers={})
+    assert found.token == "old"
+
+
+def test_a_restored_member_takes_the_token_of_its_running_cluster_or_keeps_its_own():
+    marked = {RESTORED: f"2\n{THREE}", TOKEN: "restored\n"}
+    assert plan(COPY, marked, autocreate=False, answers={}).token == "restored"
+    running = {A: Answer(THREE, 1, id_with(BACKUP, b"a"), "production")}
+    found = plan(COPY, marked, autocreate=True, is_new=True, answers=running, has_list=True)
+    assert found.token == "production"
+
+
+def test_another_token_hides_no_cluster_from_a_server_with_data():
+    found = plan(record(ALONE), autocreate=True, is_new=True, token="staging", answers={A: RUNS})
+    assert says(found, Wait, "member of another one")

@@ -287,3 +287,79 @@ def test_a_certificate_is_compared_as_a_whole():
     assert allowed(acl, Perm.READ, [HOST, ("x509", "CN=ann,O=Example")])
     for other in ("CN=ann", "cn=ann,O=Example", "CN=ann, O=Example", ""):
         assert not allowed(acl, Perm.READ, [HOST, ("x509", other)])
+
+
+def test_a_user_named_anyone_is_not_everyone():
+    entry = ACL(31, "sasl", "anyone")
+    assert not allowed((entry,), Perm.READ, [HOST])
+    assert fix_up([entry], [], VALID) == (entry,)
+    assert not allowed(ANN_ALL, Perm.READ, [("sasl", "super"), ("digest", "super")])
+
+
+def test_the_open_list_is_one_object_for_all_znodes():
+    assert fix_up([ACL(31, "world", "anyone")], [], VALID) is OPEN_ACL
+
+
+@pytest.mark.parametrize("identities", [0, 1, 10])
+def test_entries_times_identities_have_a_limit(identities):
+    who, most = [ANN] * identities, acls_of.EXPANDED_MAX // max(identities, 1)
+    assert fix_up(ANN_ALL * most, who, VALID) == ANN_ALL
+    with pytest.raises(ZkError):
+        fix_up(ANN_ALL * (most + 1), who, VALID)
+
+
+def test_auth_without_a_login_is_refused_beside_other_entries_too():
+    with pytest.raises(ZkError):
+        fix_up([*OPEN_ACL, ACL(31, "auth", "")], [HOST], VALID)
+
+
+def test_each_auth_entry_gives_its_own_permissions_and_is_expanded_once():
+    class Counted(list):
+        walks = 0
+
+        def __iter__(self):
+            self.walks += 1
+            return super().__iter__()
+
+    entries, who = [ACL(1, "auth", ""), ACL(2, "auth", "")] * 50, Counted([ANN])
+    assert fix_up([ACL(1, *HOST), *entries], who, VALID)[1:] == (ACL(1, *ANN), ACL(2, *ANN))
+    assert who.walks == 2
+
+
+@pytest.mark.parametrize(
+    ("text", "is_valid"),
+    [
+        ("255.255.255.255", True),
+        ("+255.0.0.0", True),
+        ("+256.0.0.0", False),
+        ("-1.0.0.0", False),
+        ("1.2.3.4.5", False),
+        ("1.2.3.\N{ARABIC-INDIC DIGIT FOUR}", False),
+        ("1.2.3." + "0" * 4096, True),
+        ("1.2.3." + "0" * 4097, False),
+        ("::1:2:3:4:5:6:7", True),
+    ],
+    ids=lambda each: str(each)[:20],
+)
+def test_the_limits_of_an_address(text, is_valid):
+    assert VALID["ip"](text) == is_valid
+
+
+def test_the_longest_name_of_a_certificate():
+    name = "CN=" + "a" * (16 * 1024 - 3)
+    assert VALID["x509"](name) and not VALID["x509"](name + "a")
+    assert not VALID["x509"]('CN="a"xCN=b')
+
+
+@pytest.mark.parametrize("count", [1, 4, 5, 50])
+def test_the_pool_counts_a_list_once_and_about_as_large_as_it_is(count):
+    entries = [ACL(1, "digest", f"user-{number}:hash") for number in range(count)]
+    pool, packed = AclPool(), acls_of.pack(entries)
+    for _ in range(2):
+        pool.take(packed, entries)
+        first = pool.size
+        pool.take(packed, entries)
+        assert pool.size - first < 100 and first > 200 * (count + 1) * (2 if count == 5 else 1)
+        pool.drop(packed)
+        pool.drop(packed)
+        assert (pool.size, pool._uses, list(pool)) == (0, {}, [])

@@ -5,8 +5,10 @@ import pytest
 from zkpy.replica.keys.rights import (
     ANY_KEY,
     LEASES_MAX,
+    STAMP,
     LeaseUse,
     RightsChanges,
+    find_stamp,
     read_stamp,
     stamp,
 )
@@ -18,6 +20,7 @@ from zkpy.wire.consul import ConsulRequest, Operation
 from zkpy.wire.etcd import LeaseGrantRequest, PutRequest
 from zkpy.wire.protobuf_message import layout_of
 from zkpy.wire.records import OPEN_ACL, CreateRequest
+from zkpy.wire.txn import KeysTxn
 
 PUT = keyspaces.write(ETCD, PutRequest(key=b"a"))
 
@@ -94,3 +97,23 @@ def test_a_write_of_consul_is_judged_behind_a_change_of_its_znodes(world, client
     world.disk_works = True
     world.run()
     assert bool(keys.count(CONSUL)) == is_stored
+
+
+def test_a_request_without_fields_has_its_stamp():
+    assert read_stamp(stamp(keyspaces.write(ETCD, LeaseGrantRequest()), 9, None)) == [9]
+
+
+def test_the_stamp_of_a_reconfig_is_a_number_of_its_own_scheme():
+    assert find_stamp((("sasl", "7"), (STAMP, "x"), (STAMP, "9"))) == [9]
+
+
+def test_a_change_of_users_is_judged_like_any_write_and_ends_what_is_known_of_leases():
+    changes = RightsChanges(10)
+    changes.note(PUT, [10, 1, 7], 11)
+    changes.note(keyspaces.write(ETCD_AUTH, PutRequest(key=b"enabled")), [11], 12)
+    assert changes.is_outdated(ETCD_AUTH, [11], 0) and not changes._uses
+
+
+def test_only_a_whole_field_with_the_tag_is_a_stamp():
+    assert read_stamp(keyspaces.write(ETCD, PutRequest(key=b"a long key"))) == []
+    assert read_stamp(KeysTxn(PUT.space, PUT.rules, PUT.operation, b"\x79cut")) == []

@@ -5,6 +5,7 @@ import pytest
 
 from tests.replica.lone_leader import ANN, ANONYMOUS, BOB, JANE, SUPER, Preparing
 from zkpy.base.membership import Configuration, parse_configuration
+from zkpy.replica.leader.prepare import Rules
 from zkpy.wire import records
 from zkpy.wire.codes import ErrorCode, OpCode, Perm
 from zkpy.wire.records import ACL
@@ -93,3 +94,8 @@ def test_how_many_voters_must_be_left(voters_min):
     body = records.ReconfigRequest("", "1,2", "", -1)
     txn = world.propose((OpCode.RECONFIG, body), ANN, SUPER)
     assert isinstance(txn, SetDataTxn if voters_min == 1 else ErrorTxn)
+
+
+def test_a_standalone_server_with_reconfig_enabled_says_that_it_cannot():
+    world = Preparing(Rules(reconfig_enabled=True))
+    assert judge(None, world=world) == ErrorTxn(ErrorCode.UNIMPLEMENTED)

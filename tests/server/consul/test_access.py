@@ -1,5 +1,7 @@
 """Tokens, required logins, and what ZooKeeper's clients may do to the znodes of Consul's API."""
 
+from unittest.mock import Mock
+
 import pytest
 
 from tests.server.consul.test_catalog import ANN, CLOSE, serving
@@ -14,7 +16,10 @@ from zkpy.consul.query import parse_query
 from zkpy.consul.tokens import Tokens
 from zkpy.replica.zookeeper.identities import Authenticator, digest_id
 from zkpy.server.consul.check_runner import LOCK
+from zkpy.server.consul.key_store import KeyStore, _unless_refused
+from zkpy.server.consul.port import CatalogSite
 from zkpy.server.consul.short_connections import Login, send_requests
+from zkpy.state.keys import refusals
 from zkpy.wire.codes import ErrorCode, OpCode
 from zkpy.wire.operations import MultiRequest
 from zkpy.wire.records import ACL, OPEN_ACL, CreateRequest, DeleteRequest
@@ -138,3 +143,93 @@ async def test_a_stranger_takes_no_service_away_by_its_node(tmp_path):
         assert (await port.put("catalog/deregister", node))[0] == 403
         await port.put("catalog/register", {**node, "Check": {"Name": "x", "Status": "critical"}})
         assert await port.ids("?passing") == ["a"] and port.has("/services/web/a")
+
+
+async def test_sessions_lists_and_transactions_follow_the_rules_for_keys(tmp_path):
+    async with serving(tmp_path) as port:
+        session = (await port.put("session/create", {"TTL": "1h"}))[1]["ID"]
+        await port.put("kv/a", 1)
+        await keep_keys_for_ann(port)
+        for headers, status in (({}, 403), (ANN, 200)):
+            for path in ("create", f"renew/{session}", f"destroy/{session}"):
+                assert (await port.put(f"session/{path}", **headers))[0] == status
+            assert (await port.get("kv/?keys", **headers))[0] == status
+
+
+async def test_a_request_for_another_namespace_is_refused(tmp_path):
+    async with serving(tmp_path) as port:
+        for header in ("X_Consul_Namespace", "X_Consul_Partition"):
+            assert (await port.put("kv/a", 1, **{header: "team"}))[0] == 400
+            assert (await port.put("kv/a", 1, **{header: "default"}))[0] == 200
+        assert (await port.get("kv/a", Origin="http://localhost"))[0] == 200, "a page may read"
+
+
+async def test_a_machine_is_changed_by_the_user_who_has_all_its_services(tmp_path):
+    """A service that has only the address of a node is not on that node."""
+    far = {"host": "127.0.0.2"}
+    async with serving(tmp_path) as port:
+        await port.put(REGISTER, {"Name": "web", "ID": "a", "Address": "127.0.0.2"}, **ANN)
+        assert (await port.put("agent/maintenance?enable=true", **ANN))[0] == 200
+        assert (await port.put("agent/maintenance?enable=true", **far))[0] == 200
+        assert (await port.put("catalog/deregister", {}))[0] == 400
+        assert (await port.put("catalog/deregister", {"Node": "127.0.0.2"}))[0] == 200
+        assert await port.ids() == ["a"]
+        await port.register(ID="b")
+        session = (await port.put("session/create", {"TTL": "1h", "Checks": []}))[1]["ID"]
+        assert (await port.put("catalog/deregister", {"Node": "127.0.0.1"}))[0] == 403
+        assert (await port.put(f"session/renew/{session}"))[0] == 200
+        assert await port.ids() == ["a", "b"]
+
+
+@pytest.mark.parametrize(
+    ("is_standalone", "query", "has_joined", "is_current"),
+    [
+        (True, "", True, True),
+        (False, "stale", True, True),
+        (False, "", True, False),
+        (False, "stale", False, False),
+    ],
+)
+def test_a_member_reads_keys_at_once_only_if_it_knows_the_acls(
+    is_standalone, query, has_joined, is_current
+):
+    replica = Mock(keys=Mock(has_joined=has_joined))
+    store = KeyStore(Mock(audit=None), replica, None, is_standalone=is_standalone)
+    assert store.is_current(parse_query(query)) == is_current
+
+
+@pytest.mark.parametrize(
+    ("refusal", "status", "text"),
+    [
+        (refusals.NO_SPACE, 507, "the store is full"),
+        (refusals.NO_LEADER, 500, "No cluster leader: "),
+        ((3, "wrong"), 500, "wrong"),
+    ],
+)
+def test_a_refusal_of_the_core_is_none_of_rights(refusal, status, text):
+    with pytest.raises(Refusal) as caught:
+        _unless_refused(refusals.Refusal(*refusal))
+    assert caught.value.status == status and caught.value.text.startswith(text)
+
+
+async def test_a_key_is_neither_read_nor_changed_by_a_stranger(tmp_path):
+    async with serving(tmp_path) as port:
+        for key in ("a", "ab"):
+            await port.put(f"kv/{key}", 1)
+        await keep_keys_for_ann(port)
+        read, write = ([{"KV": {"Verb": verb, "Key": "ab"}}] for verb in ("get", "set"))
+        for path, body in (("kv/a", 2), ("txn", read), ("txn", write)):
+            assert (await port.put(path, body))[0] == 403
+        assert (await port.get("kv/a"))[0] == 403
+        assert "KnownLeader" in (await port.put("txn", read, **ANN))[1]
+        assert "KnownLeader" not in (await port.put("txn", write, **ANN))[1]
+        await port.ask("DELETE", "/v1/kv/a", **ANN)
+        for path, status in (("kv/a", 404), ("kv/a?keys", 200)):
+            assert (await port.get(path, **ANN))[0] == status
+            assert "X-Consul-KnownLeader: true" in port.last_head
+
+
+def test_dns_shows_nothing_behind_a_login_or_before_the_services_are_read():
+    for tokens, was_loaded, is_shown in (((), True, True), (None, True, False), ((), False, False)):
+        site = Mock(_tokens=Mock(anonymous=tokens), _watch=Mock(was_loaded=was_loaded))
+        assert (CatalogSite.look(site) is not None) == is_shown

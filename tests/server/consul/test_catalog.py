@@ -603,8 +603,8 @@ async def test_a_check_calls_the_address_that_registers_it(tmp_path, quick):
 
 
 async def test_no_client_of_zookeeper_can_have_the_server_call_others(tmp_path, quick):
-    async with target() as there, serving(tmp_path) as port:
-        await port.register(ID="a", Check={"TCP": "localhost:1", "Interval": "10ms"})
+    async with target() as own, target() as there, serving(tmp_path) as port:
+        await port.register(ID="a", Check={"TCP": f"localhost:{own.port}", "Interval": "10ms"})
         path = "/zkpy/catalog/web/a"
         service = port.replica.state.tree
         known = definitions.decode(data_of(service.nodes[path]), path)

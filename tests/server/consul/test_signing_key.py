@@ -1,15 +1,19 @@
 """The key that signs health checks stays secret, or is replaced."""
 
+import asyncio
+from unittest.mock import Mock
+
 import pytest
 
+from tests.consul.trees import Tree
 from tests.server.consul.test_catalog import is_passing, is_refused, serving, target
 from zkpy.consul.catalog import definitions
 from zkpy.consul.catalog.changes import OPEN
 from zkpy.consul.catalog.check_signatures import ABOVE, NOBODY, PATH, find_key, find_trusted_key
 from zkpy.replica.leader import consul_znodes
-from zkpy.server.consul.signing_key import plan_replacement
+from zkpy.server.consul.signing_key import SigningKey, plan_replacement
 from zkpy.server.in_process_client import SUPER, InProcessClient
-from zkpy.wire.codes import OpCode
+from zkpy.wire.codes import KeeperState, OpCode
 from zkpy.wire.records import SetACLRequest
 
 LOOPS = ["uvloop"]
@@ -67,3 +71,45 @@ async def test_a_server_that_checks_no_acls_makes_no_key(tmp_path):
     async with serving(tmp_path, "skipACL=yes") as port:
         await port.register(ID="a")
         assert not port.has(PATH)
+
+
+class Watch:
+    """The tree of a member, and its client.  Another member may be faster at a request."""
+
+    def __init__(self, state=KeeperState.SYNC_CONNECTED, meanwhile=lambda tree: None):
+        self.built, self.asked, self._meanwhile = Tree(), [], meanwhile
+        self.tree, self.client = self.built.data, Mock(state=state, request=self.request)
+
+    async def request(self, opcode, body):
+        self.asked.append(opcode)
+        await asyncio.sleep(0)
+        self._meanwhile(self.built)
+        operations = body.ops if opcode == OpCode.MULTI else [(opcode, body)]
+        for _, each in operations:
+            if each.path not in self.tree.nodes:
+                self.built.create(each.path, each.data, acl=tuple(each.acl))
+
+
+def plant_key(tree):
+    for path in (ABOVE, PATH):
+        tree.create(path, b"theirs", acl=NOBODY)
+
+
+@pytest.mark.parametrize("has_top", [False, True])
+async def test_checks_that_come_together_make_one_key_without_a_warning(caplog, has_top):
+    watch = Watch()
+    if has_top:
+        watch.built.create("/zkpy")
+    key = SigningKey(watch, is_secret=True)
+    one, other = await asyncio.gather(key.find(), key.find())
+    assert one == other == await key.find() != b""
+    assert watch.asked == [OpCode.CREATE, OpCode.MULTI][has_top:] and caplog.messages == []
+    assert await SigningKey(watch, is_secret=False).find() == b"", "every client could read it"
+
+
+async def test_no_key_is_made_without_a_leader_or_after_that_of_another_member():
+    watch = Watch(KeeperState.DISCONNECTED)
+    assert await SigningKey(watch, is_secret=True).find() == b"" and watch.asked == []
+    watch = Watch(meanwhile=plant_key)
+    assert await SigningKey(watch, is_secret=True).find() == b"theirs"
+    assert watch.asked == [OpCode.CREATE]

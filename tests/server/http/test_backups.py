@@ -4,6 +4,7 @@ import asyncio
 import hashlib
 import io
 import tarfile
+from unittest.mock import Mock
 
 import pytest
 
@@ -13,15 +14,17 @@ from tests.server.all_ports import serving
 from zkpy.base.web import Request
 from zkpy.config import option_setting, standalone
 from zkpy.config.reach import CONSUL, entrances_of
-from zkpy.consul.catalog.check_signatures import find_key
+from zkpy.consul.catalog.check_signatures import ABOVE, NOBODY, find_key
+from zkpy.consul.errors import Refusal
 from zkpy.offline.backups import archive
+from zkpy.server.boot import build_authenticator
 from zkpy.server.http.admin_ports import ADMIN, CATALOG
-from zkpy.server.http.backup_rights import find_protection
+from zkpy.server.http.backup_rights import find_protection, replace_secrets
 from zkpy.server.http.backups import Backups
 from zkpy.state.apply import ReplicatedState
-from zkpy.state.keys.keyspaces import ETCD
+from zkpy.state.keys.keyspaces import ETCD, ETCD_AUTH
 from zkpy.wire.codes import OpCode
-from zkpy.wire.etcd import PutRequest
+from zkpy.wire.etcd import CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, PutRequest
 from zkpy.wire.records import ACL, CreateRequest
 
 SUPERUSER = "DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU="
@@ -184,3 +187,81 @@ def test_a_backup_that_is_never_read_leaves_no_copy_under_way():
     assert state.tree.nodes._copies
     del pieces
     assert not state.tree.nodes._copies
+
+
+@pytest.mark.parametrize(
+    "requests",
+    [
+        [LeaseGrantRequest(ID=1, TTL=60)],
+        [PutRequest(key=b"a"), DeleteRangeRequest(key=b"a")],
+        [PutRequest(key=b"a"), CompactionRequest(revision=2)],
+    ],
+    ids=["a lease", "history", "a key"],
+)
+def test_all_that_a_closed_port_has_stored_protects_a_backup(requests):
+    state = ReplicatedState.founded()
+    for each in requests:
+        write(state, ETCD, each)
+    if isinstance(requests[-1], CompactionRequest):
+        state.keys.get(ETCD).history.clear()  # as after a restore
+    assert "etcd client" in find_protection(config_with(), state, on_loopback=True)
+
+
+@pytest.mark.parametrize(("path", "acl"), [("/a", NOBODY), (ABOVE, (ACL(31, "digest", "a:x"),))])
+def test_only_the_members_own_key_is_replaced_instead_of_protected(path, acl):
+    state = ReplicatedState.founded()
+    create(state, "/zkpy")
+    assert replace_secrets(state.tree) == {}
+    create(state, path, acl=acl)
+    assert find_protection(config_with(), state, on_loopback=True) == "ACLs protect znodes"
+
+
+class Behind(Backups):
+    """A member that learns of etcd's first user only when it catches up."""
+
+    def __init__(self, *lines, zxid=1):
+        config, self.state, self.syncs = config_with(*lines), ReplicatedState.founded(), 0
+        self.state.zxid = zxid
+        options = Mock(authenticator=build_authenticator(config.access))
+        ports = entrances_of(config, CONSUL) or [None]
+        super().__init__(config, None, Mock(state=self.state, options=options), ports[0])
+
+    async def _catch_up(self):
+        self.syncs += 1
+        write(self.state, ETCD_AUTH, PutRequest(key=b"users/root"))
+
+    async def ask(self, query="", login="", on_loopback=True):
+        headers = {"authorization": login} if login else {}
+        return await self.answer_admin(Request("GET", f"/snap?{query}", headers, on_loopback))
+
+
+async def test_the_state_that_is_sent_decides_and_a_stranger_causes_no_work():
+    member = Behind()
+    assert ((await member.ask("stale")).status, member.syncs) == (200, 0)
+    for _ in range(2):
+        answer = await member.ask()
+        assert (answer.status, member.syncs) == (403, 1) and b"Define one with" in answer.body
+    assert (await member.ask("stale")).status == 403
+
+
+@pytest.mark.parametrize("more", [[], ["skipACL=yes"]])
+async def test_only_the_superusers_password_opens_a_backup_with_etcds_users(more):
+    member = Behind(SUPERUSER, *more)
+    for login, status in (("digest super:test", 200), ("Basic super:test", 403), ("", 403)):
+        answer = await member.ask(login=login)
+        assert answer.status == status and (status == 200 or b"Log in as" in answer.body)
+
+
+async def test_a_superuser_by_sasl_gets_a_backup_unless_all_clients_are_superusers():
+    request, root = Request("GET", "/v1/snapshot", {}, True), (("sasl", "root"), ("super", ""))
+    assert (await Behind().answer_consul(request, root, is_stale=False)).status == 200
+    with pytest.raises(Refusal):
+        await Behind("skipACL=yes").answer_consul(request, root, is_stale=False)
+
+
+async def test_no_backup_goes_out_without_data_to_a_file_or_beyond_the_reach_of_its_ports():
+    assert (await Behind(zxid=0).ask("stale")).status == 503
+    assert (await Behind().ask("streaming=false")).status == 400
+    assert (await Behind().ask("stale", on_loopback=False)).status == 403
+    plain = Behind(*ALL_PORTS, "catalogPort=8500", "catalogHttps=false")
+    assert (await plain.ask("stale")).status == 403

@@ -1,6 +1,7 @@
 """The committed membership: the members' addresses, and the file beside zoo.cfg."""
 
 import logging
+import os
 from dataclasses import replace
 from pathlib import Path
 
@@ -113,3 +114,27 @@ def test_a_difference_between_files_and_log_is_described(config, named, counted)
             f"{config.source} names {counted}, but the ensemble has voters 1; only "
             "`zkpy reconfig` changes its members"
         )
+
+
+def test_the_file_is_durable_readable_and_not_written_twice(config, tmp_path, monkeypatch):
+    path, synced = tmp_path / "zoo.cfg.dynamic.10", []
+    monkeypatch.setattr(os, "fsync", lambda file: synced.append((os.fstat(file), path.exists())))
+    for _ in range(2):
+        dynamic.keep(config, FOUNDED)
+    ((then, was_in_place),) = synced
+    assert then.st_size == path.stat().st_size and not was_in_place
+    assert path.stat().st_mode & 0o777 == 0o644
+
+
+def test_a_failed_write_leaves_no_file(config, tmp_path, monkeypatch):
+    def fail(descriptor):
+        raise OSError(28, "No space left on device")
+
+    monkeypatch.setattr(os, "fsync", fail)
+    dynamic.keep(config, FOUNDED)
+    assert sorted(path.name for path in tmp_path.iterdir()) == ["myid", "zoo.cfg"]
+
+
+def test_a_server_without_a_zoo_cfg_writes_no_file(config, tmp_path):
+    dynamic.keep(attrs.evolve(config, given=Given(str(tmp_path / "flags"))), FOUNDED)
+    assert sorted(path.name for path in tmp_path.iterdir()) == ["myid", "zoo.cfg"]

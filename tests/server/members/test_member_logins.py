@@ -248,6 +248,7 @@ async def test_the_key_before_the_newest_counts_too():
 
 
 async def test_unsigned_datagrams_count_until_logins_are_required():
+    assert Keyring(requires=False).find(2) is None
     assert Keyring(requires=False).admits(2, vote(2, None))
     assert Keyring(requires=False).admits(2, vote(2, b"x" * 32))
 

@@ -433,4 +433,5 @@ async def test_handshakes_of_strangers_are_bounded(authority):
 def test_certificate_names_are_one_short_log_line():
     assert show(frozenset()) == "without a host"
     assert show(frozenset({"b", "a\nb", ip_address("10.0.0.1")})) == r"10.0.0.1, a\nb, b"
+    assert show(frozenset({"ü" * SHOWN_MAX})) == "ü" * SHOWN_MAX
     assert len(show(frozenset({"x" * 9000}))) == SHOWN_MAX + 3

@@ -4,18 +4,21 @@ import asyncio
 import logging
 import socket
 from contextlib import asynccontextmanager
+from unittest.mock import AsyncMock, Mock
 
 import attrs
 import pytest
 
+from tests.server.fakes import until
+from tests.server.test_driver import is_cut
 from zkpy.admin.metrics import Metrics
 from zkpy.base.limits import Limits
 from zkpy.config import parse_server
 from zkpy.server.members import links as peers_module
 from zkpy.server.members.addresses import Directory
-from zkpy.server.members.links import Peers
+from zkpy.server.members.links import PeerLink, Peers
 from zkpy.server.sockets import bind_everywhere
-from zkpy.wire.link import PeerConnection
+from zkpy.wire.link import PeerConnection, Side
 from zkpy.wire.peer import (
     NO_CLUSTER,
     PROTOCOL_VERSION,
@@ -23,6 +26,7 @@ from zkpy.wire.peer import (
     Hello,
     LeaderInfo,
     ReplicaMessage,
+    VotesHello,
     encode_message,
 )
 
@@ -99,6 +103,18 @@ class Scene:
         return reader, writer
 
 
+def note_bugs():
+    """Return a list for the exceptions of callbacks, which the event loop would only log."""
+    bugs = []
+
+    def note(loop, context):
+        if "exception" in context and "future" not in context:  # or it is another test's garbage
+            bugs.append(context["exception"])
+
+    asyncio.get_running_loop().set_exception_handler(note)
+    return bugs
+
+
 @asynccontextmanager
 async def scene(listening=(1, 2), **limits):
     """Servers 1 and 2 of a configuration that has three."""
@@ -107,9 +123,10 @@ async def scene(listening=(1, 2), **limits):
     members = {n: Member(n, ports, Limits(**limits)) for n in (1, 2)}
     for n in listening:
         await members[n].peers.listen(sockets[n])
-    it = Scene(members, ports, sockets)
+    it, bugs = Scene(members, ports, sockets), note_bugs()
     try:
         yield it
+        assert bugs == []
     finally:
         for writer in it.writers:
             writer.close()
@@ -164,15 +181,16 @@ async def test_an_address_that_allows_no_socket_is_skipped(caplog):
     async with scene() as it:
         learner = it.members[1]
         places = learner.peers.directory.quorum(2)
-        none = (socket.AF_APPLETALK, ("192.0.2.1", 1))
+        none = (socket.AF_APPLETALK, ("127.0.0.9", 1))
         learner.peers.directory.quorum = lambda sid: (none, *places)
         learner.dial(2)
         await learner.inputs.until(("up", 2))
-    assert "cannot connect to 192.0.2.1" in caplog.text
+    assert "cannot connect to 127.0.0.9" in caplog.text
 
 
-async def test_a_link_is_kept_only_if_the_core_asked_for_it():
+async def test_a_link_is_kept_only_if_the_core_asked_for_it(monkeypatch):
     """Otherwise two members could each take the other for the leader."""
+    monkeypatch.setattr(peers_module, "GREETING_S", 60)
     async with scene() as it:
         one, two = it.members[1], it.members[2]
         two.target = 1  # before it dials
@@ -357,3 +375,264 @@ async def test_two_servers_with_one_id_are_told_from_restarts(incarnations, coun
             calls += [("down", 3), ("up", 3)]
             await it.members[1].inputs.until(*calls[1:])
     assert caplog.text.count("two servers have the id 3, at 127.0.0.1") == count
+
+
+def hello(sid, incarnation=7):
+    return Hello(PROTOCOL_VERSION, NO_CLUSTER, sid, incarnation)
+
+
+async def test_a_joiner_that_is_started_twice_is_not_remembered(caplog):
+    """Any stranger can claim to be one, with any id."""
+    async with scene() as it:
+        one = it.members[1]
+        one.peers.directory.admits_joiners = True
+        for count, each in enumerate((7, 8, 7)):
+            await it.knock(hello(9, each))
+            await until(lambda count=count: len(one.inputs.calls) > 2 * count)
+    assert caplog.messages == []
+
+
+async def test_a_leader_is_dialled_ever_more_slowly_until_a_link_comes_up(pauses):
+    async with scene(listening=(1,)) as it:
+        learner, leader = it.members[1], it.members[2]
+        learner.dial(2)
+        await until(lambda: len(pauses) > 6)
+        assert pauses[:7] == [0.05, 0.1, 0.2, 0.4, 0.8, 1, 1]
+        await leader.peers.listen(it.sockets[2])
+        await learner.inputs.until(("up", 2))
+        learner.peers.send([(2, INFO)])
+        await leader.inputs.until(("up", 1), (1, [INFO]))
+        assert pauses[-1] == 1, "a link that is up is not dialled again"
+        pauses.clear()
+        leader.peers.close(1)
+        await learner.inputs.until(("up", 2), ("down", 2), ("up", 2))
+        assert pauses == [0.05]
+
+
+async def test_an_attempt_ends_when_the_core_names_another_leader_and_only_then(monkeypatch):
+    monkeypatch.setattr(peers_module, "GREETING_S", 60)
+    async with scene(listening=(1, 2)) as it:
+        learner, loop, (silent,) = it.members[1], asyncio.get_running_loop(), it.sockets[3]
+        silent.listen()
+        learner.dial(3)
+        with (await loop.sock_accept(silent))[0] as accepted:
+            assert await loop.sock_recv(accepted, 100) == encode_message(learner.hello)
+            assert not learner.peers.strangers
+            learner.dial(3)
+            for _ in range(3):
+                await asyncio.sleep(0)
+            await loop.sock_sendall(accepted, encode_message(hello(3)))
+            await learner.inputs.until(("up", 3))
+        with (await loop.sock_accept(silent))[0] as accepted:
+            await loop.sock_recv(accepted, 100)
+            learner.dial(2)
+            assert await loop.sock_recv(accepted, 100) == b""
+        await learner.inputs.until(("up", 3), ("down", 3), ("up", 2))
+        learner.dial(None)
+        learner.peers.send([(2, INFO)])  # the core closes a link that it has heard of
+        await it.members[2].inputs.until(("up", 1), (1, [INFO]))
+
+
+async def test_a_bug_in_the_dialling_stops_the_server(caplog):
+    async with scene() as it:
+        one = it.members[1]
+        one.peers.directory.quorum = None
+        one.dial(2)
+        await until(lambda: one.inputs.halted)
+        one.inputs.halted = None
+    assert "internal error while connecting to a member" in caplog.text
+
+
+async def test_failed_attempts_leave_no_socket_open(monkeypatch):
+    opened, plain = [], socket.socket
+    async with scene(listening=(1,)) as it:
+        peers = it.members[1].peers
+        monkeypatch.setattr(
+            socket, "socket", lambda *kind: opened.append(plain(*kind)) or opened[-1]
+        )
+        assert await peers.connect(PeerLink(peers, Side.LEARNER, 2)) is False
+        monkeypatch.undo()
+        assert [(each.fileno(), each.gettimeout()) for each in opened] == [(-1, 0)]
+
+
+async def test_the_reason_of_a_failed_address_is_forgotten_when_the_next_one_answers():
+    async with scene() as it:
+        learner, peers = it.members[1], it.members[1].peers
+        places = peers.directory.quorum(3) + peers.directory.quorum(2)
+        peers.directory.quorum, learner.target = lambda sid: places, 2
+        link = PeerLink(peers, Side.LEARNER, 2)
+        assert await peers.connect(link) and link.failure == ""
+
+
+async def test_few_strangers_wait_and_a_member_dials_its_leader_meanwhile(monkeypatch):
+    monkeypatch.setattr(peers_module, "GREETING_S", 60)
+    monkeypatch.setattr(peers_module, "STRANGERS_MAX", 2)
+    async with scene() as it:
+        one = it.members[1]
+        await it.knock(hello(3))
+        await one.inputs.until(("up", 3))  # it is no stranger any more
+        waiting = [(await it.knock(None))[0] for _ in range(2)]
+        for reader in waiting:
+            await reader.readexactly(len(encode_message(one.hello)))
+        assert await is_cut((await it.knock(None))[0])
+        one.dial(2)
+        await one.inputs.until(("up", 3), ("up", 2))
+        dialling = one.peers._dialling
+        one.peers.stop()
+        await asyncio.wait([dialling])
+        assert [await is_cut(reader) for reader in waiting] == [True, True]
+        await it.members[2].inputs.until(("up", 1), ("down", 1))
+        assert one.inputs.calls == [("up", 3), ("up", 2)], "a core that has stopped is not told"
+
+
+async def test_a_link_that_is_up_has_no_deadline_and_one_that_has_ended_no_complaint(caplog):
+    async with scene() as it:
+        peers = it.members[1].peers
+        _, writer = await it.knock(None)
+        await it.knock(None)
+        await until(lambda: len(peers.strangers) == 2)
+        timers = [link._deadline for link in peers.strangers]
+        writer.write(encode_message(hello(3)))
+        it.writers[-1].close()
+        await until(lambda: peers.up and not peers.strangers)
+        assert all(each.cancelled() for each in timers)
+
+
+async def test_a_greeting_may_come_in_pieces_and_is_no_message_for_the_core():
+    async with scene() as it:
+        one = it.members[1]
+        _, writer = await it.knock(None)
+        traffic, data = one.inputs.metrics.members, encode_message(hello(3)) + encode_message(INFO)
+        for end in range(1, len(data) + 1, 1):
+            writer.write(data[end - 1 : end])
+            while traffic.bytes_received < end:  # noqa: ASYNC110
+                await asyncio.sleep(0)
+        await one.inputs.until(("up", 3), (3, [INFO]))
+
+
+async def test_a_link_for_votes_is_none_of_a_learner():
+    async with scene() as it:
+        reader, _ = await it.knock(VotesHello(*attrs.astuple(hello(3))))
+        with pytest.raises((asyncio.IncompleteReadError, ConnectionResetError)):
+            await reader.readexactly(1000)
+        assert it.members[1].inputs.calls == []
+
+
+async def test_the_log_names_a_member_that_breaks_the_protocol_as_such(caplog):
+    async with scene() as it:
+        _, writer = await it.knock(hello(3))
+        await it.members[1].inputs.until(("up", 3))
+        writer.write(b"GET / HTTP/1.0\r\n\r\n")
+        await it.members[1].inputs.until(("up", 3), ("down", 3))
+        reader, writer = await it.knock(INFO)
+        await until(lambda: len(caplog.messages) == 2)
+    member, stranger = caplog.messages
+    assert member.startswith("closing the link with server 3 (127.0.0.1): ")
+    assert "HTTP" not in member and "greeting" not in member
+    assert stranger.startswith("closing the link with 127.0.0.1: not the greeting")
+
+
+async def test_a_link_sends_at_once_and_ends_when_its_data_is_not_acknowledged():
+    async with scene(tick_ms=100, sync_ticks=7) as it:
+        it.members[1].dial(2)
+        await it.members[2].inputs.until(("up", 1))
+        opened = it.members[2].peers.up[1].socket
+        assert opened.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY)
+        assert opened.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
+        if hasattr(socket, "TCP_USER_TIMEOUT"):
+            assert opened.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT) == 700
+
+
+@pytest.mark.parametrize(
+    ("writes", "is_dropped"),
+    [
+        ([(0, 0, 10), (700, 10, 20)], False),
+        ([(0, 0, 10), (701, 10, 20)], True),
+        ([(0, 0, 10), (500, 9, 20), (1200, 20, 30)], False),
+        ([(0, 0, 10), (500, 9, 20), (1201, 20, 30)], True),
+        ([(0, 0, 0), (9000, 0, 10)], False),
+        ([(0, 0, 10), (9000, 10, 0)], False),
+        ([(0, 0, 2**20)], False),
+        ([(0, 0, 2**20 + 1)], True),
+    ],
+)
+async def test_a_member_is_dropped_if_nothing_moves_within_synclimit_or_too_much_waits(
+    monkeypatch, writes, is_dropped
+):
+    """Each write has its time, and the bytes that wait before and after it."""
+    async with scene(tick_ms=100, sync_ticks=7, output_bytes_max=2**20) as it:
+        link, transport = PeerLink(it.members[1].peers, Side.LEADER), Mock()
+        link.await_transport(transport)
+        for now, *waiting in writes:
+            monkeypatch.setattr(peers_module, "monotonic_ms", lambda now=now: now)
+            transport.get_write_buffer_size.side_effect = waiting
+            link.write(b"x")
+        assert not transport.abort.called, "the pass may have more to send on it"
+        await asyncio.sleep(0)
+        assert transport.abort.called == is_dropped
+
+
+@pytest.mark.parametrize(
+    ("size", "took_ns", "pauses_reading"),
+    [(65536, 1_000_000, True), (65535, 1_000_000, False), (65536, 999_999, False)],
+)
+async def test_only_a_read_that_is_large_and_slow_interrupts_the_reading(
+    monkeypatch, size, took_ns, pauses_reading
+):
+    async with scene() as it:
+        learner = it.members[1]
+        learner.dial(2)
+        await learner.inputs.until(("up", 2))
+        link, head = learner.peers.up[2], len(encode_message(ReplicaMessage(b"")))
+        monkeypatch.setattr(peers_module, "monotonic_ns", iter([5, 5 + took_ns]).__next__)
+        link.data_received(encode_message(ReplicaMessage(bytes(size - head))))
+        assert link._transport.is_reading() is not pauses_reading
+
+
+async def test_the_core_may_hold_close_and_write_to_a_link_that_has_just_ended():
+    async with scene() as it:
+        learner = it.members[1]
+        learner.peers.hold_leader(True)
+        learner.dial(2)
+        await learner.inputs.until(("up", 2))
+        link = learner.peers.up[2]
+        learner.dial(None)
+        for _ in range(2):
+            learner.peers.close(2)
+            link.hold(True)
+            link.hold(False)
+            await link.gone.wait()
+        link.write(b"x")
+        assert learner.inputs.calls == [("up", 2), ("down", 2)] and link.socket is None
+
+
+async def test_a_connection_that_is_reset_at_once_is_a_failed_attempt(monkeypatch):
+    async with scene() as it:
+        peers, reset = it.members[1].peers, AsyncMock(side_effect=ConnectionResetError)
+        monkeypatch.setattr(asyncio.get_running_loop(), "create_connection", reset)
+        assert await peers.connect(PeerLink(peers, Side.LEARNER, 2)) is False
+        assert reset.call_args.kwargs["sock"].fileno() == -1
+
+
+async def test_a_link_that_comes_up_as_its_attempt_is_given_up_is_the_cores_to_close():
+    async with scene() as it:
+        link, transport = PeerLink(it.members[1].peers, Side.LEARNER, 2), Mock()
+        link.await_transport(transport)
+        attempt = asyncio.create_task(link.settle())
+        await asyncio.sleep(0)
+        attempt.cancel()
+        link.come_up()
+        await asyncio.wait([attempt])
+        assert not transport.abort.called
+
+
+async def test_no_message_follows_the_end_of_a_link():
+    """TLS may pass on bytes that it had decrypted already."""
+    async with scene() as it:
+        one = it.members[1]
+        await it.knock(hello(3))
+        await one.inputs.until(("up", 3))
+        link = one.peers.up[3]
+        one.peers.close(3)
+        link.data_received(encode_message(INFO))
+        assert one.inputs.calls == [("up", 3), ("down", 3)]

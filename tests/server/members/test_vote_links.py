@@ -20,7 +20,7 @@ from zkpy.server.members import links, vote_links
 from zkpy.server.members.addresses import JOINERS_MAX, Directory
 from zkpy.server.members.links import Peers
 from zkpy.server.members.links_tls import PeerSecurity
-from zkpy.server.members.vote_links import CLOSED, SILENCE_MS, VoteLinks
+from zkpy.server.members.vote_links import ASKING_MS, CLOSED, FRESH_MS, SILENCE_MS, VoteLinks
 from zkpy.server.members.votes import Votes
 from zkpy.server.sockets import bind_everywhere
 from zkpy.wire.peer import NO_CLUSTER, NO_VOTE, PROTOCOL_VERSION, Hello, Notification, Role
@@ -53,7 +53,7 @@ class Member:
     """The votes of one server.  It sends no datagrams, and reads them only after `open_udp`."""
 
     def __init__(self, scene, number, *, knows=(1, 2), tls=None, keys=(), joiners=False):
-        lines = [parse_server(n, f"{HOST}:{scene.port(n)}:{scene.port(n) ^ 1}") for n in knows]
+        lines = [parse_server(n, f"{HOST}:{scene.port(n)}:{scene.deaf_port}") for n in knows]
         self.directory = Directory(lines, number, admits_joiners=joiners)
         self.hello = Hello(PROTOCOL_VERSION, NO_CLUSTER, number, 7)
         self.inputs, self.heard, self.now, self.members = Recorder(), [], 0, set(knows)
@@ -102,6 +102,8 @@ class Member:
 @attrs.define
 class Scene:
     stack: ExitStack
+    deaf_port: int
+    """The election port in all lines.  No member reads from it."""
     sockets: dict[int, socket.socket] = attrs.Factory(dict)
     members: list[Member] = attrs.Factory(list)
 
@@ -116,7 +118,8 @@ class Scene:
 @asynccontextmanager
 async def scene():
     with ExitStack() as stack:
-        it = Scene(stack)
+        (deaf,) = bind_everywhere(HOST, 0, socket.SOCK_DGRAM)
+        it = Scene(stack, stack.enter_context(deaf).getsockname()[1])
         try:
             async with asyncio.timeout(LIMIT_S):
                 yield it
@@ -344,3 +347,155 @@ async def test_attempts_to_connect_leave_no_cycles(tls, monkeypatch, other):
             gc.set_debug(0)
             gc.garbage.clear()
             gc.enable()
+
+
+async def test_a_vote_that_found_no_link_is_sent_once_and_only_while_it_is_fresh():
+    async with scene() as it:
+        one, two = Member(it, 1), Member(it, 2)
+        one.now = 5000
+        one.votes.send(2, vote(1, 1))
+        one.now += FRESH_MS
+        await two.listen()
+        await until(lambda: two.heard)
+        first = one.links._dialled[2]
+        first.abort()
+        await until(lambda: one.links._dialled.get(2, first) is not first)
+        one.votes.send(2, vote(1, 2))
+        await until(lambda: two.heard[-1].sequence == 2)
+        assert len(two.heard) == 2
+
+
+async def test_the_links_of_one_process_stay_and_a_newer_one_replaces_that_of_its_side():
+    async with scene() as it:
+        one, two = [await Member(it, n).listen() for n in (1, 2)]
+        one.votes.send(2, vote(1))
+        await until(lambda: two.heard)
+        dialled = one.links._dialled[2]
+        two.votes.send(1, vote(2))
+        await until(lambda: 2 in one.links._accepted)
+        accepted = one.links._accepted[2]
+        two.links._tasks[1].cancel()
+        Member(it, 2).votes.send(1, vote(2))
+        await accepted.gone.wait()
+        assert dialled.is_up and one.links._accepted[2].is_up
+        opened = dialled.socket
+        if hasattr(socket, "TCP_USER_TIMEOUT"):  # a dead link is noticed before the next election
+            assert opened.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT) == 2000
+        one.links.stop()
+        await dialled.gone.wait()
+        await until(lambda: not one.links._accepted and one.links._tasks[2].done())
+
+
+async def test_joiners_take_no_link_from_a_member(monkeypatch):
+    monkeypatch.setattr(vote_links, "JOINERS_MAX", 2)
+    async with scene() as it:
+        one = await Member(it, 1, joiners=True).listen()
+        for count, sid in enumerate((2, 9, 10, 11), 1):
+            Member(it, sid).votes.send(1, vote(sid))
+            await until(lambda count=count: len(one.heard) == count)
+        assert len(one.links._accepted) == 3 and 2 in one.links._accepted
+        one.votes.send(11, vote(1))
+        assert one.links._last == {}, "any number of joiners may come"
+
+
+async def test_a_member_that_connects_after_a_failed_attempt_is_not_taken_for_one_way(monkeypatch):
+    """It has just started, and has to be electable at once."""
+    monkeypatch.setattr(vote_links, "REDIAL_MIN_S", 60)
+    async with scene() as it:
+        one, two = await Member(it, 1).listen(), Member(it, 2)
+        one.votes.send(2, vote(1))
+        await until(lambda: one.links.has_failed(2))
+        assert not one.links.is_one_way(2), "it is down"
+        two.votes.send(1, vote(2))
+        await until(lambda: one.heard)
+        assert one.heard == [vote(2)] and one.links.describe_failures() == ""
+
+
+async def test_a_member_counts_as_reached_as_soon_as_its_link_is_up(monkeypatch, caplog):
+    caplog.set_level(logging.INFO, "zkpy.server")
+    monkeypatch.setattr(vote_links, "REDIAL_MAX_S", 60)
+    async with scene() as it:
+        one, two = Member(it, 1), Member(it, 2)
+        one.votes.send(2, vote(1))
+        await until(lambda: one.links.has_failed(2))
+        await two.listen()
+        await until(lambda: two.heard)
+        assert not one.links.has_failed(2)
+
+
+async def test_the_pauses_grow_while_a_member_is_down_and_that_is_logged_once(pauses, caplog):
+    async with scene() as it:
+        one, two = Member(it, 1), Member(it, 2)
+        one.now = 50_000
+        one.votes.send(2, vote(1))
+        await until(lambda: len(pauses) > 5)
+        assert pauses[:6] == [0.01, 0.02, 0.04, 0.08, 0.1, 0.1] and caplog.messages == []
+        one.now += SILENCE_MS
+        pauses.clear()
+        await until(lambda: len(pauses) > 3)
+        assert len(caplog.messages) == 1
+        await two.listen()
+        await until(lambda: 2 in one.links._dialled)
+        pauses.clear()
+        await until(lambda: not one.links._failures)
+        assert pauses == [], "a link that is up is not dialled again"
+        one.links._dialled[2].abort()
+        await until(lambda: pauses)
+        assert pauses[0] == 0.01
+
+
+async def test_a_member_of_version_3_is_asked_for_its_version_rarely_and_has_not_failed(pauses):
+    async with scene() as it:
+        one, two = Member(it, 1), await Member(it, 2).listen()
+        two.hello.version = 3
+        one.votes.send(2, vote(1))
+        await until(lambda: pauses)
+        assert pauses[0] == 0.1 and not one.links.has_failed(2)
+        one.directory.update([])
+        await until(lambda: not one.links._tasks)
+        assert not one.links.is_old(2), "its successor with this id would not be protected"
+
+
+async def test_a_member_of_version_4_votes_on_links():
+    async with scene() as it:
+        one, two = Member(it, 1), await Member(it, 2).listen()
+        two.hello.version = 4
+        one.votes.send(2, vote(1))
+        await until(lambda: two.heard)
+        assert not one.links.is_old(2)
+
+
+async def test_a_server_that_is_no_member_is_dialled_while_it_is_sent_votes(pauses):
+    async with scene() as it:
+        one = Member(it, 1)
+        one.members.remove(2)
+        one.now = 50_000
+        one.votes.send(2, vote(1))
+        one.now += ASKING_MS
+        await until(lambda: len(pauses) > 2 or not one.links._tasks)
+        assert one.links.has_failed(2)
+        one.peers.stop()
+        one.now += 1
+        await until(lambda: not one.links._tasks)
+        one.votes.send(2, vote(1))
+        assert not one.links._tasks, "this server has stopped"
+
+
+async def test_with_tls_no_datagram_leaves_beside_a_link_and_a_link_needs_no_election_key(tls):
+    async with scene() as it:
+        one, two = Member(it, 1, tls=tls), await Member(it, 2, tls=tls, keys=[KEY]).listen()
+        sent = []
+        one.votes._send_to = lambda *datagram: sent.append(datagram)
+        for count in (1, 2):
+            one.votes.send(2, vote(1, count))
+            await until(lambda count=count: len(two.heard) == count)
+        assert len(sent) == 1, "a member of version 3 needs the first one"
+
+
+async def test_version_3_of_another_server_at_a_members_address_opens_nothing(tls):
+    async with scene() as it:
+        one, two = Member(it, 1, tls=tls), await Member(it, 2, tls=tls).listen()
+        two.hello.version, two.hello.sid = 3, 3
+        one.votes.send(2, vote(1))
+        await until(lambda: one.links.has_failed(2) or one.links.is_old(2))
+        assert not one.links.is_old(2)

@@ -4,23 +4,27 @@ import asyncio
 import errno
 import logging
 import socket
+import threading
 from itertools import pairwise
 from unittest.mock import Mock
 
 import attrs
 import pytest
 
+from tests.server.fakes import until
 from zkpy.config import parse, parse_server, read_properties
 from zkpy.server import sockets
 from zkpy.server.members import addresses
 from zkpy.server.members.addresses import JOINERS_MAX, Directory, places_of
 from zkpy.server.members.connections import OtherMembers
+from zkpy.server.members.keyring import Keyring
 from zkpy.server.members.ports import Ports, warn_of_loopback
-from zkpy.server.members.vote_links import VoteLinks
-from zkpy.server.members.votes import SILENCE_MS, WAITING_MAX, Votes
+from zkpy.server.members.vote_links import ASKING_MS, VoteLinks
+from zkpy.server.members.votes import INTRODUCTION_MS, SILENCE_MS, WAITING_MAX, Votes
 from zkpy.server.sockets import bind_everywhere, close_all
 from zkpy.wire.peer import (
     NO_CLUSTER,
+    NO_VOTE,
     Notification,
 )
 from zkpy.wire.votes import decode_notification, encode_notification
@@ -77,13 +81,14 @@ class Booth:
 @pytest.fixture
 def booth():
     own, other = (bind_everywhere("127.0.0.1", 0, socket.SOCK_DGRAM)[0] for _ in range(2))
+    (third,) = bind_everywhere("127.0.0.3", 0, socket.SOCK_DGRAM)
     specs = [
         parse_server(1, "127.0.0.1:1:2"),
         parse_server(2, f"127.0.0.1:1:{other.getsockname()[1]}"),
-        parse_server(3, "127.0.0.3:1:2"),
+        parse_server(3, f"127.0.0.3:1:{third.getsockname()[1]}"),
     ]
     other.settimeout(10)
-    with own, other:
+    with own, other, third:
         yield Booth(Directory(specs, 1), own, other)
 
 
@@ -359,8 +364,6 @@ async def test_a_name_that_cannot_be_looked_up_keeps_its_addresses(caplog, monke
 
 
 async def test_a_slow_lookup_does_not_hold_up_the_start(monkeypatch, caplog):
-    import threading
-
     gate = threading.Event()
     monkeypatch.setattr(addresses, "look_up", lambda host: [] if gate.wait() else [])
 
@@ -441,3 +444,163 @@ async def test_without_keys_signatures_are_ignored(booth):
     booth.tell(encode_notification(vote(2), KEY))
     await booth.until(1)
     votes.stop()
+
+
+def take(votes, said, host="127.0.0.1"):
+    votes._take(encode_notification(said), socket.AF_INET, (host, 1))
+
+
+def test_a_stranger_that_claims_to_be_a_member_is_answered_four_times_a_second(booth, caplog):
+    """Before its first vote, this server has no incarnation that a datagram could echo."""
+    booth.directory.look_again = look_again = Mock()
+    booth.now = 50_000
+    votes = booth.votes()
+    for step_ms, count in ((0, 1), (INTRODUCTION_MS - 1, 1), (1, 2), (1, 2), (INTRODUCTION_MS, 3)):
+        booth.now += step_ms
+        take(votes, vote(3))
+        assert len(booth.heard) == count
+    assert look_again.called and caplog.messages == []
+    for _ in range(2):
+        take(votes, vote(3), "127.0.0.3")
+    assert len(booth.heard) == 5, "at its own address, each datagram counts"
+
+
+def test_a_joiner_cannot_echo_the_number_that_members_are_told(booth):
+    booth.directory.admits_joiners = True
+    votes = booth.votes()
+    take(votes, vote(9))
+    take(votes, attrs.evolve(vote(9), echo=7))
+    take(votes, attrs.evolve(vote(2), echo=7))
+    none, guessed, members = (said.echo for _, said in booth.heard)
+    assert (none, members) == (0, 7) and guessed == 7 ^ votes._mask
+
+
+@pytest.mark.parametrize("role", [LOOKING, FOLLOWING])
+def test_only_a_vote_for_a_member_that_takes_no_connection_is_void(booth, role):
+    """A leader that others follow may be reached later, and no permit goes with a void vote."""
+    votes, said = booth.votes(), attrs.evolve(vote(2, role=role), zxid=5, is_told=True)
+    votes._links.is_one_way.return_value = True
+    take(votes, said)
+    void = attrs.evolve(said, leader=NO_VOTE, zxid=-1, is_told=False)
+    assert booth.heard == [(2, void if role == LOOKING else said)]
+
+
+async def test_the_election_key_signs_before_that_of_a_login_and_also_beside_a_link(booth):
+    keyring, links = Keyring(requires=False), no_links()
+    keyring.share(2, OLD_KEY)
+    links.send.return_value = True
+    votes = Votes(booth.directory, links, booth.hear, keys=[KEY], keyring=keyring)
+    await votes.listen([booth.own])
+    votes.send(2, vote(1))
+    assert await booth.sent() == encode_notification(vote(1), KEY)
+    votes.stop()
+
+
+async def test_each_address_of_a_member_is_sent_to_from_the_own_one_with_its_index(booth):
+    owns = [bind_everywhere(f"127.0.0.{n}", 0, socket.SOCK_DGRAM)[0] for n in (4, 5)]
+    booth.directory.election = lambda sid: [(socket.AF_INET, booth.other.getsockname())] * 3
+    votes = booth.votes()
+    await votes.listen(owns)
+    votes.send(2, vote(1))
+    senders = [(await asyncio.to_thread(booth.other.recvfrom, 1000))[1][0] for _ in range(3)]
+    assert senders == ["127.0.0.4", "127.0.0.5", "127.0.0.5"]
+    votes.stop()
+    await until(lambda: not votes._tasks and all(each.fileno() < 0 for each in owns))
+    votes.send(2, vote(1))
+    assert not votes._tasks
+
+
+@pytest.mark.parametrize(
+    ("step_ms", "known", "said"),
+    [
+        (ASKING_MS, "", "it is frozen or cut off"),
+        (ASKING_MS, "is_old", "needs UDP on the election port"),
+        (ASKING_MS, "has_failed", ""),
+        (ASKING_MS + 1, "", ""),
+    ],
+)
+def test_silence_is_logged_for_one_search_unless_the_links_say_why(
+    booth, caplog, step_ms, known, said
+):
+    votes = booth.votes()
+    if known:
+        getattr(votes._links, known).return_value = True
+    for _ in range(6):
+        votes.send(2, vote(1))
+        booth.now += step_ms
+    assert said in caplog.text and len(caplog.messages) == bool(said)
+
+
+def test_a_joiner_that_asks_again_is_the_last_to_be_forgotten():
+    directory = Directory([], 1, admits_joiners=True)
+    for sid in (*range(9, 9 + JOINERS_MAX), 9, 99):
+        directory.meet(sid, socket.AF_INET, ("127.0.0.1", sid))
+    assert directory.election(9) and directory.election(11) and not directory.election(10)
+
+
+def test_the_own_line_and_an_address_without_its_interface_are_no_places():
+    lines = [parse_server(1, "10.0.0.1:1:2"), parse_server(2, "[fe80::1%no-such]:1:2")]
+    directory = Directory(lines, 1)
+    for _ in range(2):
+        assert 1 not in directory and directory.quorum(2) == () and directory.show(1) == ""
+        directory.update(lines)
+
+
+async def test_a_name_that_a_reconfig_brings_is_looked_up_at_once_and_then_rarely(monkeypatch):
+    asked = []
+    monkeypatch.setattr(addresses, "look_up", lambda host: asked.append(host) or ["10.0.0.1"])
+    monkeypatch.setattr(addresses, "LOOK_UP_MIN_S", 0)
+    monkeypatch.setattr(addresses, "LOOK_UP_S", 60)
+    plain, a, b = (parse_server(n, f"{h}:1:2") for n, h in enumerate(("10.0.0.2", "a", "b"), 2))
+    directory = Directory([parse_server(1, "own:1:2"), plain], 1)
+    await directory.start(60)
+    directory.update([plain])
+    assert directory._thread is None, "addresses need no thread"
+    directory.update([plain, a])
+    await until(lambda: directory.is_at(3, "10.0.0.1"))
+    thread = directory._thread
+    await until(lambda: not directory._wake.is_set())
+    directory.update([plain, a, b])
+    assert directory.is_at(3, "10.0.0.1"), "it keeps its address meanwhile"
+    await until(lambda: directory.is_at(4, "10.0.0.1"))
+    assert directory._thread is thread
+    directory.stop()
+    await asyncio.to_thread(thread.join)
+    assert asked.count("b") <= 2 and thread.daemon
+
+
+async def test_look_ups_keep_their_distance_however_often_they_are_asked_for(monkeypatch, caplog):
+    """Each datagram of a stranger may ask for one."""
+    caplog.set_level(logging.INFO)
+    waits, directory = [], Directory([parse_server(2, "zk2:1:2")], 1)
+
+    def wait(seconds):
+        waits.append(seconds)
+        directory._stopped = len(waits) >= 4
+
+    monkeypatch.setattr(addresses, "look_up", lambda host: ["10.0.0.1"])
+    monkeypatch.setattr(addresses, "threading", Mock(Event=lambda: Mock(wait=wait)))
+    directory._loop, directory._wake = asyncio.get_running_loop(), Mock(wait=wait)
+    directory._run()
+    await until(lambda: directory.is_at(2, "10.0.0.1"))
+    assert waits == [addresses.LOOK_UP_MIN_S, addresses.LOOK_UP_S] * 2
+    assert directory._wake.clear.call_count == 2 and caplog.messages == []
+
+
+def test_the_look_ups_end_with_the_event_loop(monkeypatch):
+    monkeypatch.setattr(addresses, "LOOK_UP_MIN_S", 0)
+    monkeypatch.setattr(addresses, "LOOK_UP_S", 0)
+    directory = Directory([parse_server(2, "zk2:1:2")], 1)
+    directory._loop = asyncio.new_event_loop()
+    directory._loop.close()
+    directory._run()
+    assert directory.quorum(2) == ()
+
+
+@pytest.mark.parametrize(("role", "count"), [(LOOKING, 1), (FOLLOWING, 0)])
+def test_only_a_server_that_looks_for_a_leader_expects_answers(booth, caplog, role, count):
+    votes = booth.votes()
+    for _ in range(6):
+        votes.send(2, vote(1, role=role))
+        booth.now += SILENCE_MS // 5
+    assert len(caplog.messages) == count
