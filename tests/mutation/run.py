@@ -138,7 +138,7 @@ def judge(area, files, choice, root):
 
 def tells_more(verdict, before, mark):
     """Whether the verdict of some chosen tests replaces that of an earlier run."""
-    if "killer" in verdict or not before:
+    if "killer" in verdict or before is None:
         return True
     return "killer" not in before and bool(mark) and bool(verdict or mark & probes.VOID)
 
