@@ -283,6 +283,9 @@ class Loop:
         own."""
         self._stopped.wait(seconds)
         self._event.clear()
+        if self.stopping or self.breaks != self._told_breaks:
+            # Only the next turn ends the thread, or tells of the break.
+            self._event.set()
 
     def _on_session(self, state: State) -> None:
         if state is not State.CONFIRMED:
