@@ -83,6 +83,14 @@ async def test_reads_writes_and_transactions(server, root):
         await zk.get("/")
 
 
+async def test_transaction_whose_block_raises_writes_nothing(client, root):
+    with pytest.raises(ZeroDivisionError):  # noqa: PT012
+        async with AsyncClient(client).transaction() as writes:
+            writes.create(root)
+            raise ZeroDivisionError
+    assert client.exists(root) is None
+
+
 async def test_start_without_a_server_stops_the_client_again(proxy):
     proxy.refuse()
     zk = AsyncClient(KazooClient(proxy.hosts, connection_retry=QUICK))

@@ -97,3 +97,29 @@ def test_trust_ends_before_the_leader_may_expire_the_session(seed):
         heard = max(0, *(each for each in arrivals if each <= now + up - T / 4 + 1e-9))
         assert trust.state(heard + T) is not State.CONFIRMED
         now += up + down + T / 4 + pause
+
+
+def test_client_that_was_connected_before_its_first_recipe_has_a_margin():
+    """Its last ping may have been a third of the timeout before the heartbeat."""
+    trust = Trust(T)
+    beat(trust, 100, 100)
+    assert (trust.state(107.3), trust.state(107.5)) == (State.CONFIRMED, State.AT_RISK)
+
+
+def test_answers_of_an_unconfirmed_connection_do_not_postpone_the_timeout(trust):
+    trust.read(4)
+    trust.disconnect(has_ended=False)
+    trust.read(10)
+    assert (trust.state(15.9), trust.state(16)) == (State.AT_RISK, State.TIMED_OUT)
+
+
+def test_timer_wakes_for_a_heartbeat_and_for_a_silence_and_not_before_the_first(trust):
+    assert Trust().pause(0) is None
+    assert trust.pause(5) == 1
+    trust.beat(6)
+    assert (trust.pause(6), trust.pause(9)) == (3, 1)
+
+
+def test_timer_rests_after_the_end_of_a_session(trust):
+    trust.disconnect(has_ended=True)
+    assert trust.pause(5) == T / 4

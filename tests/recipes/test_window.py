@@ -7,7 +7,7 @@ import math
 import pytest
 
 from zkpy.recipes.shared.trust import State, Trust
-from zkpy.recipes.shared.window import FIRST_READS, MOST_IN_FLIGHT, NEAR_READS, Window
+from zkpy.recipes.shared.window import BYTES_PER_S, FIRST_READS, MOST_IN_FLIGHT, NEAR_READS, Window
 
 TIMEOUT_S, SMALL = 10, 100
 MBIT = 125_000
@@ -90,3 +90,39 @@ def test_a_later_burst_begins_small_again():
         window.send(2, xid, SMALL, is_read=True)
     assert not window.has_room(TIMEOUT_S, is_read=True)
     assert window.has_room(TIMEOUT_S, is_read=False)
+
+
+def room_for_reads(window):
+    count = 0
+    while window.has_room(TIMEOUT_S, is_read=True):
+        count += 1
+        window.send(0, -count, SMALL, is_read=True)
+    return count
+
+
+def after(answers):
+    """A window that was full all the time.  Each answer has a round trip, a size and a kind."""
+    window = Window()
+    for round_trip, size, is_read in answers:
+        window.send(50, 1, SMALL, is_read=is_read)
+        window.answer(50 + round_trip, 1, size, is_full=True)
+    return window
+
+
+def test_each_answer_to_a_read_admits_one_more():
+    assert room_for_reads(after([(0, SMALL, True)] * 3 + [(0, SMALL, False)])) == FIRST_READS + 3
+
+
+def test_slow_answers_do_not_make_a_near_server_seem_far():
+    assert room_for_reads(after([(0, SMALL, True)] + [(1, SMALL, True)] * 50)) == NEAR_READS
+
+
+def test_large_answer_still_counts_after_a_small_one():
+    large = BYTES_PER_S * TIMEOUT_S // 2
+    assert room_for_reads(after([(0, SMALL, True)] * 9 + [(0, large, True), (0, SMALL, True)])) == 3
+
+
+def test_write_that_fills_the_window_exactly_leaves_no_room():
+    window = Window()
+    window.send(0, 1, BYTES_PER_S * TIMEOUT_S, is_read=False)
+    assert not window.has_room(TIMEOUT_S, is_read=False)

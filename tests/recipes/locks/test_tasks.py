@@ -7,7 +7,7 @@ import pytest
 from kazoo.exceptions import CancelledError
 
 from tests.recipes.faults import until, until_children
-from zkpy.recipes.locks import Lock, LockLostError, Semaphore
+from zkpy.recipes.locks import Lock, LockLostError, NotHeldError, Semaphore
 from zkpy.testing.proxy import LIMIT_S
 
 
@@ -92,3 +92,44 @@ def test_tasks_cannot_hold_a_reentrant_lock(client, root):
 
     with pytest.raises(RuntimeError, match="reentrant"):
         asyncio.run(main())
+
+
+@pytest.mark.parametrize("block", [lambda lock: lock, lambda lock: lock(LIMIT_S)])
+async def test_cancelled_holder_ends_on_a_silent_network(block, client, connect, proxy, root):
+    async def hold():
+        async with block(Lock(far, root)):
+            proxy.stall()
+            asyncio.current_task().cancel()
+            await asyncio.Event().wait()
+
+    far = connect(proxy.hosts)
+    await asyncio.wait([asyncio.create_task(hold())])
+    assert far.connected
+    proxy.flow()
+    until_children(client, root, 0)
+
+
+async def test_block_is_cancelled_on_loss_only_if_it_asks_for_that(client, root):
+    with pytest.raises(LockLostError, match="was lost before"):  # noqa: PT012
+        async with Lock(client, root)(LIMIT_S) as guard:
+            client.delete(f"{root}/{client.get_children(root)[0]}")
+            await guard.lost()
+            await asyncio.to_thread(client.sync, root)
+
+
+async def test_release_inside_a_block_does_not_cancel_it(client, root):
+    lock, reached = Lock(client, root), []
+    with pytest.raises(NotHeldError):  # noqa: PT012
+        async with lock(cancel_on_loss=True):
+            await lock.release_async()
+            await asyncio.to_thread(client.sync, root)
+            reached.append("end")
+    assert reached == ["end"]
+
+
+async def test_block_that_ends_stops_watching_for_its_loss(client, root):
+    async with Lock(client, root)(cancel_on_loss=True):
+        await asyncio.sleep(0)
+        (watcher,) = asyncio.all_tasks() - {asyncio.current_task()}
+    await asyncio.wait([watcher])
+    assert watcher.cancelled()
