@@ -24,10 +24,14 @@ class Area:
         return {name: group["reason"] for group in groups for name in group["mutants"]}
 
 
-RECIPES = """tests/recipes/test_trust.py tests/recipes/test_session.py tests/recipes/test_watches.py
-    tests/recipes/locks tests/recipes/test_aio.py tests/recipes/test_election.py
-    tests/recipes/test_queue.py tests/recipes/test_counter.py tests/recipes/test_misuse.py
-    tests/recipes/config/test_subscriber.py tests/recipes/test_patterns_in_outages.py"""
+RECIPES = """tests/recipes/test_trust.py tests/recipes/simulated tests/recipes/test_hooks.py
+    tests/recipes/test_callbacks.py tests/recipes/test_window.py tests/recipes/test_session.py
+    tests/recipes/test_watches.py tests/recipes/locks tests/recipes/test_aio.py
+    tests/recipes/test_election.py tests/recipes/test_queue.py tests/recipes/test_counter.py
+    tests/recipes/test_misuse.py tests/recipes/test_barriers.py tests/recipes/test_life_cycle.py
+    tests/recipes/config/test_subscriber.py tests/recipes/membership/test_cluster.py
+    tests/recipes/writes tests/recipes/test_tasks.py tests/recipes/registry/test_discovery.py
+    tests/recipes/test_patterns_in_tasks.py tests/recipes/test_patterns_in_outages.py"""
 
 AREAS = (
     Area(
@@ -42,7 +46,13 @@ AREAS = (
         tests/replica/test_new_roles.py tests/replica/test_snapshots.py""",
     ),
     Area("shared", "zkpy/recipes/shared", RECIPES),
-    Area("locks", "zkpy/recipes/locks", "tests/recipes/locks tests/recipes/test_election.py"),
+    Area(
+        "locks",
+        "zkpy/recipes/locks",
+        """tests/recipes/simulated/test_locks.py tests/recipes/locks tests/recipes/test_aio.py
+        tests/recipes/test_session.py tests/recipes/test_election.py tests/recipes/test_counter.py
+        tests/recipes/test_misuse.py tests/recipes/writes/test_timeouts.py""",
+    ),
     Area(
         "members",
         "zkpy/server/members",
