@@ -11,7 +11,6 @@ peer.py              messages between members about elections and the log
 broadcast.py         the messages among them that each batch of writes needs
 roles.py             the role and the standing of a member
 votes.py             the bytes of a vote
-version_3.py         the forms of the release before
 forwarding.py        messages between members about their clients
 link.py              a connection between members
 reader.py            messages between a server and its reader processes

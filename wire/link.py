@@ -11,7 +11,7 @@ from typing import Final, Protocol
 
 from librt.strings import read_u32_be
 
-from zkpy.wire import broadcast, version_3
+from zkpy.wire import broadcast
 from zkpy.wire.buffers import FrameBuffer
 from zkpy.wire.errors import LocalProtocolError, RemoteProtocolError
 from zkpy.wire.peer import (
@@ -64,14 +64,13 @@ _HEAD_BYTES: Final = 5
 class PeerConnection:
     """Bytes in, messages out, for one link; knows the order of the handshake."""
 
-    __slots__ = ("_buffer", "_hears", "_old", "_says", "phase", "side", "version")
+    __slots__ = ("_buffer", "_hears", "_says", "phase", "side", "version")
 
     def __init__(self, side: Side, frame_bytes_max: int = FRAME_BYTES_MAX) -> None:
         self.side = side
         self.phase = Phase.HELLO
         self.version = PROTOCOL_VERSION
         """The version that both sides speak, once the other side's Hello is here."""
-        self._old: version_3.OldLink | None = None
         self._hears = LEGAL[side, Phase.HELLO]
         self._says = _HELLO_FIRST
         self._buffer = FrameBuffer(frame_bytes_max, 1)
@@ -86,8 +85,6 @@ class PeerConnection:
             raise LocalProtocolError(f"the {self.side.value} may not send {type(message).__name__}")
         if self._says is _HELLO_FIRST:
             self._says = _VOTES if isinstance(message, VotesHello) else _SAYS[self.side]
-        if self._old is not None:
-            return self._old.encode(message)
         return broadcast.encode(message) or encode_pieces(message)  # only the first is compiled
 
     def receive_data(self, data: bytes) -> list[object]:
@@ -124,9 +121,7 @@ class PeerConnection:
             if end > size or not 0 < length <= limit:
                 self._buffer.check(length)
                 break
-            message = self._decode(data[pos + 4], data, pos + _HEAD_BYTES, end)
-            if message is not None:
-                messages.append(message)
+            messages.append(self._decode(data[pos + 4], data, pos + _HEAD_BYTES, end))
             pos = end
             if one:
                 break
@@ -144,8 +139,6 @@ class PeerConnection:
         message = broadcast.decode(number, data, pos, end)
         if message is not None:
             return message
-        if self._old is not None:
-            return self._old.decode(cls, data[pos:end])
         message = DECODERS[cls](data[pos:end])
         if isinstance(message, Hello):
             self._accept(message)
@@ -156,8 +149,6 @@ class PeerConnection:
         if len(hello.cluster_id) != len(NO_CLUSTER):
             raise RemoteProtocolError("Hello has a cluster id of the wrong length")
         self.version = min(hello.version, PROTOCOL_VERSION)
-        if self.version == version_3.VERSION:
-            self._old = version_3.OldLink(self.side is Side.LEADER)
         self._enter(Phase.OPEN)
         if isinstance(hello, VotesHello) or self._says is _VOTES:
             self._hears = self._says = _VOTES

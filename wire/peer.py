@@ -25,9 +25,9 @@ or taken back to the release before, one member at a time.
   of their two versions, `PeerConnection.version`.  A member below OLDEST_VERSION is refused, and
   the server's log names it.
 - A new message or field, or a new meaning of an old one, needs a new version.  Raise
-  PROTOCOL_VERSION once in a release, and translate from and to the old form in one file, as
-  `wire.version_3` does: the core knows only the new form.  This holds for the contents of
-  ReplicaMessage (`wire.forwarding`), too.  Hello never changes.
+  PROTOCOL_VERSION once in a release, and translate from and to the old form in this package: the
+  core knows only the new form.  This holds for the contents of ReplicaMessage (`wire.forwarding`),
+  too.  Hello never changes.
 - Log entries and snapshots outlive their link, and any member may be sent them later: entry
   kinds, transactions (`wire.txn`), voter sets and their notes, the snapshot's format.  So a release
   writes only what the release before it can read: learn to read a new form in one release, and
@@ -37,9 +37,8 @@ or taken back to the release before, one member at a time.
   place of the Hello.
 - OLDEST_VERSION stays at least one release behind.  When it rises, the old forms can be deleted.
 
-`tests/wire/golden` holds the bytes of this version, and `test_version_3.py` those of older ones.
-`tests/faults/test_update.py` compares trees and snapshots of both releases, and updates a real
-ensemble member by member, and back.
+`tests/wire/golden` holds the bytes of this version.  `tests/faults/test_update.py` compares trees
+and snapshots of both releases, and updates a real ensemble member by member, and back.
 """
 
 import struct
@@ -60,9 +59,8 @@ from zkpy.wire.roles import Role as Role
 from zkpy.wire.roles import Standing as Standing
 
 PROTOCOL_VERSION: Final = 5
-OLDEST_VERSION: Final = 3
-VOTES_VERSION: Final = 4
-"""The first version that has links for votes."""
+OLDEST_VERSION: Final = 4
+"""The version of release 0.2.0."""
 NO_CLUSTER: Final = bytes(16)
 NO_TOKEN: Final = 0
 NO_VOTE: Final = -1
@@ -374,8 +372,8 @@ def check_version(version: int) -> None:
     """RemoteProtocolError for a member that is too old; a newer one speaks this release's."""
     if version < OLDEST_VERSION:
         raise RemoteProtocolError(
-            f"it speaks protocol version {version}, and this release needs {OLDEST_VERSION} or "
-            "later: update that server first, one release at a time"
+            f"it runs a release before 0.2.0 (protocol version {version}), which is too old to "
+            "work with this one: stop all members, update them, and start them again"
         )
 
 

@@ -2,7 +2,7 @@
 
     vote   >4sBBB16sqQQQqqqq magic "zkE1", version, role, standing, cluster id, sender,
            its incarnation, its sequence number, echo of the receiver's incarnation, round,
-           leader, a field for version 3 alone, epoch;
+           leader, a copy of the zxid that no member reads, epoch;
            >q?? zxid, doubts, is told;
            >Q hash of the cluster's token, since version 5;
            32 bytes of HMAC-SHA-256 over all that precedes (zeros if there is no key)
@@ -16,7 +16,6 @@ import struct
 from collections.abc import Sequence
 from typing import Final
 
-from zkpy.wire import version_3
 from zkpy.wire.errors import RemoteProtocolError
 from zkpy.wire.peer import PROTOCOL_VERSION, Notification, Role, Standing, check_version
 
@@ -26,8 +25,7 @@ _TOKEN: Final = struct.Struct(">Q")
 _MAGIC: Final = b"zkE1"
 _MAC_BYTES: Final = 32
 NOTIFICATION_BYTES: Final = _HEAD.size + _TAIL.size + _TOKEN.size + _MAC_BYTES
-_OLDER_BYTES: Final = {3: _HEAD.size + _MAC_BYTES, 4: _HEAD.size + _TAIL.size + _MAC_BYTES}
-"""Version -> size of its votes."""
+_TOKEN_VERSION: Final = 5
 NOTIFICATION_BYTES_MAX: Final = 512
 """Limit for later versions."""
 _ROLES: Final = frozenset(int(role) for role in Role)
@@ -38,7 +36,7 @@ def encode_notification(notification: Notification, key: bytes | None = None) ->
     n = notification
     data = _HEAD.pack(
         *(_MAGIC, PROTOCOL_VERSION, n.role, n.standing, n.cluster_id, n.sid, n.incarnation),
-        *(n.sequence, n.echo, n.round, n.leader, version_3.encode_zxid(n), n.epoch),
+        *(n.sequence, n.echo, n.round, n.leader, n.zxid, n.epoch),
     )
     data += _TAIL.pack(n.zxid, n.doubts, n.is_told) + _TOKEN.pack(n.token)
     return data + (hmac.digest(key, data, "sha256") if key else bytes(_MAC_BYTES))
@@ -53,8 +51,8 @@ def decode_notification(data: bytes, keys: Sequence[bytes] = ()) -> Notification
     if magic != _MAGIC:
         raise RemoteProtocolError("datagram of another protocol")
     check_version(version)
-    is_old = version == version_3.VERSION
-    size = _OLDER_BYTES.get(version, NOTIFICATION_BYTES)
+    has_token = version >= _TOKEN_VERSION
+    size = NOTIFICATION_BYTES - (0 if has_token else _TOKEN.size)
     if len(data) < size or (len(data) > size and version <= PROTOCOL_VERSION):
         raise RemoteProtocolError(f"datagram of {len(data)} bytes")
     if role not in _ROLES or standing not in _STANDINGS:
@@ -64,9 +62,8 @@ def decode_notification(data: bytes, keys: Sequence[bytes] = ()) -> Notification
             "datagram without a valid signature: compare electionKeyFile on all members"
         )
     n = Notification(role, standing, *fields)
-    tail = version_3.decode_zxid(role, n.zxid) if is_old else _TAIL.unpack_from(data, _HEAD.size)
-    n.zxid, n.doubts, n.is_told = tail
-    if version not in _OLDER_BYTES:
+    n.zxid, n.doubts, n.is_told = _TAIL.unpack_from(data, _HEAD.size)
+    if has_token:
         (n.token,) = _TOKEN.unpack_from(data, _HEAD.size + _TAIL.size)
     return n
 

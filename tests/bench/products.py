@@ -362,7 +362,7 @@ def with_user(table, roles, permissions):
     for key, value in rows.items():
         table.keys.write(etcd.PutRequest(key=key, value=value), table.world.now, space=ETCD_AUTH)
         table.run()
-    table.token = table.api.tokens.issue("ann", 0, has_lease=False, is_padded=False).encode()
+    table.token = table.api.tokens.issue("ann", 0, has_lease=False).encode()
 
 
 @scene((15_000, 15_000), small=(150, 150))

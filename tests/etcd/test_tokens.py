@@ -80,10 +80,10 @@ def test_a_damaged_token_is_invalid(scene, token, damage):
 
 def test_a_token_fits_into_the_subprotocol_of_a_websocket(scene, token):
     assert re.fullmatch(r"[\w.-]+", token) and is_valid(scene, token)
-    scene.api.has_old_member = lambda: True
-    padded = login(scene, "anna")
-    assert padded.startswith("YW5uYQ==.")
-    assert is_valid(scene, padded) and is_valid(scene, padded.replace("=", ""))
+
+
+def test_a_token_with_the_padding_of_earlier_releases_is_valid(scene, token):
+    assert token.startswith("YW5uYQ.") and is_valid(scene, token.replace(".", "==.", 1))
 
 
 def test_a_token_lasts_its_lifetime_and_the_time_of_a_renewal(scene, token):
@@ -97,7 +97,7 @@ def test_two_logins_in_one_millisecond_both_succeed(scene, token):
 
 def test_a_token_without_a_lease_ends_with_its_time_and_its_last_use(scene, token):
     born, use = scene.api.users.born_of("anna"), scene.api.tokens.use
-    without_lease = scene.api.tokens.issue("anna", born, has_lease=False, is_padded=False)
+    without_lease = scene.api.tokens.issue("anna", born, has_lease=False)
     scene.solo.wall += LIFETIME_MS
     assert use(without_lease, 5000) == "anna"
     scene.solo.wall += 1
@@ -108,7 +108,7 @@ def test_a_token_without_a_lease_ends_with_its_time_and_its_last_use(scene, toke
 
 def test_no_token_is_valid_without_a_secret(scene):
     """Any client could sign with the empty one."""
-    forged = scene.api.tokens.issue("nobody", -1, has_lease=False, is_padded=False)
+    forged = scene.api.tokens.issue("nobody", -1, has_lease=False)
     with pytest.raises(Refusal):
         scene.api.tokens.use(forged, 0)
 
@@ -139,7 +139,7 @@ def test_a_backup_judges_a_token_by_the_state_that_it_sends(scene, token):
             return None
 
     born = scene.api.users.born_of("anna")
-    without_lease = scene.api.tokens.issue("anna", born, has_lease=False, is_padded=False)
+    without_lease = scene.api.tokens.issue("anna", born, has_lease=False)
     scene.solo.wall += LIFETIME_MS
     assert [find(token), find(without_lease, ()), find(token, ())] == ["anna", "anna", None]
     assert find(without_lease[:-1] + "x") is None
@@ -173,7 +173,7 @@ def test_a_use_renews_a_lease_once_and_only_while_there_is_a_leader(scene, token
         return api.keys.last_number - before
 
     count_renewals()
-    api.tokens.use(api.tokens.issue("anna", born, has_lease=False, is_padded=False), 0)
+    api.tokens.use(api.tokens.issue("anna", born, has_lease=False), 0)
     assert count_renewals() == 0
     api.tokens.use(token, 0)
     api.status = Scene(voters=(1, 2, 3)).api.status

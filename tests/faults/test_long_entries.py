@@ -23,7 +23,7 @@ from zkpy.state.snapshot import load
 from zkpy.testing.realserver import HOST, free_ports
 
 IN_PARTS = "05ba7302"
-NEIGHBOUR = "c056f484"
+NEIGHBOUR = "2387c44d"
 HERE = Path(__file__).parent
 
 

@@ -2,7 +2,7 @@
 Programs and settings that were written for the older release still work.
 
 The other release is the newest one with a tag that is not of this commit.  Before there is a tag,
-four commits count as releases: the data and the settings of all are tested, and members mix with
+five commits count as releases: the data and the settings of all are tested, and members mix with
 the last.  Their source comes out of git's history; without that the test is skipped.
 """
 
@@ -17,14 +17,13 @@ from pathlib import Path
 
 import pytest
 
-from tests.faults.cluster import SERVING_S, Cluster, release_command, until
+from tests.faults.cluster import SERVING_S, Cluster, release_command
 from tests.faults.run import ROLLING_TIMEOUT_MS, SETTINGS
 from tests.faults.session import Session
 from tests.replica.lone_leader import ANN, BOB, CEM, DAN, JANE, SUPER, Preparing, create
 from tests.replica.test_lag import Requests
 from tests.server.authority import Authority, lines_of
 from tests.server.consul.test_catalog_ensemble import Port
-from tests.server.etcd.members import ask
 from tests.state.histories import history
 from zkpy.config.given import KEYS
 from zkpy.config.tls import MEMBERS
@@ -41,7 +40,7 @@ from zkpy.wire.records import ReconfigRequest
 TTL_S = 5
 BEATS_MIN = 4
 ROOT = Path(__file__).parents[2]
-UNTAGGED = ("067abe6", "e8a4141", "05ba7302", "c056f484")
+UNTAGGED = ("067abe6", "e8a4141", "05ba7302", "c056f484", "2387c44d")
 RECONFIG = """
 reconfigEnabled=true
 DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU="""
@@ -241,7 +240,7 @@ def test_members_are_updated_and_taken_back_one_by_one(older, tmp_path, seed, pr
 
 
 def protect(directory, protection):
-    """Lines of zoo.cfg.  Without `electionKeyFile`, the older release signs no vote under TLS."""
+    """Lines of zoo.cfg."""
     if protection == "TLS":
         authority = Authority(directory)
         stores = lines_of(authority, authority.issue(hosts=(HOST,)), MEMBERS)
@@ -326,43 +325,6 @@ async def reconfigure(cluster, session, sid):
     ports = f"{member.quorum_port}:{member.election_port}:participant;{HOST}:{member.client_port}"
     line = f"server.{sid}={HOST}:{ports}"
     await session.until_done(OpCode.RECONFIG, lambda: ReconfigRequest(line, "", "", -1))
-
-
-@pytest.mark.slow
-@with_last_release
-def test_tokens_have_no_padding_unless_a_member_of_the_last_release_needs_it(older, tmp_path):
-    asyncio.run(log_in_during_an_update(older, tmp_path))
-
-
-async def log_in_during_an_update(older, directory):
-    cluster, ports = Cluster(directory, 3, SETTINGS.format(tick=500)), free_ports(3)
-    for member, port in zip(cluster.members.values(), ports, strict=True):
-        member.settings = f"etcdPort={port}"
-    root = {"name": "root", "password": "pw"}
-
-    async def call(route, body, port=ports[0], **headers):
-        status, text = await asyncio.to_thread(ask, port, f"/v3/{route}", body, **headers)
-        return json.loads(text) if status == 200 else {}
-
-    async def gives_good_token():
-        """The form fits the release of member 3, and that member takes the token."""
-        token = (await call("auth/authenticate", root)).get("token", "")
-        is_taken = await call("kv/range", {"key": "YQ=="}, ports[2], Authorization=token)
-        return is_taken and ("=" in token) == (cluster.members[3].source is not None)
-
-    try:
-        await cluster.start()
-        assert await call("auth/user/add", root)
-        assert await call("auth/user/grant", {"user": "root", "role": "root"})
-        assert await call("auth/enable", {})
-        await until("all members are new", gives_good_token, SERVING_S)
-        for source in (older, None):
-            cluster.members[3].source = source
-            await cluster.end(3)
-            cluster.restart()
-            await until("member 1 has noticed", gives_good_token, SERVING_S)
-    finally:
-        await cluster.stop()
 
 
 @pytest.mark.slow

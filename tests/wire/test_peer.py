@@ -237,7 +237,7 @@ def test_a_link_speaks_the_lower_of_two_versions():
 
 
 def test_a_member_that_is_too_old_is_refused_and_told_what_to_do():
-    with pytest.raises(RemoteProtocolError, match="protocol version 2, .* update that server"):
+    with pytest.raises(RemoteProtocolError, match="before 0.2.0 .* stop all members"):
         opened_by(attrs.evolve(HELLO, version=OLDEST_VERSION - 1))
 
 
@@ -356,6 +356,11 @@ def datagram(version, more=b""):
     return head + hmac.digest(b"key", head, "sha256")
 
 
+def test_a_vote_of_version_4_has_no_token():
+    data = encode_notification(attrs.evolve(NOTE, token=7))
+    assert decode_notification(data[:4] + b"\4" + data[5:-40] + data[-32:]) == NOTE
+
+
 @pytest.mark.parametrize("more", [b"", b"a new field"])
 def test_datagrams_of_newer_members_are_read(more):
     data = datagram(PROTOCOL_VERSION + 1, more)
@@ -365,7 +370,7 @@ def test_datagrams_of_newer_members_are_read(more):
 @pytest.mark.parametrize(
     ("data", "why"),
     [
-        (datagram(OLDEST_VERSION - 1), "protocol version 2"),
+        (datagram(OLDEST_VERSION - 1), "protocol version 3"),
         (datagram(PROTOCOL_VERSION, b"more"), "datagram of 141 bytes"),
     ],
 )

@@ -191,7 +191,7 @@ def authenticate(api: EtcdService, call: Call, request: AuthenticateRequest) -> 
     user = StoredUser.decode(found or b"")
     if not (yield Job(partial(is_password_of, user, request.password))):
         raise Refusal(*FAILED)
-    issue = partial(api.tokens.issue, request.name, user.born, is_padded=api.has_old_member())
+    issue = partial(api.tokens.issue, request.name, user.born)
     token = issue(has_lease=True)
     try:
         yield api.write(call, api.tokens.lease_for(token), ETCD_AUTH)

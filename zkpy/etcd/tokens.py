@@ -4,7 +4,7 @@ A token is `name.born.expiry.signature`, signed with the secret among the users'
 member can verify it.  `born` changes with the user's password, which ends all earlier tokens.
 
 The name is in base64, whose `=` may not stand in the subprotocol of a WebSocket.  So a token is
-issued without it, unless a member runs the last release, which needs it.  Both forms are valid.
+issued without it.  Earlier releases have issued tokens with it, which stay valid.
 
 A token lives as long as its lease in the users' keyspace.  Each process renews the leases of the
 tokens that it has seen in use, and the leader ends them by its monotonic clock.  The id of the
@@ -79,11 +79,11 @@ class Tokens:
         self._used: dict[int, None] = {}
         """The leases of the tokens that were used since the last renewal."""
 
-    def issue(self, name: str, born: int, *, has_lease: bool, is_padded: bool) -> str:
+    def issue(self, name: str, born: int, *, has_lease: bool) -> str:
         expiry = self._wall_clock() + self.lifetime_ms
         coded = base64.urlsafe_b64encode(name.encode()).decode()
         text = f"{coded}.{born}.{'0' * has_lease}{expiry}"
-        return f"{text if is_padded else text.replace('=', '')}.{_sign(text, self._users.secret)}"
+        return f"{text.replace('=', '')}.{_sign(text, self._users.secret)}"
 
     def lease_for(self, token: str) -> LeaseGrantRequest:
         """The write that makes a new token valid."""

@@ -23,7 +23,15 @@ from zkpy.server.members.links_tls import PeerSecurity
 from zkpy.server.members.vote_links import ASKING_MS, CLOSED, FRESH_MS, SILENCE_MS, VoteLinks
 from zkpy.server.members.votes import Votes
 from zkpy.server.sockets import bind_everywhere
-from zkpy.wire.peer import NO_CLUSTER, NO_VOTE, PROTOCOL_VERSION, Hello, Notification, Role
+from zkpy.wire.peer import (
+    NO_CLUSTER,
+    NO_VOTE,
+    OLDEST_VERSION,
+    PROTOCOL_VERSION,
+    Hello,
+    Notification,
+    Role,
+)
 from zkpy.wire.votes import encode_notification
 
 HOST = "127.0.0.1"
@@ -188,37 +196,16 @@ async def test_the_election_key_is_needed_on_a_link_without_tls_or_login(caplog)
         assert two.heard == [vote(3)]
 
 
-async def test_with_tls_a_datagram_counts_only_while_its_member_is_of_version_3(tls, caplog):
-    async with scene() as it:
-        one, two = Member(it, 1, tls=tls), Member(it, 2, tls=tls)
-        tell = await one.open_udp()
-        one.votes.send(2, vote(1))
-        await tell(vote(2, 1))
-        assert one.heard == [], "nothing is known of that member"
-        two.hello.version = 3
-        await two.listen()
-        await until(lambda: one.links.is_old(2))
-        await tell(vote(2, 2))
-        assert one.heard == [vote(2, 2)] and two.heard == []
-        assert caplog.messages == [
-            "votes in the name of server 2 are not protected until it is updated"
-        ]
-        two.hello.version = PROTOCOL_VERSION
-        await until(lambda: not one.links.is_old(2))
-        await tell(vote(2, 3))
-        assert one.heard == [vote(2, 2)]
-
-
-async def test_with_tls_a_member_of_version_3_is_heard_although_it_was_never_sent_a_vote(tls):
-    """A server with a leader sends none to a member that is added."""
+@pytest.mark.parametrize("version", [OLDEST_VERSION - 1, PROTOCOL_VERSION])
+async def test_with_tls_no_datagram_counts(tls, version):
     async with scene() as it:
         one, two = Member(it, 1, tls=tls), await Member(it, 2, tls=tls).listen()
-        two.hello.version = 3
+        two.hello.version = version
         tell = await one.open_udp()
-        await tell(vote(2, 1))
-        await until(lambda: one.links.is_old(2))
-        await tell(vote(2, 2))
-        assert one.heard == [vote(2, 2)]
+        one.votes.send(2, vote(1))
+        await until(lambda: two.heard or one.links.has_failed(2))
+        await tell(vote(2))
+        assert one.heard == []
 
 
 async def test_with_tls_the_datagrams_of_a_joiner_count_for_nothing(tls, caplog):
@@ -229,23 +216,12 @@ async def test_with_tls_the_datagrams_of_a_joiner_count_for_nothing(tls, caplog)
         assert one.heard == [] and one.links._tasks == {} and caplog.messages == []
 
 
-async def test_a_member_of_version_3_that_has_stopped_leaves_no_opening(tls):
+async def test_a_member_that_is_too_old_is_named_with_advice():
     async with scene() as it:
-        one, two = Member(it, 1, tls=tls), await Member(it, 2, tls=tls).listen()
-        two.hello.version = 3
+        one, two = Member(it, 1), await Member(it, 2).listen()
+        two.hello.version = OLDEST_VERSION - 1
         one.votes.send(2, vote(1))
-        await until(lambda: one.links.is_old(2))
-        two.peers.stop()
-        await until(lambda: not one.links.is_old(2))
-
-
-async def test_a_version_that_is_told_without_tls_opens_nothing(tls):
-    async with scene() as it:
-        one, two = Member(it, 1, tls=tls), await Member(it, 2).listen()
-        two.hello.version = 3
-        one.votes.send(2, vote(1))
-        await until(lambda: one.links.has_failed(2))
-        assert not one.links.is_old(2) and "(TLS: " in one.links.describe_failures()
+        await until(lambda: "stop all members, update them" in one.links.describe_failures())
 
 
 async def test_a_member_that_takes_no_connections_gets_no_votes():
@@ -318,7 +294,7 @@ async def test_a_removed_member_is_dialled_no_longer():
         assert one.links.describe_failures() == ""
 
 
-@pytest.mark.parametrize("other", ["down", "silent", "without TLS", "of version 3", "refusing"])
+@pytest.mark.parametrize("other", ["down", "silent", "without TLS", "too old", "refusing"])
 async def test_attempts_to_connect_leave_no_cycles(tls, monkeypatch, other):
     """A server collects no garbage, and a member may be unreachable for weeks."""
     monkeypatch.setattr(vote_links, "REDIAL_MAX_S", 0.01)
@@ -329,7 +305,7 @@ async def test_attempts_to_connect_leave_no_cycles(tls, monkeypatch, other):
             monkeypatch.setattr(links, "CONNECT_S", 0)
         elif other != "down":
             await two.listen()
-        two.hello.version = 3 if other == "of version 3" else PROTOCOL_VERSION
+        two.hello.version = OLDEST_VERSION - 1 if other == "too old" else PROTOCOL_VERSION
         if other == "refusing":
             one.hello.sid = 9
         attempts, connect = [], one.peers.connect

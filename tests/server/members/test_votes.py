@@ -40,7 +40,7 @@ def vote(sid, sequence=1, role=LOOKING):
 
 def no_links():
     """Links of members that connect and stay silent."""
-    answers = ("send", "is_old", "is_one_way", "has_failed")
+    answers = ("send", "is_one_way", "has_failed")
     return Mock(VoteLinks, **{f"{each}.return_value": False for each in answers})
 
 

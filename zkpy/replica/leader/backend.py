@@ -89,7 +89,7 @@ are small, and deletes free space."""
 
 
 class Membership:
-    """The leader's view of its ensemble; see `zkpy.replica.leader.prepare.Ensemble`."""
+    """The leader's view of its ensemble; see `zkpy.replica.leader.prepare.EnsembleView`."""
 
     def __init__(self, zab: Zab, rules: MembershipRules, notices: list[str]) -> None:
         self._zab = zab

@@ -39,7 +39,7 @@ from zkpy.server.sockets import Place, keep_alive, plain_host
 from zkpy.wire.errors import RemoteProtocolError
 from zkpy.wire.link import PeerConnection, Phase, Side, encode_writes
 from zkpy.wire.other_protocols import recognize
-from zkpy.wire.peer import FRAME, VOTES_VERSION, Hello, VotesHello
+from zkpy.wire.peer import Hello, VotesHello
 
 log = logging.getLogger("zkpy.server")
 
@@ -287,7 +287,7 @@ class Peers:
 
     def _greeted_for_votes(self, link: "PeerLink", hello: Hello) -> None:
         link.carries_votes = True
-        if self.votes is None or hello.version < VOTES_VERSION:
+        if self.votes is None:
             link.abort()
         else:
             link.come_up()
@@ -325,7 +325,6 @@ class PeerLink(asyncio.Protocol):
         "_held",
         "_moved_ms",
         "_peers",
-        "_rest",
         "_settled",
         "_traffic",
         "_transport",
@@ -373,8 +372,6 @@ class PeerLink(asyncio.Protocol):
         """Why the link has not come up."""
         self.on_unheard: Callable[[], None] | None = None
         """Called if the connection ends before the other side's Hello."""
-        self._rest = b""
-        """The part of the greeting that waits for the other side's Hello."""
 
     @property
     def is_authenticated(self) -> bool:
@@ -418,17 +415,10 @@ class PeerLink(asyncio.Protocol):
             peers.strangers[self] = None
         loop = asyncio.get_running_loop()
         self._deadline = loop.call_later(GREETING_S, self._give_up)
-        self._greet(self._transport, peers.greeting())
-
-    def _greet(self, transport: asyncio.Transport, hello: Hello) -> None:
-        """A member of version 3 would close a link for votes before it has told its version.  So it
-        gets only the head of that greeting, which shows that neither TLS nor a login follows."""
+        hello = peers.greeting()
         if self.carries_votes:
-            frame = self.wire.send(VotesHello(*attrs.astuple(hello)))
-            transport.write(frame[: FRAME.size])
-            self._rest = frame[FRAME.size :]
-        else:
-            transport.write(self.wire.send(hello))
+            hello = VotesHello(*attrs.astuple(hello))
+        self._transport.write(self.wire.send(hello))
 
     def data_received(self, data: bytes) -> None:
         self._traffic.bytes_received += len(data)
@@ -498,8 +488,6 @@ class PeerLink(asyncio.Protocol):
 
     def come_up(self) -> None:
         self.is_up = True
-        if self._rest:
-            self.write(self._rest)
         self._end_deadline()
         self._settled.set()
 

@@ -19,7 +19,7 @@ from zkpy.server.clock import monotonic_ms
 from zkpy.server.members.addresses import JOINERS_MAX
 from zkpy.server.members.links import REDIAL_MAX_S, REDIAL_MIN_S, PeerLink, Peers
 from zkpy.wire.link import Side
-from zkpy.wire.peer import VOTES_VERSION, Vote
+from zkpy.wire.peer import Vote
 
 log = logging.getLogger("zkpy.server")
 
@@ -65,7 +65,6 @@ class VoteLinks:
         self._last: dict[int, tuple[int, bytes | None]] = {}
         """Member -> when the last vote for it was due, and that vote if it has found no link."""
         self._failures: dict[int, _Failure] = {}
-        self._old: set[int] = set()
         peers.votes = self
 
     def stop(self) -> None:
@@ -75,11 +74,6 @@ class VoteLinks:
             link.abort()
 
     # --- what is known of the others --------------------------------------------
-
-    def is_old(self, sid: int) -> bool:
-        """Whether that member has said, on the last connection to it, that it is of version 3.  It
-        votes by datagrams alone."""
-        return sid in self._old
 
     def is_one_way(self, sid: int) -> bool:
         """Whether that member runs and has connected here, but takes no connection from here."""
@@ -150,20 +144,16 @@ class VoteLinks:
         ):
             caller = self._accepted.get(sid)
             link = PeerLink(self._peers, Side.LEARNER, sid, carries_votes=True)
-            is_greeted = await self._peers.connect(link)
-            is_old = link.wire.version < VOTES_VERSION and not link.failure
-            (self._old.add if is_old else self._old.discard)(sid)
-            if is_old or (is_greeted and await _lasts(link)):
+            if await self._peers.connect(link) and await _lasts(link):
                 self._note_success(sid)
                 await link.gone.wait()
-                delay = REDIAL_MAX_S if is_old else REDIAL_MIN_S
+                delay = REDIAL_MIN_S
             else:
                 self._note_failure(sid, link.failure or CLOSED, caller)
             await asyncio.sleep(delay)
             delay = min(2 * delay, REDIAL_MAX_S)
         del self._tasks[sid], self._last[sid]
         self._failures.pop(sid, None)
-        self._old.discard(sid)
 
     def _note_success(self, sid: int) -> None:
         failure = self._failures.pop(sid, None)

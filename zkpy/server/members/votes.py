@@ -12,8 +12,7 @@ addresses of the members are told.  So the sender receives what is sent there, a
 does not matter: balancers and address translation change it.  This is no authentication, since a
 stranger may see the traffic.  With keys a datagram must be signed as well: with those in
 `electionKeyFile`, or those that follow from logins (`keyring`).  Members that authenticate by TLS
-alone have no keys, and count only the votes on their links.  The exception is a member that has
-shown over TLS that it is of version 3, and so has no such link.
+alone have no keys, and count only the votes on their links.
 
 A member that does not know the incarnation yet has it sent to its configured address.  Servers that
 are not members (joiners, see `addresses`) are told another number, so that they cannot speak for a
@@ -161,13 +160,7 @@ class Votes:
             self._hear(sid, notification)  # the core answers, and ignores it otherwise
 
     def _is_trusted(self, sid: int, data: bytes) -> bool:
-        if self._trusts_datagrams:
-            return self._keyring is None or self._keyring.admits(sid, data)
-        if not self._links.is_old(sid):
-            self._links.dial(sid)  # to learn its version: it may be new, and waits for an answer
-            return False
-        self._complain(f"votes in the name of server {sid} are not protected until it is updated")
-        return True
+        return self._trusts_datagrams and (self._keyring is None or self._keyring.admits(sid, data))
 
     def _take_from(self, link: PeerLink, data: bytes) -> None:
         try:
@@ -257,12 +250,10 @@ class Votes:
         search.last = now
         if now - search.since >= SILENCE_MS and not search.told and not self._links.has_failed(sid):
             search.told = True
-            why = "it is frozen or cut off, or its log says why it ignores this server"
-            if self._links.is_old(sid):
-                why = "it runs the release before, which needs UDP on the election port"
             log.warning(
-                "no answer from server %d at %s for %d s: %s",
-                *(sid, self._directory.show(sid), SILENCE_MS // 1000, why),
+                "no answer from server %d at %s for %d s: it is frozen or cut off, or its log says "
+                "why it ignores this server",
+                *(sid, self._directory.show(sid), SILENCE_MS // 1000),
             )
 
 
