@@ -17,6 +17,7 @@ these kinds; those marked * go to every reader, in the same order:
     REPORT     >q number of the question, then JSON: what to report, and which counts to reset
     HOLD       >q take over so many connections in all, let the requests of clients end, say HELD
     MOVE       another process goes on as this reader: hand the clients over to it
+    UNAPPLIED  >Q digest of the tree; the entries of the log that are not applied, as in ENTRIES
 
 These are for the template alone, the process that readers are forked from:
 
@@ -35,6 +36,7 @@ A reader sends these:
     REPORT     >q number of the question, then JSON
     HAND_OVER  >q a client of etcd asks that this voter leads
     HELD       >q whether no request of a client is under way; if one is, the clients go on
+    UNAPPLIED  nothing: it asks for those entries
 
 The template sends these:
 
@@ -76,6 +78,7 @@ class Kind(IntEnum):
     HELD = 19
     MOVE = 20
     HAND_OVER = 21
+    UNAPPLIED = 22
 
 
 Frame = tuple[int, bytes]
@@ -91,8 +94,10 @@ def pack(kind: int, body: bytes = b"") -> bytes:
     return _HEAD.pack(len(body) + 1, kind) + body
 
 
-def pack_entries(digest: int, entries: Sequence[tuple[int, int, bytes]]) -> bytes:
-    return pack(Kind.ENTRIES, b"".join(encode_entries(DIGEST.pack(digest), entries)))
+def pack_entries(
+    digest: int, entries: Sequence[tuple[int, int, bytes]], kind: int = Kind.ENTRIES
+) -> bytes:
+    return pack(kind, b"".join(encode_entries(DIGEST.pack(digest), entries)))
 
 
 def unpack_entries(body: bytes) -> tuple[int, list[tuple[int, int, bytes]]]:

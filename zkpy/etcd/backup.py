@@ -33,18 +33,13 @@ NO_DATA: Final = (
     FAILED_PRECONDITION,
     "zkpy: this member has neither a leader nor any keys: ask another member",
 )
-NO_LOG: Final = (
-    FAILED_PRECONDITION,
-    "zkpy: this member has no leader, and its readers do not have the end of the log: start it "
-    "with readers=0, or use `zkpy export`",
-)
 
 
 def save(api: EtcdService, call: Call, request: SnapshotRequest) -> Procedure:
     if (yield from _catch_up(api, call, request)):
         keys, auth = api.keys.keyspace(ETCD), api.keys.keyspace(ETCD_AUTH)
     else:
-        keys, auth = _read_whole_log(api, call, request)
+        keys, auth = yield from _read_whole_log(api, call, request)
     if api.snapshots >= AT_ONCE_MAX:
         raise Refusal(*TOO_MANY)
     api.snapshots += 1
@@ -89,16 +84,15 @@ def _catch_up(api: EtcdService, call: Call, request: SnapshotRequest) -> Part:
     return True
 
 
-def _read_whole_log(
-    api: EtcdService, call: Call, request: SnapshotRequest
-) -> tuple[Keyspace, Keyspace]:
+def _read_whole_log(api: EtcdService, call: Call, request: SnapshotRequest) -> Part:
     """The keys and the users as they would be after all entries of this member's log."""
     api.permit(call, request)
-    if api.list_unapplied is None:
-        raise Refusal(*NO_LOG)
+    while (entries := api.list_unapplied()) is None:
+        yield Tick()
+    api.permit(call, request)  # the state may have changed meanwhile
     copy = Keyspaces()
     copy.spaces = {space: _fork(api.keys.keyspace(space)) for space in (ETCD, ETCD_AUTH)}
-    for entry in api.list_unapplied():
+    for entry in entries:
         if entry.kind == EntryKind.TXN:
             header, change = txn.decode(entry.data)
             if isinstance(change, txn.KeysTxn) and change.space in copy.spaces:

@@ -1,11 +1,14 @@
 """etcd's runbooks for a first start and for a disaster, with real members of `zkpy etcd`."""
 
+import base64
+import json
 import shutil
+import signal
 import subprocess
 
 import pytest
 
-from tests.server.etcd.members import ZKPY, Cluster
+from tests.server.etcd.members import ZKPY, Cluster, ask
 from tests.server.etcd.test_member_changes import A, B, has_the_key, start_first, wait_for_votes
 from tests.waiting import until
 
@@ -103,3 +106,20 @@ def test_restored_data_that_names_other_members_serves_alone_if_it_is_forced(tmp
             first.start("--force-new-cluster")
             assert has_the_key(first) and list(first.list_members()) == [first.peer_url]
             first.stop()
+
+
+@pytest.mark.slow
+def test_a_survivor_with_readers_gives_a_snapshot_with_the_end_of_its_log(tmp_path):
+    with Cluster(tmp_path, 2) as cluster:
+        cluster.start("-Dreaders=1")
+        survivor = cluster.find_leader()
+        (lost,) = [each for each in cluster.members if each is not survivor]
+        survivor.call("kv/put", key=base64.b64encode(b"the last write").decode())
+        for each in (survivor, lost):
+            each.end(signal.SIGKILL)
+        survivor.start("-Dreaders=1")
+        until(lambda: ask(survivor.port, "/version", tls=cluster.tls)[0])
+        status, text = ask(survivor.port, "/v3/maintenance/snapshot", {}, cluster.tls)
+        assert status == 200, text
+        blobs = [json.loads(line)["result"]["blob"] for line in text.splitlines()]
+        assert b"the last write" in b"".join(map(base64.b64decode, blobs))

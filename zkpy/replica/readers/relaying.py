@@ -14,6 +14,7 @@ role.
 """
 
 from collections.abc import Callable, Sequence
+from functools import partial
 from hmac import compare_digest
 from typing import Final
 
@@ -47,9 +48,22 @@ def open_relay(replica: Replica) -> "Relay":
     clients = replica.clients
     outstanding = clients.requests.outstanding
     contact = clients.contact or Contact()
-    relay = Relay(outstanding, clients.local, contact, replica.find_place, replica.move_leader)
+    relay = Relay(
+        outstanding,
+        clients.local,
+        contact,
+        replica.find_place,
+        replica.move_leader,
+        partial(list_unapplied, replica),
+    )
     clients.add_readers(relay, replica.backend)
     return relay
+
+
+def list_unapplied(replica: Replica) -> list[Entry]:
+    """The entries of the log that the state lacks."""
+    window = replica.zab.log
+    return window.entries[window.position(window.applied) :]
 
 
 def find_alive(replica: Replica, now: int) -> int:
@@ -75,7 +89,9 @@ class Relay(ReaderProcesses):
         contact: Contact,
         find_place: Callable[[], Place],
         move_leader: Callable[[int], None],
+        list_unapplied: Callable[[], list[Entry]],
     ) -> None:
+        self._list_unapplied = list_unapplied
         self._move_leader = move_leader
         self._server_id = outstanding.server
         self._incarnation = outstanding.incarnation
@@ -201,6 +217,9 @@ class Relay(ReaderProcesses):
     def receive(self, reader: int, kind: int, body: bytes, now: int) -> None:
         if kind == Kind.ENTERED:
             self._entered[reader] = NUMBER.unpack(body)[0]
+        elif kind == Kind.UNAPPLIED:  # the answer does not depend on the role
+            entries = [(each.zxid, each.kind, each.data) for each in self._list_unapplied()]
+            self._out.append((reader, pack_entries(self._state.digest, entries, kind)))
         if self._entered.get(reader) != self._roles:
             return
         self._stand_in.heard_ms = now
