@@ -16,6 +16,7 @@ from zkpy.config.etcd_members import number_members
 from zkpy.offline.backups import etcd_directory as wal
 from zkpy.offline.backups.sources import read_backup
 from zkpy.server.members import joining
+from zkpy.start.data import open_storage
 from zkpy.start.member_directory import DATABASE
 from zkpy.start.procedure import peek
 from zkpy.state.keys.keyspaces import ETCD
@@ -118,6 +119,19 @@ def test_a_directory_of_etcdutl_is_converted_once_with_its_members(unpack, tmp_p
     (home / "member.converted").rename(home / "member")
     with pytest.raises(ConfigError, match="holds zkpy's data, and a snapshot"):
         find_start(START)
+
+
+@pytest.mark.parametrize("place", ["member", "member/wal", "member/wal/own", "wal"])
+def test_a_conversion_leaves_the_new_log_in_the_wal_dir(place, tmp_path):
+    home = tmp_path / "b.etcd"
+    imitate_etcdutl(home)
+    before = {each.relative_to(home / "member") for each in home.glob("member/*/*")}
+    for _ in range(2):
+        config, _ = find_start((*START, f"--wal-dir={home / place}"))
+    storage, recovered = open_storage(config)
+    storage.close()
+    assert recovered.identity is not None and recovered.suspect is None
+    assert all((home / "member.converted" / each).is_file() for each in before)
 
 
 @pytest.mark.parametrize("is_cut", [False, True])

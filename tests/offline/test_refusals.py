@@ -2,6 +2,7 @@
 
 Each command runs on each kind of directory.  Many of those pairs are refused."""
 
+import errno
 import shutil
 import socket
 from contextlib import ExitStack, closing, suppress
@@ -24,10 +25,11 @@ from zkpy.base.effects import (
     WriteIdentity,
     chain_next,
 )
-from zkpy.base.errors import ConfigError, NotYetError, StorageError
+from zkpy.base.errors import ConfigError, NotYetError, Obstacle, StorageError
 from zkpy.base.membership import parse_configuration
 from zkpy.cli.etcd import find_start
 from zkpy.cli.main import zkpy
+from zkpy.cli.migrate import take_over
 from zkpy.cli.serve import build_config
 from zkpy.offline import migrate
 from zkpy.server.members import joining
@@ -35,6 +37,7 @@ from zkpy.server.resources import acquire
 from zkpy.start import member_directory
 from zkpy.start.start_plan import Answer
 from zkpy.storage import OsFileSystem, Storage, StorageOptions
+from zkpy.storage.fs import OsFile
 from zkpy.testing.realserver import free_ports
 from zkpy.zab.origin import id_with
 
@@ -211,3 +214,37 @@ def test_each_mistake_in_the_flags_is_found_before_a_conversion(name):
     unpack()
     assert find_refusal(name)
     assert [each.name for each in Path(DATA).iterdir()] == ["member"]
+
+
+def test_a_restore_that_fills_the_disk_leaves_nothing(monkeypatch):
+    write = OsFile.write
+
+    def write_until_full(file, *arguments):
+        if "image" in file.path:
+            raise OSError(errno.ENOSPC, "No space left on device")
+        return write(file, *arguments)
+
+    Path("home").mkdir()
+    monkeypatch.setattr(OsFile, "write", write_until_full)
+    assert find_refusal("restore") and not read_all()
+
+
+def test_a_stopped_zookeeper_is_not_copied_for_a_port_that_is_taken(monkeypatch):
+    Path("home").mkdir()
+    monkeypatch.setattr(Obstacle, "patience_s", 0)
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        text = Path("one.cfg").read_text()
+        Path("one.cfg").write_text(text.replace("Port=0", f"Port={taken.getsockname()[1]}"))
+        with pytest.raises(ConfigError, match="in use"):
+            take_over("one.cfg", "old", None, True)
+    assert not read_all()
+
+
+def test_a_member_directory_that_cannot_be_read_does_not_count_as_deleted():
+    """A loop of links stands for missing rights, which root would ignore."""
+    leave_data(ALONE)
+    member_directory.write(DATA, OURS)
+    shutil.rmtree(f"{DATA}/member/snap")
+    Path(DATA, "member/snap").symlink_to("snap")
+    with pytest.raises(ConfigError, match="does not belong to the data"):
+        start_etcd()

@@ -327,6 +327,9 @@ def test_the_flag_lets_restored_data_serve_alone_unless_its_cluster_runs():
     assert not outcome.identity.founding and outcome.markers.keys() >= {FORCED, SEED}
     running = {A: Answer(THREE, 1, id_with(BACKUP, b"a"))}
     assert plan(COPY, marked, is_forced=True, answers=running) == MemberList(2, THREE)
+    waiting = {A: Answer(THREE, 0, id_with(BACKUP, b"a"))}
+    assert plan(COPY, marked, is_forced=True, answers=waiting).identity.founding
+    assert plan(COPY, marked, is_forced=True, answers={A: Answer(THREE, 0)}) == MemberList(2, alone)
     assert plan(COPY, marked | {FORCED: ""}, is_forced=True, answers={}).identity.founding
 
 

@@ -38,12 +38,16 @@ def take_over(zoo_cfg: str, source: str, logs_from: str | None, stopped: bool) -
     """Take over, and serve; return the exit code."""
     from zkpy.offline.migrate import Source, has_data, switch
     from zkpy.server.app import run  # now: clients wait later
+    from zkpy.server.resources import rehearse
+    from zkpy.server.startup_retry import retry_start
 
     config = build_config(zoo_cfg, None, None, ())
     if has_data(config):  # a service manager starts this command again
         log.info("%s has data already: serving that, without a look at %s", config.data_dir, source)
         return run(config)
     try_files(config)
+    if stopped:  # otherwise ZooKeeper still has the ports
+        retry_start(lambda: rehearse(config))
     gc.disable()  # it would only slow this down
     return run(config, switch(config, Source(source, logs_from), stopped))
 

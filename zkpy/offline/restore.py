@@ -9,12 +9,13 @@ import logging
 import os
 from contextlib import closing
 from datetime import UTC, datetime
+from pathlib import Path
 from typing import Final, Self
 
 import attrs
 
 from zkpy.base.effects import Identity
-from zkpy.base.errors import ConfigError
+from zkpy.base.errors import ConfigError, StorageError
 from zkpy.base.zxid import epoch_of
 from zkpy.config import Config
 from zkpy.config.etcd_flags import Flag
@@ -68,8 +69,12 @@ def restore(config: Config, backup: Backup, now_ms: int, options: RestoreOptions
         keep_revision=options.keep_revision,
     )
     target = Takeover.begin(config)
-    with closing(target.storage):
+    try:
         target.write_state(state)
+    except (OSError, StorageError):  # the disk may be full
+        target.give_up()
+        raise
+    with closing(target.storage):
         markers.change(config.data_dir, markers_after_restore(options.members))
         target.write_identity(cluster_id, epoch_of(state.zxid))
         markers.change(config.data_dir, {markers.IMPORTING: None})
@@ -140,8 +145,18 @@ class Conversion:
     def write(self) -> None:
         data_dir = self.config.data_dir
         restore(self.config, self.backup, self.now_ms, self.options)
-        os.rename(os.path.join(data_dir, MEMBER), os.path.join(data_dir, CONVERTED))
+        _move_etcds_files(Path(data_dir), Path(self.config.log_dir))
         log.warning(
             "%s: the snapshot that etcdutl has restored is converted; %s is no longer needed",
             *(data_dir, CONVERTED),
         )
+
+
+def _move_etcds_files(data_dir: Path, log_dir: Path) -> None:
+    """With `--wal-dir` inside `member`, the new log is there, too, and has to stay."""
+    member, kept = data_dir / MEMBER, data_dir / CONVERTED
+    if not log_dir.resolve().is_relative_to(member.resolve()):
+        member.rename(kept)
+        return
+    for each in (data_dir / DATABASE, *member.glob("snap/*.snap"), *member.rglob("*.wal")):
+        os.renames(each, kept / each.relative_to(member))

@@ -32,11 +32,13 @@ _ID_BYTES: Final = 32
 def read_note(data_dir: str, fs: FileSystem = markers.READ_ONLY) -> str | None:
     """The cluster id in `DATABASE`; None without that file, and empty if the file is etcd's."""
     try:
-        if not fs.exists(path := join(data_dir, DATABASE)):
+        if not fs.exists(join(data_dir, MEMBER)):
             return None
-        with closing(fs.open(path)) as file:
+        with closing(fs.open(join(data_dir, DATABASE))) as file:
             head = file.read(0, min(file.size(), len(_TEXT) + _ID_BYTES))
-    except OSError:  # etcd has run as another user
+    except (FileNotFoundError, NotADirectoryError):
+        return None
+    except OSError:  # another user owns the directory, which must not look like a deletion
         return ""
     return head[len(_TEXT) :].decode(errors="replace") if head.startswith(_TEXT) else ""
 

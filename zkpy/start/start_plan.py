@@ -17,7 +17,8 @@ The first row that fits counts.  Rows with * are for `zkpy etcd`, which has to f
                         * a member has another backup           refusal
                         * a member has other data               wait
                         * a member has this backup's ensemble   joins it
-                        * --force-new-cluster, the first time   serves alone
+                        * --force-new-cluster, the first time   serves alone, unless a majority
+                                                                has the backup and runs
                         otherwise                               founds with a majority
     no data             * `new`, and no majority has its token  wait
                         * a member has an ensemble              joins it; waits to be added
@@ -406,9 +407,17 @@ def _start_restored(facts: Facts) -> Outcome:
     ]
     if running:
         return _find_place(facts, running)
-    if _is_forced(facts) and not _is_under_way(identity):
+    if _is_forced(facts) and not _is_under_way(identity) and not _can_found(facts, origin):
         return MemberList(facts.server_id, alone_in(facts.members, facts.server_id))
     return _plan_restored(facts, identity, is_seed)
+
+
+def _can_found(facts: Facts, origin: bytes) -> bool:
+    """Whether this server and those that wait with the same backup are a majority.  They may found
+    their cluster at any moment, so a forced one would be a second."""
+    kin = {at for at, each in _answered(facts).items() if origin_of(each.cluster_id) == origin}
+    sids = {sid for sid, spec in facts.members.servers.items() if kin & {*spec.addresses}}
+    return bool(origin and sids) and facts.members.is_quorum([*sids | {facts.server_id}])
 
 
 def _is_under_way(identity: Identity) -> bool:
