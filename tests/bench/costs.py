@@ -79,15 +79,15 @@ CONSUL = [
         "catalog.summaries catalog.agents_services catalog.agents_service catalog.agents_checks "
         "catalog.agents_health_by_id catalog.agents_health_by_name catalog.targets",
         "instances, tags, checks, terms of the filter, regular expressions",
-        "long_filter many_tags one_large_instance",
+        "long_filter many_tags one_large_instance one_hidden_instance",
     ),
     (
         "registrations.register registrations.deregister registrations.maintain "
         "registrations.register_check registrations.deregister_check registrations.succeed "
         "registrations.warn registrations.fail registrations.update registrations.maintain_node "
         "registrations.register_entity registrations.deregister_entity",
-        "tags, checks, instances of the node",
-        "one_large_instance large_node",
+        "tags, checks, instances of the node, holders of an id, slashes in the name, ACL entries",
+        "one_large_instance large_node shared_check_ids deep_name",
     ),
     ("port.send_backup", "stored data", ""),
     (

@@ -12,6 +12,7 @@ from functools import partial
 from inspect import signature
 from urllib.parse import quote_plus
 
+import attrs
 import dns.message
 import dns.query
 
@@ -20,11 +21,14 @@ from zkpy.admin.commands import COMMANDS
 from zkpy.admin.documents import BY_NAME
 from zkpy.admin.web import WORDS_WITH_PATHS
 from zkpy.base.steps import batched
+from zkpy.consul.catalog import definitions
+from zkpy.consul.catalog.definitions import TTL, Check, Service
 from zkpy.consul.routes import ROUTES
 from zkpy.etcd import users
 from zkpy.replica.leader.prepare import Rules
 from zkpy.replica.zookeeper.identities import digest_id
 from zkpy.state.keys.keyspaces import ETCD_AUTH
+from zkpy.state.registration_paths import record_path, records_path
 from zkpy.wire import etcd
 from zkpy.wire.client import Request
 from zkpy.wire.codes import XID_AUTH, CreateMode, OpCode
@@ -374,7 +378,7 @@ def permissions_of_a_user(permissions, operations):
     assert table.keys.count() == operations
 
 
-@scene((200, 200))
+@scene((200, 249))
 def roles_of_a_user(roles, permissions_each):
     table = Keys()
     with_user(table, roles, permissions_each)
@@ -547,6 +551,39 @@ def large_node(ports, instances, checks):
     yield "a multi changes most instances", partial(settled, *multi)
     session = {"Node": "10.0.0.1", "Checks": [f"c{each % checks}" for each in range(instances)]}
     yield "a session names the checks", partial(ports.consul, "PUT", "/v1/session/create", session)
+
+
+@scene((63, 240_000), options=())
+def one_hidden_instance(ports, checks, tags):
+    """A critical instance has no znode for ZooKeeper's clients, which leaves room for more tags."""
+    body = {"Name": "shop", "Tags": ["t"] * tags, "Checks": [{"TTL": "1h"}] * checks}
+    yield "it is registered", partial(ports.consul, "PUT", "/v1/agent/service/register", body)
+    for path in ("health/service/shop", "health/checks/shop", "agent/health/service/id/shop"):
+        yield path, partial(ports.consul, "GET", f"/v1/{path}", None, (200, 503))
+
+
+@scene((250, 10_000), small=(60, 1500), options=())
+def deep_name(ports, slashes, entries):
+    """Each new parent gets the ACL of the znode above it."""
+    store(ports, [create("/services", acl=[*fleet(entries - 1), *OPEN_ACL])])
+    body = {"Name": "d/" * slashes + "shop"}
+    register = ports.consul, "PUT", "/v1/agent/service/register", body, (413,)
+    yield "a registration is refused", partial(*register)
+
+
+@scene((2000, 63), small=(30, 12), options=())
+def shared_check_ids(ports, machines, checks):
+    own = tuple(Check(f"c{each}", "c", TTL, ttl_ms=1000) for each in range(checks))
+    ports.consul("GET", "/v1/catalog/services")
+    records = [create(records_path("shop"))]
+    for address in (f"10.1.{each >> 8}.{each & 255}" for each in range(machines)):
+        service = Service("shop", "shop", address, owner=address, node=address)
+        service = attrs.evolve(service, checks=own, is_id_shared=True)
+        records.append(create(record_path("shop", service.key), definitions.encode(service)))
+    store(ports, [*map(create, ["/zkpy/catalog"]), *records])
+    assert ports.consul("GET", "/v1/catalog/services?consistent").count(b"shop")
+    body = {"Name": "shop", "Checks": [{"CheckID": each.id, "TTL": "1h"} for each in own]}
+    yield "one more registers", partial(ports.consul, "PUT", "/v1/agent/service/register", body)
 
 
 @scene((50_000, 64), small=(300, 16), options=())

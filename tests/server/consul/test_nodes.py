@@ -7,7 +7,7 @@ import pytest
 from tests.server.consul.test_catalog import serving
 from tests.server.consul.test_catalog_keys import create, get, put
 from tests.server.fakes import until
-from zkpy.server.consul import check_runner, sessions
+from zkpy.server.consul import check_runner, registrations, sessions
 
 LOOPS = ["uvloop"]
 FAR, OTHER = {"host": "127.0.0.2"}, {"host": "127.0.0.3"}
@@ -52,6 +52,16 @@ async def test_an_id_that_two_machines_have_had_is_never_unique(tmp_path):
         await port.put(REGISTER, BEATING, **FAR)
         for path in ("service/deregister/a", "check/pass/service:a"):
             assert (await port.put(f"agent/{path}", **OTHER))[0] == 404
+
+
+async def test_the_last_of_many_machines_with_an_id_does_not_make_it_unique(tmp_path):
+    machines = [{"host": f"127.0.0.{each + 2}"} for each in range(registrations.HOLDERS_MARKED + 1)]
+    async with serving(tmp_path) as port:
+        for where in machines:
+            await port.put(REGISTER, BEATING, **where)
+        for where in machines[:-1]:
+            await port.put("agent/service/deregister/a", **where)
+        assert (await port.put("agent/service/deregister/a", **FAR))[0] == 404
 
 
 async def test_maintenance_of_a_node_takes_its_services_from_all_clients(tmp_path):

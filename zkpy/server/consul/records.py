@@ -33,7 +33,7 @@ from zkpy.state.registration_paths import record_path
 from zkpy.wire.codes import ErrorCode, OpCode, Perm
 from zkpy.wire.forwarding import Identities
 from zkpy.wire.operations import MultiRequest
-from zkpy.wire.records import SyncRequest
+from zkpy.wire.records import CreateRequest, SyncRequest
 
 PATIENCE_MS: Final = 10_000
 """How long a change is tried, which is longer than most elections."""
@@ -45,6 +45,8 @@ USERS: Final = ("digest", "sasl")
 """The schemes of the identities that own registrations."""
 HEADER_BYTES: Final = 8
 """A request has its xid and opcode before the body."""
+ACL_ENTRY_BYTES: Final = 12
+"""An entry of an ACL has this many bytes beside its scheme and its id."""
 FASTER: Final = (
     ErrorCode.BAD_VERSION,
     ErrorCode.NODE_EXISTS,
@@ -167,6 +169,7 @@ class Records:
 
     async def _carry_out(self, plan: Plan, identities: Identities) -> None:
         if not plan.operations and not plan.session:
+            await asyncio.sleep(0)  # the caller may go through thousands of services
             return
         login = Login(identities, timeout_ms=plan.timeout_ms)
         if plan.session:
@@ -174,7 +177,7 @@ class Records:
         requests: list[Asked] = [(OpCode.SYNC, SyncRequest("/"))]
         if plan.operations:
             body = MultiRequest([(int(opcode), body) for opcode, body in plan.operations])
-            if len(body.encode()) + HEADER_BYTES > self._request_bytes_max:
+            if not self._fits(body):
                 raise ZkError(ErrorCode.MARSHALLING_ERROR)  # it would end the connection
             requests = [(OpCode.MULTI, body)]
         await send_requests(self._driver, login, requests)
@@ -185,6 +188,12 @@ class Records:
         # The watch tells it, too, but perhaps after the answer to this client.
         for _, operation in plan.operations:
             self._watch.catalog.note(self._watch.tree, operation.path)
+
+    def _fits(self, body: MultiRequest) -> bool:
+        """Hundreds of new parents may each copy a long ACL, which would take seconds to encode."""
+        entries = sum(len(each.acl) for _, each in body.ops if isinstance(each, CreateRequest))
+        room = self._request_bytes_max - HEADER_BYTES
+        return entries * ACL_ENTRY_BYTES <= room and len(body.encode()) <= room
 
     def _resume(self, session: int, identities: Identities) -> Login:
         """Raises ZkError if the session is gone."""

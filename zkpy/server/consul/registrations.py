@@ -7,6 +7,8 @@ that.  `records` writes the changes.  All handlers raise Refusal.
 
 import json
 from functools import partial
+from itertools import islice
+from typing import Final
 
 import attrs
 
@@ -44,7 +46,12 @@ from zkpy.server.consul.checks import Calls
 from zkpy.server.consul.records import Records
 from zkpy.server.consul.sessions import Sessions
 from zkpy.server.log_limits import Complaints
+from zkpy.state.registration_paths import record_path
 from zkpy.state.tree import DataTree
+
+HOLDERS_MARKED: Final = 8
+"""A registration marks itself and this many holders of its ids.  Thousands of machines may share an
+id, and each one after the first has marked itself."""
 
 
 class NotOwnError(Exception):
@@ -142,7 +149,11 @@ class Registrations:
         as unique.  Another user's registration stays unmarked, and its ACL protects it."""
         await self._watch.until_noted()
         for id, is_check in ((service.id, False), *((each.id, True) for each in service.checks)):
-            holders = [*self._catalog.find_holders(self._tree, id, is_check=is_check)]
+            found = self._catalog.find_holders(self._tree, id, is_check=is_check)
+            holders = [*islice(found, HOLDERS_MARKED)]
+            if len(holders) == HOLDERS_MARKED and service.name:
+                own = self._catalog.record(self._tree, record_path(service.name, service.key))
+                holders += [] if own is None else [own]
             for each in holders if len(holders) > 1 else ():
                 if not each.is_id_shared and may_change(self._tree, each, call.identities):
                     await self._records.change(call.identities, each, edits.with_shared_id)
