@@ -283,7 +283,7 @@ def test_exists_watch_on_nothing_fires_on_create():
     reading = Reading()
     refused(reading.reads.exists, Seat(4), records.ExistsRequest("/a", True))
     firings = reading.watches.trigger(reading.leader.run(MADE).changes)
-    assert firings == [(4, EventType.NODE_CREATED, "/a")]
+    assert firings == [([4], EventType.NODE_CREATED, "/a")]
 
 
 # multiRead.
@@ -413,7 +413,7 @@ def test_set_watches_reports_missed_changes(kind, meanwhile, event):
         reading.run(step)
     lists = [["/a"] if each == kind else [] for each in KINDS]
     missed = reading.reads.set_watches(Seat(5), records.SetWatches2(seen, *lists))
-    assert missed == ([] if event is None else [(5, event, "/a")])
+    assert missed == ([] if event is None else [([5], event, "/a")])
     assert reading.left == ([(each, "/a") for each in KINDS[kind]] if event is None else [])
 
 
@@ -430,7 +430,7 @@ def test_set_watches_of_old_clients_has_no_persistent_ones():
     reading = Reading()
     seen = reading.run(MADE)
     request = records.SetWatches(seen, ["/a", "/b"], ["/c"], ["/a"])
-    assert reading.reads.set_watches(Seat(), request) == [(1, DELETED, "/b")]
+    assert reading.reads.set_watches(Seat(), request) == [([1], DELETED, "/b")]
     assert reading.left == [(Kind.DATA, "/a"), (Kind.DATA, "/c"), (Kind.CHILD, "/a")]
 
 
@@ -450,5 +450,5 @@ def test_set_watches_returns_events_without_an_acl_check():
     seen = reading.run(ask.create("/a", acl=ask.acl_for(Perm.ALL)))
     reading.run(ask.set_data("/a"))
     missed = reading.reads.set_watches(Seat(), records.SetWatches(seen, ["/a"], ["/a"], []))
-    assert missed == [(1, CHANGED, "/a"), (1, CREATED, "/a")]
+    assert missed == [([1], CHANGED, "/a"), ([1], CREATED, "/a")]
     assert reading.left == []

@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 
 from tests.replica import lone_leader as ask
 from tests.replica.lone_leader import ANN, BOB, CLOSE, Preparing
-from tests.replica.zookeeper.watching import list_watches
+from tests.replica.zookeeper.watching import list_events, list_watches
 from zkpy.replica.zookeeper.watches import Kind, WatchTable
 from zkpy.state import paths
 from zkpy.state.table import PART
@@ -28,7 +28,7 @@ class Watched:
             self.run(step)
 
     def run(self, step, session=ANN):
-        return self.table.trigger(self.leader.run(step, session).changes)
+        return list_events(self.table, self.leader.run(step, session).changes)
 
     def add(self, mode, path, connection=1):
         add_watch(self.table, mode, path, connection)
@@ -393,7 +393,7 @@ def run_both(watched, model, step):
     session = ANN if ANN in leader.state.sessions else BOB
     ephemerals = leader.state.lifetimes.ephemerals_of(session)
     txn = leader.propose(step, session)
-    fired = watched.table.trigger(leader.apply_next().changes)
+    fired = list_events(watched.table, leader.apply_next().changes)
     expected = [model.fire(*event) for event in events_of(txn, ephemerals)]
     return list(cut(fired, [len(group) for group in expected])), expected
 

@@ -17,7 +17,7 @@ WATCHES_AT_ONCE: Final = 1000
 """Watched paths that one pass adds for a client, or removes for closed ones: some 2 ms."""
 EVENT_WORK: Final = 2 if COMPILED else 4
 """What an event counts for, in the units of `maxRequestWork`."""
-CHECKED: Final = 8
+CHECKED: Final = 16
 """The check of an ACL for one watcher counts as this many events."""
 _READ: Final = int(Perm.READ)
 
@@ -33,17 +33,19 @@ class _Verdicts:
         self.unchecked: dict[int, None] = {}
         """The connections that have missed an event, because no check was left."""
 
-    def may_read(self, link: ClientLink, acls: dict[bytes, AclList]) -> bool:
+    def find_readers(
+        self, connections: list[int], links: dict[int, ClientLink], acls: dict[bytes, AclList]
+    ) -> list[int]:
+        """The connections that all ACLs allow to read, and that have missed no event so far."""
         for packed, acl in acls.items():
-            known = self._known.get(packed)
-            if known is None:
-                known = self._known[packed] = {}
-            verdict = known.get(link.id)
-            if verdict is None:
-                verdict = known[link.id] = self._check(link, acl)
-            if not verdict:
-                return False
-        return True
+            known = self._known.setdefault(packed, {})
+            for each in connections:
+                if each not in known:
+                    link = links.get(each)
+                    known[each] = link is not None and self._check(link, acl)
+            connections = [each for each in connections if known[each]]
+        unchecked = self.unchecked
+        return [each for each in connections if each not in unchecked] if unchecked else connections
 
     def _check(self, link: ClientLink, acl: AclList) -> bool:
         self._checks_left -= 1
@@ -90,11 +92,10 @@ class Events:
         too late to refuse it, so the watchers beyond a limit lose their connections instead.  They
         keep their sessions, and catch up as after any lost connection."""
         firings = self.watches.trigger(applied.changes, self._events_max)
-        if firings:
-            self.notify(firings, zxid, applied.lost_acls or {})
+        count = self.notify(firings, zxid, applied.lost_acls or {}) if firings else 0
         if self.watches.flooded:
             self._close_flooded(self.watches.take_flooded())
-        return len(firings)
+        return count
 
     def _close_flooded(self, connections: list[int]) -> None:
         links = self._links
@@ -108,31 +109,29 @@ class Events:
                 "maxRequestWork"
             )
 
-    def notify(self, firings: list[Firing], zxid: int, lost: dict[str, AclList]) -> None:
-        """Send events to connections that may read the path, by its ACL at the change."""
-        links = self._links
-        last_event, last_path = None, ""
-        encoded = b""
-        acls: dict[bytes, AclList] = {}
+    def notify(self, firings: list[Firing], zxid: int, lost: dict[str, AclList]) -> int:
+        """Send events to connections that may read the path, by its ACL at the change.  Returns the
+        number of all events, also of those that were not sent."""
+        links, by_id = self._links, self._links.by_id
         verdicts: _Verdicts | None = None
-        for link_id, event, path in firings:
-            if event is not last_event or path != last_path:
-                last_event, last_path = event, path
-                encoded = encode_event(zxid, event, path)
-                acls = self._acls_at_event(event, path, lost)
-            link = links.by_id.get(link_id)
-            if link is None:  # it is closed, and its watches wait for `forget_more`
-                continue
-            if acls:
-                verdicts = verdicts or _Verdicts(self._count_checks(len(firings)))
-                if not verdicts.may_read(link, acls):
-                    continue
-            if verdicts is not None and link_id in verdicts.unchecked:
-                continue
-            links.counts.watch_bytes += len(encoded) - FRAME_HEAD
-            links.emit(link, encoded)
+        count = 0
+        for connections, event, path in firings:
+            count += len(connections)
+            acls = self._acls_at_event(event, path, lost)
+            if acls and verdicts is None:
+                verdicts = _Verdicts(self._count_checks(sum([len(each[0]) for each in firings])))
+            if verdicts is not None:
+                connections = verdicts.find_readers(connections, by_id, acls)
+            encoded, sent = encode_event(zxid, event, path), 0
+            for link_id in connections:
+                link = by_id.get(link_id)
+                if link is not None:  # otherwise its watches wait for `forget_more`
+                    links.emit(link, encoded)
+                    sent += 1
+            links.counts.watch_bytes += sent * (len(encoded) - FRAME_HEAD)
         if verdicts is not None and verdicts.unchecked:
             self._close_flooded(list(verdicts.unchecked))
+        return count
 
     def _count_checks(self, events: int) -> int:
         """How many checks of ACLs fit beside the events.  One for each connection always does, and

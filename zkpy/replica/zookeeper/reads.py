@@ -246,7 +246,7 @@ class Reads:
         if event is None:
             self._watches.add(kind, path, reader.id)
         else:
-            missed.append((reader.id, event, path))
+            missed.append(([reader.id], event, path))
 
     def _data_event(self, path: str, since: int) -> EventType | None:
         znode = self._nodes.get(path)

@@ -26,8 +26,8 @@ from zkpy.state.digest import Change
 from zkpy.state.table import PART, ShardedDict
 from zkpy.wire.codes import EventType, WatcherType
 
-Firing = tuple[int, EventType, str]
-"""(connection, event, path).  The caller checks whether the connection may read the path."""
+Firing = tuple[list[int], EventType, str]
+"""(connections, event, path).  The caller checks whether each connection may read the path."""
 
 
 ALL: Final = 1 << 62
@@ -254,8 +254,7 @@ class WatchTable:
                         weight = 1 + len(path) // EVENT_BYTES
                         room -= len(told) * weight + _count_repeated(groups, told) // REPEATED
                         room -= SPENT * self._spend(kinds, path)
-                        for connection in told:
-                            firings.append((connection, event, path))
+                        firings.append((list(told), event, path))
                         self.told[event].add(len(told))
         return firings
 
