@@ -580,7 +580,7 @@ def shared_check_ids(ports, machines, checks):
         service = Service("shop", "shop", address, owner=address, node=address)
         service = attrs.evolve(service, checks=own, is_id_shared=True)
         records.append(create(record_path("shop", service.key), definitions.encode(service)))
-    store(ports, [*map(create, ["/zkpy/catalog"]), *records])
+    store(ports, records)
     assert ports.consul("GET", "/v1/catalog/services?consistent").count(b"shop")
     body = {"Name": "shop", "Checks": [{"CheckID": each.id, "TTL": "1h"} for each in own]}
     yield "one more registers", partial(ports.consul, "PUT", "/v1/agent/service/register", body)

@@ -36,10 +36,8 @@ PATH_BYTES: Final = 300
 """The memory of a watch beside its path, and of a watched path, which connections share."""
 EVENT_BYTES: Final = 256
 """An event counts once more for each time that its path has this many characters."""
-SPENT: Final = 3
+SPENT: Final = 7
 """The removal of a one-shot watch counts as this many events."""
-REPEATED: Final = 4
-"""This many further watches of connections that get an event anyway count as one event."""
 
 
 class Kind(IntEnum):
@@ -104,6 +102,7 @@ def _unite(groups: list[dict[int, None]]) -> dict[int, None]:
 
 
 def _count_repeated(groups: list[dict[int, None]], told: dict[int, None]) -> int:
+    """The further watches of connections that get an event anyway.  Each counts as an event."""
     return 0 if len(groups) == 1 else sum(map(len, groups)) - len(told)
 
 
@@ -252,7 +251,7 @@ class WatchTable:
                     elif groups := self._watchers_of(kinds, path, event):
                         told = _unite(groups)
                         weight = 1 + len(path) // EVENT_BYTES
-                        room -= len(told) * weight + _count_repeated(groups, told) // REPEATED
+                        room -= len(told) * weight + _count_repeated(groups, told)
                         room -= SPENT * self._spend(kinds, path)
                         firings.append((list(told), event, path))
                         self.told[event].add(len(told))
