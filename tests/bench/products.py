@@ -553,7 +553,7 @@ def large_node(ports, instances, checks):
     yield "a session names the checks", partial(ports.consul, "PUT", "/v1/session/create", session)
 
 
-@scene((63, 240_000), options=())
+@scene((63, 125_000), options=())
 def one_hidden_instance(ports, checks, tags):
     """A critical instance has no znode for ZooKeeper's clients, which leaves room for more tags."""
     body = {"Name": "shop", "Tags": ["t"] * tags, "Checks": [{"TTL": "1h"}] * checks}
