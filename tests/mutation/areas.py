@@ -73,7 +73,7 @@ AREAS = (
         zkpy/replica/zookeeper/authentication.py
         zkpy/replica/zookeeper/identities.py
         zkpy/replica/zookeeper/reads.py get_data exists get_acl _read_item _readable _check
-        zkpy/replica/zookeeper/events.py may_read _check notify _count_checks _acls_at_event
+        zkpy/replica/zookeeper/events.py find_readers _check notify _count_checks _acls_at_event
         zkpy/replica/leader/prepare.py _create_as _delete _is_consuls _delete_container
         zkpy/replica/leader/prepare.py _set_data _set_acl _check_version _reconfig _check
         zkpy/replica/leader/consul_znodes.py

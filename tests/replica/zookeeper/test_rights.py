@@ -146,7 +146,7 @@ def test_a_watcher_that_has_missed_an_event_gets_no_later_one():
     assert roomy._count_checks(100) == 1000 + 800 // CHECKED
     paths = [f"/{number}" for number in range(checks + 1)]
     lost = {path: (ACL(1, "world", "anyone"), ACL(1, "digest", f"{path}:x")) for path in paths}
-    events.notify([(watcher.link, DELETED, path) for path in [*paths, "/open"]], 5, lost)
+    events.notify([([watcher.link], DELETED, path) for path in [*paths, "/open"]], 5, lost)
     world.run()
     assert [path for _, path in watcher.watch_events] == paths[:-1]
     assert watcher.closed and not writer.closed

@@ -420,25 +420,13 @@ async def test_the_pauses_grow_while_a_member_is_down_and_that_is_logged_once(pa
         assert pauses[0] == 0.01
 
 
-async def test_a_member_of_version_3_is_asked_for_its_version_rarely_and_has_not_failed(pauses):
-    async with scene() as it:
-        one, two = Member(it, 1), await Member(it, 2).listen()
-        two.hello.version = 3
-        one.votes.send(2, vote(1))
-        await until(lambda: pauses)
-        assert pauses[0] == 0.1 and not one.links.has_failed(2)
-        one.directory.update([])
-        await until(lambda: not one.links._tasks)
-        assert not one.links.is_old(2), "its successor with this id would not be protected"
-
-
 async def test_a_member_of_version_4_votes_on_links():
     async with scene() as it:
         one, two = Member(it, 1), await Member(it, 2).listen()
         two.hello.version = 4
         one.votes.send(2, vote(1))
         await until(lambda: two.heard)
-        assert not one.links.is_old(2)
+        assert two.heard == [vote(1)]
 
 
 async def test_a_server_that_is_no_member_is_dialled_while_it_is_sent_votes(pauses):
@@ -465,13 +453,4 @@ async def test_with_tls_no_datagram_leaves_beside_a_link_and_a_link_needs_no_ele
         for count in (1, 2):
             one.votes.send(2, vote(1, count))
             await until(lambda count=count: len(two.heard) == count)
-        assert len(sent) == 1, "a member of version 3 needs the first one"
-
-
-async def test_version_3_of_another_server_at_a_members_address_opens_nothing(tls):
-    async with scene() as it:
-        one, two = Member(it, 1, tls=tls), await Member(it, 2, tls=tls).listen()
-        two.hello.version, two.hello.sid = 3, 3
-        one.votes.send(2, vote(1))
-        await until(lambda: one.links.has_failed(2) or one.links.is_old(2))
-        assert not one.links.is_old(2)
+        assert len(sent) == 1, "only the first vote has found no link"

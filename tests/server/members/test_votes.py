@@ -514,7 +514,6 @@ async def test_each_address_of_a_member_is_sent_to_from_the_own_one_with_its_ind
     ("step_ms", "known", "said"),
     [
         (ASKING_MS, "", "it is frozen or cut off"),
-        (ASKING_MS, "is_old", "needs UDP on the election port"),
         (ASKING_MS, "has_failed", ""),
         (ASKING_MS + 1, "", ""),
     ],
