@@ -1,5 +1,7 @@
 """What a member tells the monitoring: its counts, its timings, and its lags."""
 
+from dataclasses import astuple
+
 import pytest
 
 from tests.zab import leaders
@@ -7,7 +9,7 @@ from tests.zab.learners import NEW, OLD, TARGET, following, linked, promised, pr
 from tests.zab.scripted import OPTIONS, Driver, log_with, member
 from zkpy.base.effects import EntryKind
 from zkpy.wire.peer import Ack, Commit, Diff, Ping, UpToDate
-from zkpy.zab.counts import Counts, Stopwatch
+from zkpy.zab.counts import Stopwatch
 
 
 def status(driver):
@@ -42,13 +44,13 @@ def test_the_way_back_to_service_is_timed_from_the_loss_of_the_leader(me, name):
     driver.now += 11
     driver.tell(2, UpToDate(0), Ping(1))
     timings = status(driver).timings
-    totals = {each: getattr(timings, each).total for each in timings.__slots__ if "_sync" in each}
+    totals = {each: getattr(timings, each).total for each in ("follower_sync", "observer_sync")}
     assert totals == {"follower_sync": 0, "observer_sync": 0, name: 11}
     assert (timings.election.total, timings.unavailable.total) == (3 + 7, 3 + 5 + 7 + 11)
     assert (timings.unavailable.count, timings.leader_unavailable.count) == (1, 0)
     driver.zab.reset_counts()
     assert getattr(timings, name).count == timings.election.count == 0
-    assert all(getattr(driver.zab.counts, each) == 0 for each in Counts.__slots__)
+    assert not any(astuple(driver.zab.counts))
 
 
 def test_a_learner_lags_by_the_committed_entries_that_its_disk_lacks():
