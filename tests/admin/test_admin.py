@@ -18,7 +18,7 @@ from zkpy.base.summary import SAMPLES_KEPT, Samples, Summary
 from zkpy.config import ClientAddress, Config, parse, read_properties
 from zkpy.replica.status import Status, WatchCounts
 from zkpy.wire.client import FOUR_LETTER_WORDS
-from zkpy.zab.counts import Counts
+from zkpy.zab.counts import Counts, Timings
 
 STATUS = Status(
     mode="standalone",
@@ -437,7 +437,8 @@ def test_mntr_of_a_leader_has_its_learners_and_proposals():
         pending_syncs=5,
         epoch=7,
         lag=6,
-        counts=Counts(looked=1, proposed=20, committed=19, diffs=3, snaps=2),
+        counts=Counts(looked=1, proposed=20, committed=19),
+        timings=Timings(diffs=Summary(count=3), snaps=Summary(count=2)),
         proposal_sizes=(40, 32, 100),
     )
     found = dict(line.split("\t") for line in ask("mntr", status=status).splitlines())
