@@ -171,6 +171,13 @@ def test_a_hidden_machine_is_no_node_and_the_servers_are_shown_to_all():
     assert view.node(ENSEMBLE.me.name) == server.node and view.instances("web") == []
 
 
+def test_a_machine_that_the_catalog_has_not_read_yet_hides_no_node():
+    tree, catalog = registered(Service("web", "a", "10.0.0.1", 80, node="n"))
+    view = view_of(tree, catalog)
+    tree.create(machine_path("n"))
+    assert view.node("n").address == "10.0.0.1"
+
+
 # --- signatures of checks
 
 CHECK = Check("a", "a", "http", target="http://localhost/")

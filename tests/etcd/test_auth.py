@@ -8,10 +8,12 @@ import pytest
 
 from tests.etcd.scene import BY_NAME, Caller
 from tests.etcd.test_long_txns import nested, put
+from tests.simulator.script import Stage
 from zkpy.etcd import auth, users
 from zkpy.etcd.leases import LISTED_AT_ONCE
 from zkpy.etcd.permissions import LOGIN_REQUIRED, WOULD_LOCK_OUT
 from zkpy.etcd.users import Ranges
+from zkpy.simulator.keys import KeysPort
 from zkpy.state.keys.keyspaces import ETCD, ETCD_AUTH
 from zkpy.state.keys.row import pack
 from zkpy.state.keys.table import SortedRows
@@ -35,6 +37,7 @@ from zkpy.wire.etcd_admin import (
     AuthRoleAddRequest,
     AuthRoleDeleteRequest,
     AuthRoleGrantPermissionRequest,
+    AuthStatusRequest,
     AuthUserAddRequest,
     AuthUserChangePasswordRequest,
     AuthUserDeleteRequest,
@@ -312,6 +315,31 @@ def in_one_batch(scene, *calls):
     scene.solo.disk_works = True
     scene.run()
     return [call.status for call in begun]
+
+
+def test_a_member_that_lacks_an_acknowledged_change_of_rights_waits_for_it():
+    stage = Stage()
+    stage.play("start voters=3")
+    stage.play("until leader")
+    stage.play("until serving")
+    leader = stage.member("leader")
+    behind = stage.ensemble.members[leader.sid % 3 + 1]
+
+    def ask(member, name, request):
+        port = KeysPort(member)
+        call = Caller(port, BY_NAME[name])
+        port.give(lambda: port.api.start(call, call.method.handler, request))
+        stage.play("run 20ms")
+        return call
+
+    stage.play(f"block {leader.sid}>{behind.sid}")
+    assert ask(leader, "RoleAdd", AuthRoleAddRequest(name="new")).status == (0, "")
+    (current,) = ask(leader, "AuthStatus", AuthStatusRequest()).messages
+    late = ask(behind, "AuthStatus", AuthStatusRequest())
+    assert late.status is None
+    stage.play("heal")
+    stage.play("run 1s")
+    assert [each.authRevision for each in late.messages] == [current.authRevision]
 
 
 def test_a_write_behind_a_revocation_in_the_log_is_refused(scene, anna):

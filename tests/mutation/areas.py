@@ -71,6 +71,7 @@ AREAS = (
         zkpy/state/networks.py
         zkpy/state/x500.py
         zkpy/replica/zookeeper/authentication.py
+        zkpy/replica/zookeeper/digest_md5.py
         zkpy/replica/zookeeper/identities.py
         zkpy/replica/zookeeper/reads.py get_data exists get_acl _read_item _readable _check
         zkpy/replica/zookeeper/events.py find_readers _check notify _count_checks _acls_at_event
@@ -119,7 +120,7 @@ AREAS = (
         tests/consul/catalog tests/server/consul/test_access.py
         tests/server/consul/test_signing_key.py tests/server/consul/test_catalog_keys.py
         tests/server/consul/test_catalog.py tests/server/consul/test_nodes.py
-        tests/server/consul/test_checks.py tests/server/rights""",
+        tests/server/consul/test_checks.py tests/server/rights tests/server/test_metrics.py""",
     ),
     Area(
         "admin-rights",

@@ -1,13 +1,13 @@
 """Tokens, required logins, and what ZooKeeper's clients may do to the znodes of Consul's API."""
 
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from tests.server.consul.test_catalog import ANN, CLOSE, serving
 from tests.server.fakes import until
 from zkpy.base.errors import ConfigError, ZkError
-from zkpy.base.web import Request
+from zkpy.base.web import Request, say
 from zkpy.config import load
 from zkpy.config.given import SASL_PROVIDER
 from zkpy.config.tokens import UNCLEAR, parse_tokens, with_tokens
@@ -15,7 +15,9 @@ from zkpy.consul.errors import Refusal
 from zkpy.consul.query import parse_query
 from zkpy.consul.tokens import Tokens
 from zkpy.replica.zookeeper.identities import Authenticator, digest_id
+from zkpy.server.consul.catalog_watch import CatalogWatch
 from zkpy.server.consul.check_runner import LOCK
+from zkpy.server.consul.datacenters import Datacenters
 from zkpy.server.consul.key_store import KeyStore, _unless_refused
 from zkpy.server.consul.port import CatalogSite
 from zkpy.server.consul.short_connections import Login, send_requests
@@ -233,3 +235,38 @@ def test_dns_shows_nothing_behind_a_login_or_before_the_services_are_read():
     for tokens, was_loaded, is_shown in (((), True, True), (None, True, False), ((), False, False)):
         site = Mock(_tokens=Mock(anonymous=tokens), _watch=Mock(was_loaded=was_loaded))
         assert (CatalogSite.look(site) is not None) == is_shown
+
+
+@pytest.mark.parametrize(
+    ("path", "body"),
+    [("agent/maintenance?enable=true", None), ("catalog/deregister", {"Node": "127.0.0.1"})],
+)
+async def test_a_member_that_cannot_catch_up_judges_no_change_of_a_machine(
+    tmp_path, monkeypatch, path, body
+):
+    """Another user may have registered a service there through another member."""
+    async with serving(tmp_path) as port:
+        await port.register(ID="a")
+        monkeypatch.setattr(CatalogWatch, "sync", AsyncMock(side_effect=Refusal(500, "cut off")))
+        assert await port.put(path, body) == (500, "cut off")
+        assert await port.ids("?passing&stale") == ["a"]
+
+
+@pytest.mark.parametrize("path", ["kv/a?stale", "kv/a?stale&recurse"])
+async def test_a_stale_read_tells_that_there_is_no_leader(tmp_path, monkeypatch, path):
+    async with serving(tmp_path) as port:
+        await port.put("kv/a", 1)
+        monkeypatch.setattr(KeyStore, "has_leader", False)
+        assert (await port.get(path))[0] == 200
+        assert "X-Consul-KnownLeader: false" in port.last_head
+
+
+@pytest.mark.parametrize(("query", "wait_ms"), [("&index=1&wait=16s", 17_000), ("&wait=16s", 0)])
+async def test_another_data_centre_gets_the_time_of_a_blocking_query(
+    tmp_path, monkeypatch, query, wait_ms
+):
+    pass_on = AsyncMock(return_value=say(200, "there"))
+    monkeypatch.setattr(Datacenters, "pass_on", pass_on)
+    async with serving(tmp_path) as port:
+        assert (await port.get(f"kv/a?dc=dc2{query}"))[0] == 200
+    assert pass_on.call_args.args[-1] == wait_ms

@@ -71,6 +71,11 @@ def test_a_client_is_on_the_machine_that_has_its_address(host, shown, names, is_
     assert caller_at(host, via="proxy") == attrs.evolve(caller, is_direct=False)
 
 
+def test_a_client_at_another_loopback_address_of_this_machine_is_shown_as_the_member(monkeypatch):
+    monkeypatch.setattr(callers, "_find_source", lambda to: to)
+    assert caller_at("127.0.0.2").host == "me"
+
+
 async def test_this_machine_is_named_by_its_address_towards_another_member():
     assert await find_address_towards(["unknown", "localhost", "127.0.0.2", "me", "9.9.9.9"]) == ""
     found = machines("far")

@@ -1,13 +1,16 @@
 """Nodes: their names, their checks, their sessions, and ids that are unique among them."""
 
 import asyncio
+import socket
+from unittest.mock import patch
 
 import pytest
 
 from tests.server.consul.test_catalog import serving
 from tests.server.consul.test_catalog_keys import create, get, put
 from tests.server.fakes import until
-from zkpy.server.consul import check_runner, registrations, sessions
+from zkpy.server.consul import callers, check_runner, registrations, sessions
+from zkpy.server.consul.records import Records
 
 LOOPS = ["uvloop"]
 FAR, OTHER = {"host": "127.0.0.2"}, {"host": "127.0.0.3"}
@@ -191,3 +194,28 @@ async def test_a_script_check_is_refused_as_such(tmp_path, script):
         checks = [{"HTTP": "http://127.0.0.1:1", "Interval": "2s"}, {"Interval": "2s", **script}]
         status, text = await port.put(REGISTER, {"Name": "db", "Checks": checks})
         assert status == 400 and "scripts are not supported" in text.lower()
+
+
+@pytest.mark.parametrize("host", ["127.0.0.1", "::1"])
+def test_this_machine_finds_its_own_address_in_both_families(host):
+    try:
+        socket.create_server((host, 0), family=socket.getaddrinfo(host, 0)[0][0]).close()
+    except OSError:
+        pytest.skip(f"this machine does not have the address {host}")
+    assert callers._find_source(host) == host
+
+
+async def test_a_removed_node_loses_its_services_before_its_own_record(tmp_path):
+    async with serving(tmp_path) as port:
+        for id in "az":
+            service = {"Service": "web", "ID": id}
+            await port.put("catalog/register", {"Node": "n", "Address": "h", "Service": service})
+        removed, change = [], Records.change
+
+        async def note(records, who, holder, edit):
+            removed.append(holder.id)
+            await change(records, who, holder, edit)
+
+        with patch.object(Records, "change", note):
+            await port.put("catalog/deregister", {"Node": "n"})
+        assert removed == ["a", "z", ""]
