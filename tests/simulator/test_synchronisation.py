@@ -394,6 +394,25 @@ def test_a_wiped_member_does_not_count_for_a_leader_of_an_earlier_epoch(sync_tic
     settle(stage)
 
 
+def test_a_promise_counts_though_its_member_is_wiped_before_the_quorum_is_complete():
+    stage = begin("client a leader", "ask a create /x one", "run 300ms", voters=5)
+    members, old = stage.ensemble.members, leader_of(stage).sid
+    dead, *left = followers_of(stage)
+    play(stage, f"kill {dead}", f"kill {old}")
+    zabs = {sid: members[sid].replica.zab for sid in left}
+    while not (new := next((s for s, zab in zabs.items() if zab.epoch == 2), None)):
+        run(stage, MS // 10)
+    wiped, late = (sid for sid in left if sid != new)
+    play(stage, f"block {late}>{new}", "run 50ms")
+    assert zabs[wiped].epoch == 2, "otherwise this test shows nothing"
+    play(stage, f"kill {wiped}", f"wipe {wiped}")
+    assert 2 not in stage.invariants.leaders
+    play(stage, "heal", "run 1s")
+    assert stage.invariants.leaders[2] == new
+    play(stage, f"boot {old}", f"boot {dead}", f"boot {wiped}")
+    settle(stage)
+
+
 def await_leader_among(stage, sids):
     for _ in range(1000):
         run(stage, 5 * MS)

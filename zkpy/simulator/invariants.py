@@ -170,6 +170,8 @@ class Invariants(Watcher):
         """All voter sets ever proposed, by zxid."""
         self._promises: dict[tuple[int, int], int] = {}
         """Server id, epoch -> the member that it promised this epoch to."""
+        self._forgotten: list[tuple[tuple[int, int], int]] = []
+        """The promises of wiped members.  They still count for the leaders that got them."""
         self._order: list[int] = []
         self._chains: dict[int, int] = {zxids.NONE: CHAIN_START}
         self._made: dict[int, Entry] = {}
@@ -221,7 +223,7 @@ class Invariants(Watcher):
     def wiped(self, member: Member) -> None:
         self.disks[member.sid] = Disk(wiped=True)
         for key in [key for key in self._promises if key[0] == member.sid]:
-            del self._promises[key]
+            self._forgotten.append((key, self._promises.pop(key)))
 
     def rotted(self, member: Member) -> None:
         self.disks[member.sid].rotten = True
@@ -574,8 +576,8 @@ class Invariants(Watcher):
 
     def _check_promised(self, member: Member, epoch: int) -> None:
         """A7, A13: a new epoch has the promises of a quorum whose promises count."""
-        kept = self._promises.items()
-        promised = [sid for (sid, at), to in kept if (at, to) == (epoch, member.sid)]
+        given = [*self._promises.items(), *self._forgotten]
+        promised = [sid for (sid, at), to in given if (at, to) == (epoch, member.sid)]
         if not is_quorum([member.sid, *promised], member.replica.zab.member.voters):
             raise Violation(
                 "A7", f"server {member.sid} opens epoch {epoch}, promised by {promised} only"
