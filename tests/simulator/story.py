@@ -33,7 +33,9 @@ class Story:
 
     def session(self, session=7):
         self.model.open_session(session, 4000)
-        self.commit(TxnHeader(session, 0, 1, 1, 1, self.now), CreateSessionTxn(4000, bytes(16)))
+        self.commit(
+            TxnHeader(session, 0, 1, 1, self.zxid, self.now), CreateSessionTxn(4000, bytes(16))
+        )
         return self.reconnect(session)
 
     def reconnect(self, session=7, server=1):
@@ -73,7 +75,7 @@ class Story:
         return op
 
     def take_effect(self, connection, op):
-        header = TxnHeader(connection.session, op.xid, 1, 1, op.xid, self.now)
+        header = TxnHeader(connection.session, op.xid, 1, 1, self.zxid, self.now)
         self.outcome = self.model.execute(
             self.zxid + 1, self.now, connection.session, op.opcode, op.body
         )

@@ -95,6 +95,15 @@ def writes_overtake_each_other(story):
     story.take_effect(a, first)
 
 
+def two_requests_with_one_forward_number(story):
+    story.create(story.session(7), "/x")
+    story.create(story.session(8), "/y")
+    first, second = story.commits[1], story.commits[3]
+    story.commits[3] = attrs.evolve(
+        second, header=replace(second.header, number=first.header.number)
+    )
+
+
 def session_goes_back_on_another_server(story):
     a, other = story.session(7), story.session(8)
     story.create(other, "/x")
@@ -303,6 +312,7 @@ BROKEN = [
     ("C1", later_write_with_a_lower_zxid),
     ("C2", replies_out_of_order),
     ("C2", writes_overtake_each_other),
+    ("C2", two_requests_with_one_forward_number),
     ("C3", session_goes_back_on_another_server),
     ("C4", stale_read),
     ("C4", read_of_what_never_was),

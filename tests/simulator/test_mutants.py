@@ -27,8 +27,8 @@ from zkpy.zab.window import Window
 
 pytestmark = pytest.mark.patches
 
-QUICK = ("1863", "2845", "335", "4646", "4882")
-"""Found by nearly every seed."""
+QUICK = ("1863", "2845", "335", "4646", "4882", "numbers")
+"""Found by one of the first seeds."""
 TRIES = 15
 
 

@@ -2,7 +2,8 @@
 
 import pytest
 
-from zkpy.simulator.simulation import Choice, run_seed
+from zkpy.simulator.simulation import Choice, Simulation, draw_plan, run_seed
+from zkpy.simulator.world import MS
 
 SHORT = 4
 """Virtual seconds under faults."""
@@ -34,6 +35,26 @@ def test_without_faults_there_is_one_election_and_no_expiry():
         result = run(seed, Choice(members=3, observers=1, faults=False, seconds=10))
         assert result.elections == 1
         assert result.faults == {}
+
+
+def test_in_some_seeds_two_leaders_serve_at_once():
+    """Without such seeds, the mutants `1675` and `amnesia` are hardly ever found."""
+    choice = Choice(members=3, observers=0, seconds=SHORT)
+    plans = (draw_plan(seed, choice) for seed in range(1, 50))
+    assert any(has_two_leaders(plan) for plan in plans if "two leaders" in plan.faults.intervals)
+
+
+def has_two_leaders(plan):
+    simulation, counts = Simulation(plan), set()
+
+    def count_leaders():
+        zabs = {member.sid: member.replica.zab for member in simulation.ensemble.alive}
+        counts.add(sum(zab.serving and zab.leader == sid for sid, zab in zabs.items()))
+        simulation.world.after(10 * MS, count_leaders)
+
+    simulation.world.after(10 * MS, count_leaders)
+    simulation.run()
+    return 2 in counts
 
 
 def run(seed, choice):

@@ -148,6 +148,7 @@ def check(history: History) -> Summary:
     replay = _Replay(history)
     replay.run()
     _count_acknowledged(history, replay.summary, replay.opened)
+    _check_numbers(history)
     _check_real_time(history)
     for connections in sessions_of(history).values():
         _check_session(connections)
@@ -426,6 +427,20 @@ def _count_acknowledged(history: History, summary: Summary, opened: Container[in
                     f"{_name(op)} of session {connection.session:#x} was acknowledged as "
                     f"{show(op.zxid)}, the log has it at {show(op.committed)}",
                 )
+
+
+def _check_numbers(history: History) -> None:
+    """A server finds the waiting request of an entry by its forward number.  If two requests shared
+    a number, a client could get the reply of another."""
+    requests: dict[tuple[int, int, int], tuple[int, int]] = {}
+    for commit in history.commits:
+        header = commit.header
+        if header is not None and header.number:
+            number = header.origin, header.incarnation, abs(header.number)
+            request = header.session, header.cxid
+            if requests.setdefault(number, request) != request:
+                text = f"server {header.origin} gave two requests the number {header.number}"
+                raise Violation("C2", f"{text}, the second at {show(commit.zxid)}")
 
 
 # --- order in time: C1, C5

@@ -37,6 +37,7 @@ from zkpy.simulator.swarm import (
     draw_failover_faults,
     draw_faults,
     draw_rot,
+    draw_two_leaders,
 )
 from zkpy.simulator.timeline import NETWORK
 from zkpy.simulator.workload import REGISTER, SETUP, Client, Mix, draw_mix
@@ -153,6 +154,8 @@ def draw_plan(seed: int, choice: Choice = DRAWN) -> Plan:
     if len(setup.ids) > 1 and (drawn if choice.failover is None else choice.failover):
         setup = _draw_failover(rng, setup)
         faults.intervals.update(draw_failover_faults(rng, duration) if choice.faults else {})
+    if choice.faults and len(setup.voters) > 2:
+        faults = draw_two_leaders(random.Random(f"{seed} two leaders"), faults, duration)
     return Plan(seed, setup, conditions, faults, tuple(mixes), duration, interval, keys_clients)
 
 

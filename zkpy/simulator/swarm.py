@@ -25,6 +25,7 @@ from zkpy.wire.peer import Role
 
 QUIET: Final = 5 * SECOND
 FLAPS: Final = 4
+TWO_LEADERS_CHANCE: Final = 0.15
 DISK_CALLS: Final = ("write", "sync_data", "sync", "rename", "sync_dir", "create", "truncate")
 
 
@@ -46,7 +47,7 @@ def draw_faults(rng: random.Random, span: int) -> Faults:
     intervals = {
         kind: rng.choice((span // 30, span // 10, span // 5, span // 2))
         for kind in _FAULTS
-        if kind not in ("rot", *_OF_FAILOVER) and rng.random() < 0.4
+        if kind not in ("rot", "two leaders", *_OF_FAILOVER) and rng.random() < 0.4
     }
     return Faults(
         intervals,
@@ -60,6 +61,16 @@ def draw_faults(rng: random.Random, span: int) -> Faults:
 def draw_rot(rng: random.Random, span: int) -> dict[str, int]:
     """The interval of that kind, if the seed has it."""
     return {"rot": rng.choice((span // 10, span // 5, span // 2))} if rng.random() < 0.3 else {}
+
+
+def draw_two_leaders(rng: random.Random, faults: Faults, span: int) -> Faults:
+    """Some seeds have two leaders and only one other kind of fault.  Among many faults, an
+    ensemble seldom has even one leader that serves."""
+    if rng.random() >= TWO_LEADERS_CHANCE:
+        return faults
+    other = dict(rng.sample(list(faults.intervals.items()), min(len(faults.intervals), 1)))
+    intervals = {**other, "two leaders": rng.choice((span // 10, span // 5))}
+    return attrs.evolve(faults, intervals=intervals)
 
 
 def draw_failover_faults(rng: random.Random, span: int) -> dict[str, int]:
@@ -217,17 +228,21 @@ class Nemesis:
         member.fail_disk(self._rng.choice(DISK_CALLS))
 
     def wipe(self) -> bool:
+        member = self._wipe_one()
+        if member is not None:
+            self._ensemble.restart_later(member)
+        return member is not None
+
+    def _wipe_one(self) -> Member | None:
         """Empty a data directory, whatever other faults there are. Not if the ensemble began as one
         server: with an empty directory that server would found a new one, as its configuration
         says."""
         if self._ensemble.setup.founding_set().alone(1):
-            return False
+            return None
         member = self._stop_one_that_is_not_needed("wiped")
-        if member is None:
-            return False
-        member.wipe()
-        self._ensemble.restart_later(member)
-        return True
+        if member is not None:
+            member.wipe()
+        return member
 
     def rot(self) -> bool:
         """The disk loses data that it had stored."""
@@ -315,6 +330,35 @@ class Nemesis:
         out = [(leader.sid, sid) for sid in others]
         back = [(sid, leader.sid) for sid in others]
         return bool(others) and self._block("leader", self._rng.choice((out, back, out + back)))
+
+    def depose_unnoticed(self) -> bool:
+        """The followers see their links close, and elect another leader.  The old leader hears
+        nothing, so there are two until it gives up."""
+        leader = self._ensemble.leader()
+        if leader is None or len(self._ensemble.members) < 3 or len(self._partitions) >= 3:
+            return False
+        setup = self._ensemble.setup
+        patience = setup.sync_ticks * setup.tick_ms * MS
+        for socket in self._network.sockets_of(leader.sid):
+            if socket.remote > 0 and socket.other is not None:
+                self._network.cut(socket.other, half_open=True)
+        self._split({leader.sid}, patience)
+        wait = self._rng.randrange(patience // 2)
+        self._world.after(wait, self._return_empty, leader.sid, self._last_partition)
+        return True
+
+    def _return_empty(self, deposed: int, partition: int) -> None:
+        """A voter loses its disk, and with it its promise.  It then reaches only the old leader."""
+        member = self._wipe_one() if self._on else None
+        if member is not None:
+            self._end_partition(partition)
+            self._split({deposed, member.sid})
+            self._ensemble.restart(member)
+
+    def _split(self, side: set[int], duration: int = 0) -> None:
+        hosts = self._ensemble.members
+        across = [(a, b) for a in hosts for b in hosts if (a in side) != (b in side)]
+        self._block("split", across, duration)
 
     def flap(self) -> bool:
         """One direction of one link fails again and again."""
@@ -417,6 +461,7 @@ _FAULTS: Final[dict[str, Callable[[Nemesis], bool]]] = {
     "hand-over": Nemesis.hand_over,
     "flapping link": Nemesis.flap,
     "unnoticed move": Nemesis.move_unnoticed,
+    "two leaders": Nemesis.depose_unnoticed,
 }
 _OF_FAILOVER: Final = ("hand-over", "flapping link", "unnoticed move")
 KINDS: Final = tuple(_FAULTS)
