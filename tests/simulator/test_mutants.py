@@ -18,7 +18,7 @@ from tests.simulator.script import ScriptError
 from tests.zab import test_leader as leader
 from tests.zab.scripted import CLUSTER
 from zkpy.simulator.mutants import MUTANTS, planted
-from zkpy.simulator.simulation import DRAWN, Choice, run_seed
+from zkpy.simulator.simulation import DRAWN, Choice, draw_plan, run_seed
 from zkpy.simulator.world import Violation
 from zkpy.wire.codes import OpCode
 from zkpy.wire.errors import RemoteProtocolError
@@ -27,7 +27,7 @@ from zkpy.zab.window import Window
 
 pytestmark = pytest.mark.patches
 
-QUICK = ("1863", "2845", "335", "4646", "4882", "numbers")
+QUICK = ("1863", "2845", "335", "4646", "4882", "numbers", "snapshot")
 """Found by one of the first seeds."""
 TRIES = 15
 
@@ -43,6 +43,14 @@ def test_seeds_find_a_change_of_voters_counted_by_one_set_alone():
     with planted("1699"):
         results = (run_seed(seed, Choice(reconfig=True))[0] for seed in range(1, TRIES + 1))
         assert any(result.violation is not None for result in results)
+
+
+def test_seeds_with_two_leaders_find_a_wiped_member_that_counts_at_once():
+    choice = Choice(members=3, observers=0, seconds=4)
+    plans = (draw_plan(seed, choice) for seed in range(1, 200))
+    seeds = (plan.seed for plan in plans if "two leaders" in plan.faults.intervals)
+    with planted("amnesia"):
+        assert any(run_seed(seed, choice)[0].violation is not None for seed in seeds)
 
 
 def test_every_mutant_can_be_planted_and_is_gone_afterwards():

@@ -12,6 +12,7 @@ model's at exactly that zxid.
     C5   sync + read sees all acknowledged before    C14  sequence numbers grow
     C6   a multi is all or nothing (by C4)           C7   acknowledged writes are in the log
 
+C2 also needs each request to have its own forward number, by which its reply finds it.
 C11 and C15 (expiry) and C13 (staleness) need the members' clocks: `zkpy.simulator.invariants`.
 `linearizable` at the end needs no zxids: it is a search, for small
 histories, that checks the rest of this module.

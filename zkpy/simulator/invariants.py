@@ -23,6 +23,7 @@ How the rules are checked:
     A7 A13 no epoch without a quorum's promises, one per voter   on every promise, on (e,1)
     A13    no ack of others counts: by A9
     D1 D2  ACK, LEADERINFO, ACKEPOCH only of durable data        on every send
+    D8     no snapshot beyond the durable log                    on every snapshot's end
     C11    expiry not before the timeout after the last touch    on every expiry proposed
     C13    no reply when the leader, or the quorum, was silent,
            or the server has long ceased to serve                on every send to a client
@@ -47,6 +48,7 @@ from zkpy.base.effects import (
     Identity,
     Ready,
     Recovered,
+    SnapshotEnd,
     Truncate,
     WriteIdentity,
     chain_next,
@@ -287,6 +289,10 @@ class Invariants(Watcher):
             for step in ready.disk.steps:
                 if isinstance(step, Append):
                     self._check_appended(member, step.entries)
+        for part in ready.snapshot:
+            if isinstance(part, SnapshotEnd) and part.zxid > self.disks[member.sid].log.last:
+                text = f"server {member.sid} ends a snapshot at {show(part.zxid)}"
+                raise Violation("D8", f"{text}, which its disk's log does not reach")
         for sid, message in ready.peers:
             check = ON_SEND.get(type(message))
             if check is not None:

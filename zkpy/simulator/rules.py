@@ -83,8 +83,8 @@ RULES: Final = {
     ),
     "D7": "After a file is created, renamed or deleted, its directory is synced.",
     "D8": (
-        "A snapshot counts only when it is complete, checked and synced. An interrupted one "
-        "leaves the old state intact."
+        "A snapshot counts only when it is complete, checked and synced, and the durable log "
+        "reaches it. An interrupted one leaves the old state intact."
     ),
     "D9": (
         "Old files are deleted only when enough sound snapshots remain, with the whole log "

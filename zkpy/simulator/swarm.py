@@ -233,13 +233,13 @@ class Nemesis:
             self._ensemble.restart_later(member)
         return member is not None
 
-    def _wipe_one(self) -> Member | None:
+    def _wipe_one(self, spared: Sequence[int] = ()) -> Member | None:
         """Empty a data directory, whatever other faults there are. Not if the ensemble began as one
         server: with an empty directory that server would found a new one, as its configuration
         says."""
         if self._ensemble.setup.founding_set().alone(1):
             return None
-        member = self._stop_one_that_is_not_needed("wiped")
+        member = self._stop_one_that_is_not_needed("wiped", spared)
         if member is not None:
             member.wipe()
         return member
@@ -252,7 +252,7 @@ class Nemesis:
         self._ensemble.restart_later(member)
         return member.rot(self._rng)
 
-    def _stop_one_that_is_not_needed(self, what: str) -> Member | None:
+    def _stop_one_that_is_not_needed(self, what: str, spared: Sequence[int] = ()) -> Member | None:
         """Only if all other voters have their records and are a quorum, so that each quorum's data
         still exists."""
         ensemble, leader = self._ensemble, self._ensemble.leader()
@@ -262,7 +262,7 @@ class Nemesis:
         voters = [ensemble.members[sid] for sid in counting.voters()]
         if not all(map(self.is_full, voters)):
             return None
-        alive = [voter for voter in voters if voter.alive]
+        alive = [voter for voter in voters if voter.alive and voter.sid not in spared]
         member = self._rng.choice(alive) if alive else None
         if member is None or not is_quorum([v.sid for v in voters if v is not member], counting):
             return None
@@ -348,8 +348,15 @@ class Nemesis:
         return True
 
     def _return_empty(self, deposed: int, partition: int) -> None:
-        """A voter loses its disk, and with it its promise.  It then reaches only the old leader."""
-        member = self._wipe_one() if self._on else None
+        """A follower of the new leader loses its disk, and with it its promise.  It then reaches
+        only the old leader."""
+        leader = self._ensemble.leader()
+        if not self._on or partition not in self._partitions:
+            return
+        if leader is None or leader.sid == deposed:
+            self._world.after(20 * MS, self._return_empty, deposed, partition)
+            return
+        member = self._wipe_one(spared=(deposed, leader.sid))
         if member is not None:
             self._end_partition(partition)
             self._split({deposed, member.sid})
