@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from tests.zab.leaders import gave_up, join, of_kind, serving, with_followers, write
-from tests.zab.scripted import OPTIONS
+from tests.zab.scripted import OPTIONS, vote_from
 from zkpy.base.effects import EntryKind
 from zkpy.wire.peer import Ack, Propose, Role, Successor
 from zkpy.zab.election import NOBODY
@@ -39,6 +39,16 @@ def test_the_leader_waits_for_the_named_successor_and_for_no_other():
     assert not driver.zab.serving, "an acknowledgement does not make it serve again"
     assert of_kind(Successor, driver.tell(3, Ack(last))) == [Successor(3)]
     assert has_resigned(driver) and not is_candidate(driver)
+
+
+def test_a_leader_that_has_named_its_successor_does_not_tell_it_that_it_leads():
+    """The successor's vote may come before the timer that ends the role."""
+    driver = with_followers(3, options=replace(OPTIONS, elects=True))
+    assert hand_over(driver, 3) and of_kind(Successor, driver.sent(3)) == [Successor(3)]
+    zab = driver.zab
+    zab.receive_vote(3, vote_from(zab, 3, round=5), driver.now)
+    assert Role.LEADING not in [answer.role for _, answer in zab.member.votes]
+    assert zab.why_looking == "told to"
 
 
 def test_the_leader_waits_until_its_last_entry_is_committed():

@@ -393,6 +393,10 @@ class Zab:
         """An election datagram. `sid` is the sender as the transport identified it."""
         if notification.sid != sid:
             return
+        if self.active.is_over:
+            # A leader that has just handed over would answer that it leads, and its successor
+            # would follow it again.
+            self._settle(now)
         news = self.election.receive(notification, now)
         later = notification.round - self.election.round
         if news and notification.role == Role.LOOKING and later >= 0:
