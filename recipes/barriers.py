@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 
 from kazoo.client import KazooClient
-from kazoo.exceptions import BadVersionError, NodeExistsError, NoNodeError
+from kazoo.exceptions import BadVersionError, NoAuthError, NodeExistsError, NoNodeError
 
 from zkpy.recipes.shared.aio import awaitable
 from zkpy.recipes.shared.nodes import Removal, SessionNode
@@ -94,6 +94,7 @@ class DoubleBarrier:
     last round still has members inside waits for them to leave, and enters with the next round.
     """
 
+    # PATH          Its version rises at the end of each round.
     # PATH/m-<uuid> one for each member, ephemeral, with its identifier as data.  An odd version
     #               asks whether the member is alive, and the member answers with the next write.
     # PATH/ready    created by the member that completes the number, deleted by the last to leave;
@@ -250,11 +251,28 @@ class DoubleBarrier:
             if ready is None or self._round not in (None, ready[1].czxid):
                 return
             members = members_of(wait.children(self._path) or [])
-            if not members:
-                wait.delete(self._ready)
-                return
-            # If `ready` has just gone, the node belongs to the next round, and `change` comes.
-            wait_for_change(wait, f"{self._path}/{members[0]}", change)
+            if members:
+                # If `ready` has just gone, the node belongs to the next round, and `change` comes.
+                wait_for_change(wait, f"{self._path}/{members[0]}", change)
+            else:
+                with suppress(BadVersionError, NoNodeError):
+                    self._end_round(wait, ready[1].czxid)
+                    return
+
+    def _end_round(self, wait: Wait, czxid: int) -> None:
+        """Delete the `ready` that has this czxid.  Other members may end this round and begin the
+        next before the request arrives.  PATH then has another version, so the request fails."""
+        data, stat = wait.result(self._client.get_async(self._path))
+        ready = wait.result(self._client.exists_async(self._ready))
+        if ready is None or ready.czxid != czxid:
+            return
+        request = self._client.transaction()
+        request.set_data(self._path, data or b"", stat.version)
+        request.delete(self._ready)
+        try:
+            wait.commit(request)
+        except NoAuthError:  # earlier releases needed no right to write PATH
+            wait.delete(self._ready)
 
 
 def members_of(children: list[str]) -> list[str]:

@@ -1,9 +1,11 @@
 """Barrier and DoubleBarrier, also with a fault at every request of one member."""
 
+import itertools
 import threading
 from collections.abc import Callable
 
 import pytest
+from kazoo.security import make_acl
 
 from tests.recipes.faults import until
 from zkpy.recipes.barriers import Barrier, DoubleBarrier
@@ -301,3 +303,27 @@ def test_member_that_just_misses_a_round_waits_for_the_next(connect, proxy, root
     entered = spawn(late.enter)
     assert inside.leave(LIMIT_S)
     assert entered.result(LIMIT_S)
+
+
+def test_slow_leaver_does_not_end_the_next_round(connect, make_proxy, root):
+    """Before each request of the leaver in turn, a further member begins the next round."""
+    other = connect()
+    for at in itertools.count(2):  # the first request deletes the leaver's znode
+        proxy, path = make_proxy(), f"{root}-{at}"
+        slow, later = DoubleBarrier(connect(proxy.hosts), path, 1), DoubleBarrier(other, path, 1)
+        assert slow.enter(LIMIT_S)
+        fault = proxy.arm(Fault(at, do=lambda link, later=later: later.enter(LIMIT_S), cut=False))
+        assert slow.leave(LIMIT_S)
+        if fault.seen is None:
+            break
+        assert other.exists(f"{path}/ready"), fault.seen
+    assert at > 4
+
+
+@pytest.mark.parametrize("may_write", [True, False])
+def test_end_of_a_round_keeps_the_data_of_the_path(may_write, client, root):
+    acl = make_acl("world", "anyone", read=True, create=True, delete=True, write=may_write)
+    client.create(root, b"nightly job", [acl])
+    barrier = DoubleBarrier(client, root, 1)
+    assert barrier.enter(LIMIT_S) and barrier.leave(LIMIT_S)
+    assert (client.get(root)[0], client.get_children(root)) == (b"nightly job", [])
