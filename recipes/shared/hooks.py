@@ -2,7 +2,7 @@
 
 kazoo tells neither when a server last answered nor which timeout it granted.  It also writes one
 byte for each request to a socket that wakes its connection's thread.  That socket takes about 270,
-and then blocks every sender, that thread included.  `Hooks` wraps six methods of one client, and
+and then blocks every sender, that thread included.  `Hooks` wraps seven methods of one client, and
 replaces the writing end of that socket.  Requests stay in kazoo's own queue until the `Window` has
 room, so their order and their errors are kazoo's.  `poll` and `wake_when_ready` only save processor
 time.
@@ -96,6 +96,7 @@ class Hooks(ABC):
         connection = self._connection = client._connection
         # The connection's thread is running, so the hook that sends heartbeats comes last.
         self._kazoos_change, client._session_callback = client._session_callback, self._change
+        self._kazoos_start, connection.start = connection.start, self._start
         self._kazoos_connect, connection._connect = connection._connect, self._connect
         self._kazoos_read, connection._read_socket = connection._read_socket, self._read
         self._kazoos_answer, connection._read_response = connection._read_response, self._answer
@@ -153,6 +154,10 @@ class Hooks(ABC):
     def ping(self, timeout: float) -> None:
         """On a read-only connection, kazoo also looks for a better server with each ping."""
         self._connection._send_ping(timeout)
+
+    def _start(self) -> None:
+        self._kazoos_start()
+        let_thread_begin(self.client)
 
     def _connect(self, *address: object) -> Any:
         self._window = Window()
@@ -312,6 +317,20 @@ class CreateContainer(Create):  # type: ignore[misc]
 
 def is_stopping(client: KazooClient) -> bool:
     return bool(client._stopped.is_set())
+
+
+def let_thread_begin(client: KazooClient) -> None:
+    """From `start_async` until the connection's thread begins, a client looks as if it had given
+    up.  The wait ends after about a second, since a thread that has given up may be in a listener
+    that waits for the caller."""
+    connection = client._connection
+    for pause_ms in range(50):
+        thread = connection._connection_routine
+        # gevent's greenlets have no `is_alive`, and are false once they have ended.
+        is_alive = thread.is_alive() if hasattr(thread, "is_alive") else bool(thread)
+        if not is_alive or not connection.connection_stopped.is_set():
+            return
+        client.handler.sleep_func(pause_ms / 1000)
 
 
 def is_closed(client: KazooClient) -> bool:

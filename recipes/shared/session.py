@@ -23,6 +23,7 @@ from zkpy.recipes.shared.hooks import (
     is_closed,
     is_forked,
     is_stopping,
+    let_thread_begin,
     module_lock,
     threads_of,
 )
@@ -51,6 +52,7 @@ class Session(Hooks):
         """The client's only Session."""
         if not hasattr(client, "_zkpy_session"):
             client = hookable(client)
+            let_thread_begin(client)
             with _MUTEX:
                 if not hasattr(client, "_zkpy_session"):
                     client._zkpy_session = cls(client)

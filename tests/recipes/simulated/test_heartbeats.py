@@ -4,11 +4,11 @@ import socket
 import types
 
 import pytest
-from kazoo.exceptions import UnimplementedError
+from kazoo.exceptions import ConnectionClosedError, UnimplementedError
 
 from tests.recipes.simulated.network import T
 from zkpy.recipes.shared.session import Session, State, now
-from zkpy.recipes.shared.wait import is_closed
+from zkpy.recipes.shared.wait import Wait, is_closed
 from zkpy.recipes.shared.window import BYTES_PER_S, FIRST_READS, MOST_IN_FLIGHT, NEAR_READS
 from zkpy.wire.codes import OpCode
 
@@ -181,6 +181,32 @@ def test_client_that_still_looks_up_its_hosts_is_closed_only_by_a_stop(clock, ne
     assert not is_closed(net.client)
     clock.sleep_until(1.5)
     assert is_closed(net.client)
+
+
+@pytest.mark.parametrize("had_recipe", [False, True])
+@pytest.mark.parametrize("delay", [0, 0.5])
+def test_call_waits_for_a_client_whose_thread_has_not_begun(had_recipe, delay, clock, net):
+    """With gevent, the thread has never begun when `start_async` returns."""
+    client, loop = net.client, net.client._connection.zk_loop
+    client._connection.zk_loop = lambda: (clock.sleep(delay), loop())
+    client._connection._expand_client_hosts = lambda: clock.sleep(2) or [("", "", 1)]
+    if had_recipe:
+        Session.of(client)
+    client.start_async()
+    with Wait(client) as wait:
+        assert clock.time < delay + 0.1
+        wait.connection()
+    assert client.connected
+
+
+def test_first_call_does_not_wait_for_a_client_that_has_given_up(clock, net):
+    net.client._connection._expand_client_hosts = list
+    net.client._connection.retry_sleeper.max_tries = 1
+    net.client.start_async()
+    clock.sleep_until(5)
+    with Wait(net.client) as wait, pytest.raises(ConnectionClosedError):
+        wait.connection()
+    assert clock.time == 5
 
 
 def test_refused_login_ends_the_session(clock, net, session, told):
