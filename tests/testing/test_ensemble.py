@@ -55,6 +55,14 @@ def test_the_first_leader_can_be_isolated():
         assert ensemble.leader is not first
 
 
+def test_members_do_not_try_to_listen_on_the_ports_of_their_relays():
+    with Ensemble() as ensemble:
+        ensemble.client().create("/written")
+        for server in ensemble.followers:
+            server.stop()
+            assert "ERROR" not in server.log.read_text()
+
+
 def test_without_a_majority_there_is_no_leader_until_healed(ensemble, path):
     client = ensemble.client()
     states = []

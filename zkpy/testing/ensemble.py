@@ -142,8 +142,9 @@ class Ensemble(ZooKeeper):
             server.wait()
 
     def _lines(self, reader: int) -> Sequence[str]:
-        """Each server knows the others under the ports of the relays that lead to them."""
-        lines = []
+        """Each server knows the others under the ports of the relays that lead to them.  The log
+        has the first leader's lines, so each server is told to stay on its own ports."""
+        lines = [f"quorumListenPorts={self._quorum_ports[reader]}:{self._election_ports[reader]}\n"]
         for number in self._quorum_ports:
             ports = self._quorum_ports[number], self._election_ports[number]
             if number != reader:
