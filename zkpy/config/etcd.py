@@ -44,9 +44,9 @@ class Etcd:
     certificate_users: bool = key("etcdCertificateUsers", config_values.flag, "true")
     """If true, a client without a token acts as the user in the common name of its certificate."""
     manages_members: bool = key("etcdManagesMembers", config_values.flag, "false")
-    """If true, etcd's clients may add and remove members; while etcd's users are on, only `root`
-    may.  A voter with the weight 0 then gets its vote once it has all data, and a removed member
-    stops.  The key needs `reconfigEnabled=true`."""
+    """If true, etcd's clients may add and remove members; while etcd's users are on, that takes
+    the role `root`.  A voter with the weight 0 then gets its vote once it has all data, and a
+    removed member stops.  The key needs `reconfigEnabled=true`."""
 
     @property
     def has_secure_metrics(self) -> bool:
