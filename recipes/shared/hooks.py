@@ -156,8 +156,13 @@ class Hooks(ABC):
         self._connection._send_ping(timeout)
 
     def _start(self) -> None:
-        self._kazoos_start()
-        let_thread_begin(self.client)
+        # kazoo's thread clears this event only when it begins, which is too late for `is_closed`.
+        self._connection.connection_stopped.clear()
+        try:
+            self._kazoos_start()
+        except Exception:
+            self._connection.connection_stopped.set()
+            raise
 
     def _connect(self, *address: object) -> Any:
         self._window = Window()
@@ -320,9 +325,9 @@ def is_stopping(client: KazooClient) -> bool:
 
 
 def let_thread_begin(client: KazooClient) -> None:
-    """From `start_async` until the connection's thread begins, a client looks as if it had given
-    up.  The wait ends after about a second, since a thread that has given up may be in a listener
-    that waits for the caller."""
+    """From `start_async` until the connection's thread begins, a client without hooks looks as if
+    it had given up.  The wait ends after about a second, since a thread that has given up may be in
+    a listener that waits for the caller."""
     connection = client._connection
     for pause_ms in range(50):
         thread = connection._connection_routine

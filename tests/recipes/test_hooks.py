@@ -169,3 +169,16 @@ def test_client_that_has_given_up_is_closed_and_not_forked(proxy):
     assert is_closed(client) and not is_forked(client)
     client.stop()
     client.close()
+
+
+def test_client_whose_start_has_failed_is_closed(monkeypatch):
+    def refuse():
+        raise OSError("too many open files")
+
+    client = KazooClient()
+    monkeypatch.setattr(client.handler, "create_socket_pair", refuse)
+    Session.of(client)
+    with pytest.raises(OSError, match="too many"):
+        client.start_async()
+    client.handler.stop()
+    assert is_closed(client)

@@ -193,6 +193,7 @@ def test_call_waits_for_a_client_whose_thread_has_not_begun(had_recipe, delay, c
     if had_recipe:
         Session.of(client)
     client.start_async()
+    assert clock.time == 0
     with Wait(client) as wait:
         assert clock.time < delay + 0.1
         wait.connection()
