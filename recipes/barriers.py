@@ -94,7 +94,7 @@ class DoubleBarrier:
     last round still has members inside waits for them to leave, and enters with the next round.
     """
 
-    # PATH          Its version rises at the end of each round.
+    # PATH          gets a new version at the end of each round, unless it has data.
     # PATH/m-<uuid> one for each member, ephemeral, with its identifier as data.  An odd version
     #               asks whether the member is alive, and the member answers with the next write.
     # PATH/ready    created by the member that completes the number, deleted by the last to leave;
@@ -267,7 +267,8 @@ class DoubleBarrier:
         if ready is None or ready.czxid != czxid:
             return
         request = self._client.transaction()
-        request.set_data(self._path, data or b"", stat.version)
+        if not data:  # a program that keeps data there may rely on the version
+            request.set_data(self._path, b"", stat.version)
         request.delete(self._ready)
         try:
             wait.commit(request)

@@ -320,10 +320,10 @@ def test_slow_leaver_does_not_end_the_next_round(connect, make_proxy, root):
     assert at > 4
 
 
-@pytest.mark.parametrize("may_write", [True, False])
-def test_end_of_a_round_keeps_the_data_of_the_path(may_write, client, root):
+@pytest.mark.parametrize(("data", "may_write"), [(b"nightly job", True), (b"", False)])
+def test_round_leaves_a_path_alone_that_has_data_or_is_protected(data, may_write, client, root):
     acl = make_acl("world", "anyone", read=True, create=True, delete=True, write=may_write)
-    client.create(root, b"nightly job", [acl])
+    client.create(root, data, [acl])
     barrier = DoubleBarrier(client, root, 1)
     assert barrier.enter(LIMIT_S) and barrier.leave(LIMIT_S)
-    assert (client.get(root)[0], client.get_children(root)) == (b"nightly job", [])
+    assert (client.exists(root).version, client.get_children(root)) == (0, [])
