@@ -61,6 +61,15 @@ def test_a_quorum_waits_a_moment_for_a_better_vote():
     assert voter.zab.role is Role.FOLLOWING and voter.zab.dial == 3
 
 
+def test_a_better_vote_counts_if_it_comes_before_a_late_timer():
+    voter = Voter()
+    voter.hear(2)
+    voter.now += ELECTING.finalize_ms
+    voter.hear(3)
+    voter.pass_time(ELECTING.finalize_ms)
+    assert voter.zab.dial == 3
+
+
 def test_a_unanimous_election_ends_at_once():
     voter = Voter()
     voter.hear(2, leader=3)
