@@ -17,24 +17,14 @@ from kazoo.client import KazooClient
 from tests.faults.cluster import Cluster, release_command
 from tests.faults.run import SETTINGS
 from tests.json_clients import Etcd, ask
+from tests.releases import LAST_RELEASE, check_out
 from zkpy.replica.readers.reader import decode_entry
 from zkpy.state.apply import ReplicatedState
 from zkpy.state.snapshot import load
 from zkpy.testing.realserver import HOST, free_ports
 
 IN_PARTS = "05ba7302"
-NEIGHBOUR = "2387c44d"
 HERE = Path(__file__).parent
-
-
-def check_out(release, tmp_path_factory):
-    command = ["git", "archive", release, "zkpy", "wire", "recipes"]
-    archive = subprocess.run(command, cwd=HERE.parents[1], capture_output=True, check=False)
-    if archive.returncode:
-        pytest.skip(f"git's history has no {release}: {archive.stderr.decode().strip()}")
-    source = tmp_path_factory.mktemp("older")
-    subprocess.run(["tar", "x", "-C", source], input=archive.stdout, check=True)
-    return source
 
 
 @pytest.fixture(scope="module")
@@ -65,7 +55,7 @@ def test_its_log_and_snapshots_give_the_same_digests(written, snapshot):
 
 @pytest.mark.slow
 def test_members_of_both_releases_agree_under_a_leader_of_either(tmp_path_factory, tmp_path):
-    asyncio.run(lead_in_turn(check_out(NEIGHBOUR, tmp_path_factory), tmp_path))
+    asyncio.run(lead_in_turn(check_out(LAST_RELEASE, tmp_path_factory), tmp_path))
 
 
 async def lead_in_turn(older, directory):

@@ -1,9 +1,5 @@
 """An ensemble is updated to this release, and taken back, one member at a time and under load.
 Programs and settings that were written for the older release still work.
-
-The other release is the newest one with a tag that is not of this commit.  Before there is a tag,
-five commits count as releases: the data and the settings of all are tested, and members mix with
-the last.  Their source comes out of git's history; without that the test is skipped.
 """
 
 import asyncio
@@ -20,6 +16,7 @@ import pytest
 from tests.faults.cluster import SERVING_S, Cluster, release_command
 from tests.faults.run import ROLLING_TIMEOUT_MS, SETTINGS
 from tests.faults.session import Session
+from tests.releases import LAST_RELEASE, RELEASES, check_out
 from tests.replica.lone_leader import ANN, BOB, CEM, DAN, JANE, SUPER, Preparing, create
 from tests.replica.test_lag import Requests
 from tests.server.authority import Authority, lines_of
@@ -40,7 +37,6 @@ from zkpy.wire.records import ReconfigRequest
 TTL_S = 5
 BEATS_MIN = 4
 ROOT = Path(__file__).parents[2]
-UNTAGGED = ("067abe6", "e8a4141", "05ba7302", "c056f484", "2387c44d")
 RECONFIG = """
 reconfigEnabled=true
 DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU="""
@@ -56,28 +52,13 @@ QuorumLearner {{ {MODULE} username="zk" password="a secret"; }};"""
 OPERATIONS = "set register create delete ephemeral sequential multi get children sync".split()
 
 
-def run_git(*arguments):
-    return subprocess.run(["git", *arguments], cwd=ROOT, capture_output=True, check=False)
+with_last_release = pytest.mark.parametrize("older", [LAST_RELEASE], indirect=True)
 
 
-def find_older_releases():
-    """The newest release tag in this commit's past, without its own; else `UNTAGGED`."""
-    tags = run_git("tag", "--merged", "HEAD", "--no-contains", "HEAD", "--sort=-v:refname", "v*")
-    return tuple(tags.stdout.decode().split()[:1]) or UNTAGGED
-
-
-with_last_release = pytest.mark.parametrize("older", find_older_releases()[-1:], indirect=True)
-
-
-@pytest.fixture(scope="module", params=find_older_releases())
+@pytest.fixture(scope="module", params=RELEASES)
 def older(request, tmp_path_factory):
     """Source of the older release."""
-    release = request.param
-    archive = run_git("archive", release, "zkpy", "wire", "recipes", "docs")
-    if archive.returncode:
-        pytest.skip(f"git's history has no {release}: {archive.stderr.decode().strip()}")
-    source = tmp_path_factory.mktemp("older")
-    subprocess.run(["tar", "x", "-C", source], input=archive.stdout, check=True)
+    source = check_out(request.param, tmp_path_factory)
     print_path = [*release_command(source), "-c", "import zkpy; print(zkpy.__file__)"]
     assert str(source) in subprocess.check_output(print_path, text=True)
     return source
@@ -89,14 +70,14 @@ def find_offered(source, *arguments):
     return json.loads(subprocess.check_output(command))
 
 
-FIRST_AND_LAST = dict.fromkeys(find_older_releases()[place] for place in (0, -1))
+FIRST_AND_LAST = [RELEASES[0], LAST_RELEASE]
 DOCUMENTED = re.compile(
     r"(?:\nfrom |names from `)((?:zkpy\.)?(?:recipes\.|testing|embedded)[\w.]*)"
 )
 """The modules that the examples of a manual import, or that its reference describes."""
 
 
-@pytest.mark.parametrize("older", [*FIRST_AND_LAST], indirect=True)
+@pytest.mark.parametrize("older", FIRST_AND_LAST, indirect=True)
 def test_programs_of_the_older_release_find_what_they_name(older):
     """Parameters keep their names and places, and new ones are optional."""
     pages = (older / "docs").rglob("*.md")

@@ -8,25 +8,19 @@ import pytest
 from tests.faults.cluster import release_command
 from tests.recipes.faults import until
 from tests.recipes.last_release import Settings
+from tests.releases import LAST_RELEASE, check_out
 from zkpy.formats.instances import CLASS, DUBBO
 from zkpy.recipes import barriers, config, counter, kafka, locks, membership, queue, registry, tasks
 from zkpy.recipes.registry.instance import encode
 from zkpy.recipes.registry.payload import form_of
 from zkpy.testing.proxy import LIMIT_S
 
-RELEASE = "2387c44d"
 HERE = Path(__file__).parent
 
 
 @pytest.fixture(scope="module")
 def source(tmp_path_factory):
-    command = ["git", "archive", RELEASE, "zkpy", "wire", "recipes"]
-    archive = subprocess.run(command, cwd=HERE.parents[1], capture_output=True, check=False)
-    if archive.returncode:
-        pytest.skip(f"git's history has no {RELEASE}: {archive.stderr.decode().strip()}")
-    found = tmp_path_factory.mktemp("older")
-    subprocess.run(["tar", "x", "-C", found], input=archive.stdout, check=True)
-    return found
+    return check_out(LAST_RELEASE, tmp_path_factory)
 
 
 @pytest.fixture
