@@ -5,7 +5,7 @@ The table of commands is in `main`.  These modules are no commands of their own:
 
     of the shell  shell_commands; link, requests and watches, its connection
     of check      port_table
-    shared        child, formatting, numbers, options, refusals, srvr
+    shared        child, formatting, numbers, options, recipe_client, refusals, srvr
     children      embedded_server and controlled_server, the processes that `zkpy.embedded` and
                   `zkpy.testing` start
 """

@@ -1,8 +1,9 @@
-"""What commands that run another command have in common: exit codes and refusals."""
+"""What commands that run another command have in common: signals, exit codes and refusals."""
 
 import contextlib
 import os
 import shutil
+import signal
 import subprocess
 import sys
 from typing import Final, NoReturn
@@ -12,10 +13,17 @@ import click
 EXIT_NOT_STARTED: Final = 125
 """The exit code if this program failed, and not the command, as with env(1) and docker."""
 EXIT_NOT_FOUND: Final = 127
+ENDING: Final = (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT)
+OTHERS: Final = (signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2, signal.SIGWINCH)
+"""The signals that a command passes on: the first group asks a program to end."""
+
+
+def tell(text: str) -> None:
+    click.echo(f"zkpy: {text}", err=True)
 
 
 def refuse(why: str, code: int = EXIT_NOT_STARTED) -> NoReturn:
-    click.echo(f"zkpy: {why}", err=True)
+    tell(why)
     sys.exit(code)
 
 

@@ -26,18 +26,15 @@ from kazoo.exceptions import KazooException
 from kazoo.hosts import collect_hosts
 
 from zkpy.base.hosts import check_host, is_any_address
-from zkpy.cli.child import check_command, pass_on, refuse, wait_for
+from zkpy.cli.child import ENDING, OTHERS, check_command, pass_on, refuse, tell, wait_for
 from zkpy.cli.formatting import append_to_files
 from zkpy.cli.numbers import Number, Whole
-from zkpy.cli.options import auth_option, server_option
+from zkpy.cli.recipe_client import Connection, connection_options
 from zkpy.cli.refusals import explain
-from zkpy.cli.security import AuthenticatingClient, Tls, identity_options, tls_options
 from zkpy.recipes.registry import ServiceInstance, ServiceRegistration
 from zkpy.recipes.registry.instance import check_name, encode, new_id
 from zkpy.recipes.shared.wait import TimeUp
 
-RETRY: Final = {"max_tries": -1, "delay": 0.1, "max_delay": 5.0}
-"""How often to look for a server."""
 STARTING_S: Final = 0.1
 """The first pause between two checks.  Each further one is twice as long, up to --interval."""
 PATIENCE_S: Final = 5.0
@@ -45,8 +42,6 @@ PATIENCE_S: Final = 5.0
 DEREGISTER_S: Final = 2.0
 """How long a stop waits until the server confirms that the instance is gone."""
 REGISTERED: Final = "registered"
-ENDING: Final = (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT)
-OTHERS: Final = (signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2, signal.SIGWINCH)
 UNDER_SYSTEMD: Final = "INVOCATION_ID"
 """systemd sets this variable for each unit."""
 ADVICE: Final = (
@@ -167,9 +162,7 @@ def _parse_check(_: click.Context, __: click.Parameter, url: str | None) -> str 
     metavar="PATH",
     help="The znode above all services.",
 )
-@server_option("Servers to register with. One of them is used.")
-@auth_option("Authenticate, for example digest:user:password.")
-@tls_options
+@connection_options
 @click.argument("command", metavar="-- COMMAND", nargs=-1, required=True, type=click.UNPROCESSED)
 def register(
     name: str,
@@ -182,10 +175,7 @@ def register(
     meta: dict[str, str],
     drain: float,
     base: str,
-    server: str,
-    identities: list[tuple[str, str]],
-    ca: str | None,
-    cert: str | None,
+    connection: Connection,
     command: tuple[str, ...],
 ) -> None:
     """Run COMMAND, register it as an instance of a service while it is healthy, and exit with its
@@ -204,17 +194,11 @@ def register(
     except ValueError as why:
         raise click.UsageError(str(why)) from None
     append_to_files()
-    logging.getLogger("kazoo").setLevel(logging.CRITICAL)  # what matters is told here
     announcement = Announcement(
-        AuthenticatingClient(
-            server,
-            connection_retry=RETRY,
-            **Tls(ca, cert).options(),
-            **identity_options(identities),
-        ),
+        connection.make_client(),
         base,
         instance,
-        partial(own_address, server),
+        partial(own_address, connection.server),
         make_check(check or f"tcp://localhost:{port}", interval),
         interval,
     )
@@ -402,7 +386,3 @@ def is_from_terminal(number: int) -> bool:
         return number in FROM_TERMINAL and os.tcgetpgrp(0) == os.getpgrp()
     except OSError:  # there is no terminal
         return False
-
-
-def tell(text: str) -> None:
-    click.echo(f"zkpy: {text}", err=True)

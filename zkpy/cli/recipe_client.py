@@ -1,0 +1,64 @@
+"""The connection of the commands that run a recipe: `register`, `lock` and `config`."""
+
+import functools
+import logging
+from collections.abc import Callable
+from typing import Any, Final
+
+import attrs
+from kazoo.exceptions import AuthFailedError
+from kazoo.protocol.states import KeeperState
+
+from zkpy.cli.link import DEFAULT_TIMEOUT_S, SESSION_TIMEOUT_S, NotConnected
+from zkpy.cli.options import auth_option, server_option
+from zkpy.cli.security import AuthenticatingClient, Tls, identity_options, tls_options
+from zkpy.cli.srvr import why_no_session
+
+RETRY: Final = {"max_tries": -1, "delay": 0.1, "max_delay": 5.0}
+"""How often to look for a server."""
+
+
+@attrs.frozen
+class Connection:
+    """What the options say about the servers, and about the client's identities there."""
+
+    server: str
+    identities: list[tuple[str, str]]
+    tls: Tls
+
+    def make_client(self, session_timeout_s: float = SESSION_TIMEOUT_S) -> AuthenticatingClient:
+        """Return a client that is not started yet, and that never stops looking for a server."""
+        logging.getLogger("kazoo").setLevel(logging.CRITICAL)  # The commands report what matters.
+        return AuthenticatingClient(
+            self.server,
+            timeout=session_timeout_s,
+            connection_retry=RETRY,
+            **self.tls.options(),
+            **identity_options(self.identities),
+        )
+
+    def start(self, client: AuthenticatingClient, timeout_s: float = DEFAULT_TIMEOUT_S) -> None:
+        """Start the client and wait for its session.  Raises NotConnected or AuthFailedError."""
+        if not client.meet(timeout_s):
+            raise NotConnected(why_no_session(self.server, self.tls))
+        if client.client_state == KeeperState.AUTH_FAILED:
+            raise AuthFailedError
+
+
+def connection_options(command: Callable[..., None]) -> Callable[..., None]:
+    """Add --server, --auth, --ca and --cert to a command, which gets them as `connection`."""
+
+    @server_option("The servers. One of them is used.")
+    @auth_option("Authenticate, for example digest:user:password.")
+    @tls_options
+    @functools.wraps(command)
+    def with_connection(
+        server: str,
+        identities: list[tuple[str, str]],
+        ca: str | None,
+        cert: str | None,
+        **others: Any,
+    ) -> None:
+        command(connection=Connection(server, identities, Tls(ca, cert)), **others)
+
+    return with_connection
