@@ -194,9 +194,10 @@ class Leading(ActiveRole):
         progress = self.progress[sid]
         progress.enter(Stage.PROMISED)
         progress.marks = ack.marks
-        if progress.counts and self._is_ahead(ack.last):
-            # This check gives A6 and A9, not the election. It is only for members that count:
-            # otherwise one that comes to be repaired could make leaders resign for ever.
+        if progress.counts and self.member.voters.is_voter(sid) and self._is_ahead(ack.last):
+            # This check gives A6 and A9, not the election. It covers each promise that can be part
+            # of the quorum. An observer, a removed voter or a member that comes to be repaired
+            # cannot be elected, so its longer log would make one leader after another resign.
             self.fail("a voter has a longer log")
             return
         if progress.counts and ack.fresh:
