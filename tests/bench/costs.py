@@ -35,7 +35,7 @@ ZOOKEEPER = [
     (
         "CLOSE_SESSION",
         "ephemerals, all sizes of a delete",
-        "sessions acls_of_many_znodes watched_ancestors",
+        "sessions acls_of_many_znodes watched_ancestors watched_provider",
     ),
 ]
 

@@ -263,12 +263,23 @@ def watched_multi(watchers, operations):
     yield "with paths of 10 KB", multi(client, [write(long)] * 100)
     watchers_of(world, watchers, deep)
     yield "with watches on 200 ancestors", multi(client, [write(deep[-1])] * (operations // 10))
-    paths = [f"/{each:x}-" for each in range(500)]
-    for _ in range(watchers):
-        watcher = world.connect(timeout_ms=1 << 30)
-        del world.clients[watcher.link]
-        watcher.send(OpCode.SET_WATCHES2, SetWatches2(0, [], list(paths), [], [], []))
-    yield "with 500 one-shot watches each", multi(client, [*map(create, paths)])
+
+
+@scene((300, 500), (1000, 500))
+def watched_provider(watchers, ephemerals):
+    """No limit applies to these events."""
+    world, _ = world_of()
+    paths = [f"/{number:x}" for number in range(ephemerals)]
+    for kind, one_shot, recursive in (("one-shot", paths, []), ("recursive", [], ["/"])):
+        provider = world.connect(timeout_ms=1 << 30)
+        store(provider, [create(path, flags=CreateMode.EPHEMERAL) for path in paths])
+        watches = SetWatches2(world.replica.zxid, one_shot, [], [], [], recursive)
+        for _ in range(watchers):
+            watcher = world.connect(timeout_ms=1 << 30)
+            del world.clients[watcher.link]
+            watcher.send(OpCode.SET_WATCHES2, watches)
+        world.run()
+        yield f"their session ends, with {kind} watches", end_session(provider)
 
 
 @scene((5000, 95), (500, 950), small=(150, 40))

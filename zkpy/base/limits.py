@@ -147,8 +147,8 @@ class Limits:
     """The limit on the work that one request may cause.  A key that a range returns counts as 1
     unit, a deleted key as 4, a sorted key as 8, and each 128 bytes of data as 1 more.  A larger
     request on etcd's or Consul's keys is refused.  So is a multi that replaces or deletes too much
-    stored data, of which 512 bytes count as 1.  An event of a ZooKeeper watch counts as 2 or more.
-    If a write causes too many events, the server closes the connections of the remaining watchers.
+    stored data, of which 512 bytes count as 1.  An event of a persistent watch counts as 2 or more.
+    If a multi causes too many events, the server closes the connections of the remaining watchers.
     A member does nothing else during a request, so if you raise this limit, raise `failoverTimeout`
     in proportion."""
     ephemerals_at_once: int = 500

@@ -5,6 +5,7 @@ from itertools import pairwise
 
 import pytest
 
+from tests.bench.products import end_session
 from tests.replica.test_long_txns import create, wait
 from tests.replica.test_readers import Crew
 from tests.simulator.single_server import Solo
@@ -13,7 +14,7 @@ from zkpy.replica.zookeeper.events import EVENT_WORK
 from zkpy.state.keys.keyspaces import ETCD
 from zkpy.wire import forwarding
 from zkpy.wire.client import Request, WatchEvent
-from zkpy.wire.codes import XID_PING, EventType, OpCode, WatchMode
+from zkpy.wire.codes import XID_PING, CreateMode, EventType, OpCode, WatchMode
 from zkpy.wire.etcd import PutRequest, RangeRequest
 from zkpy.wire.forwarding import LeaseTimes
 from zkpy.wire.operations import MultiRequest
@@ -22,10 +23,12 @@ from zkpy.wire.records import (
     ACL,
     AddWatchRequest,
     CreateRequest,
+    DeleteRequest,
     ExistsRequest,
     GetDataRequest,
     SetDataRequest,
     SetWatches,
+    SetWatches2,
 )
 
 AT_ONCE = 2
@@ -109,6 +112,48 @@ def test_a_watcher_whose_rights_are_too_much_work_loses_its_connection(acls):
         told = [path for _, path in each.watch_events]
         assert told == paths[: len(told)]
         assert each.closed == (acls > 1) == (told != paths)
+
+
+PROVIDED = [f"/{number:03}" for number in range(150)]
+WATCHES_ON_PROVIDED = {
+    "data": (PROVIDED, [], [], [], []),
+    "children": ([], [], PROVIDED, [], []),
+    "persistent": ([], [], [], PROVIDED, []),
+    "recursive": ([], [], [], [], ["/"]),
+}
+
+
+def provider_and_watchers(kind, **limits):
+    """Both the events of the ephemerals and the checks of their ACLs are far beyond the limit."""
+    world = Solo(request_work_max=COUNT * EVENT_WORK, **limits)
+    provider = world.connect()
+    for path in PROVIDED:
+        acl = [ACL(31, "ip", "127.0.0.1"), ACL(1, "digest", f"{path}:x")]
+        provider.ask(OpCode.CREATE, CreateRequest(path, b"", acl, CreateMode.EPHEMERAL))
+    watches = SetWatches2(world.replica.zxid, *WATCHES_ON_PROVIDED[kind])
+    return provider, watching(world, (OpCode.SET_WATCHES2, watches))
+
+
+def check_all_are_told(watchers):
+    for watcher in watchers:
+        assert not watcher.closed
+        assert sorted(watcher.watch_events) == [(EventType.NODE_DELETED, path) for path in PROVIDED]
+
+
+@pytest.mark.parametrize("at_once", [150, 75], ids=["whole", "in steps"])
+@pytest.mark.parametrize("kind", WATCHES_ON_PROVIDED)
+def test_the_end_of_a_session_cuts_no_watcher_off(kind, at_once):
+    provider, watchers = provider_and_watchers(kind, ephemerals_at_once=at_once)
+    end_session(provider)()
+    check_all_are_told(watchers)
+
+
+@pytest.mark.parametrize("kind", ["data", "children"])
+def test_one_shot_watches_do_not_count_against_the_limit_of_a_multi(kind):
+    provider, watchers = provider_and_watchers(kind)
+    deletes = [(OpCode.DELETE, DeleteRequest(path, -1)) for path in PROVIDED]
+    provider.ask(OpCode.MULTI, MultiRequest(deletes))
+    check_all_are_told(watchers)
 
 
 def test_the_events_of_many_writes_take_several_passes():

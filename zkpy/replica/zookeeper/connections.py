@@ -339,7 +339,10 @@ class Clients:
     def applied(self, zxid: int, header: TxnHeader, txn: Txn, applied: Applied) -> int:
         """Send the events of a transaction, then its reply, then the reads that waited for exactly
         this state.  Returns the number of events."""
-        events = self._events.announce(zxid, applied) if self.watches.count else 0
+        events = 0
+        if self.watches.count:
+            ends_session = type(txn) is CloseSessionTxn or _is_step_of_session_end(header, txn)
+            events = self._events.announce(zxid, applied, ends_session=ends_session)
         requests = self.requests
         if self.audit is not None:
             self.audit.applied(requests.outstanding, header, applied)
@@ -358,8 +361,8 @@ class Clients:
             requests.finish_syncs()
         if type(txn) is CloseSessionTxn:
             self.session_closed(header.session, applied.changes)
-        elif self.audit is not None and header.origin == LEADER and type(txn) is MultiTxn:
-            self.audit.session_closed(header.session, applied.changes)  # a step of its end
+        elif self.audit is not None and _is_step_of_session_end(header, txn):
+            self.audit.session_closed(header.session, applied.changes)
         return events
 
     def session_closed(self, session: int, changes: list[Change]) -> None:
@@ -408,3 +411,7 @@ class Clients:
         self.links.sizes.reset()
         for told in self.watches.told.values():
             told.reset()
+
+
+def _is_step_of_session_end(header: TxnHeader, txn: Txn) -> bool:
+    return header.origin == LEADER and type(txn) is MultiTxn

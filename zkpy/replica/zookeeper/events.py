@@ -6,7 +6,7 @@ from typing import Final
 from zkpy.base.compiled import COMPILED
 from zkpy.replica.zookeeper.counts import FRAME_HEAD
 from zkpy.replica.zookeeper.links import ClientLink, LinkTable
-from zkpy.replica.zookeeper.watches import Firing, WatchTable
+from zkpy.replica.zookeeper.watches import ALL, Firing, WatchTable
 from zkpy.state.acl import FEW, AclList, allowed, indexed, pack
 from zkpy.state.apply import Applied, ReplicatedState
 from zkpy.wire.client import encode_event
@@ -19,6 +19,8 @@ EVENT_WORK: Final = 2 if COMPILED else 4
 """What an event counts for, in the units of `maxRequestWork`."""
 CHECKED: Final = 16
 """The check of an ACL for one watcher counts as this many events."""
+_ACLS_OF_AN_EVENT: Final = 2
+"""The most ACLs that decide on one event: see `_acls_at_event`."""
 _READ: Final = int(Perm.READ)
 
 
@@ -85,14 +87,22 @@ class Events:
                 self.leaving.popleft()
             room -= count + 1
 
-    def announce(self, zxid: int, applied: Applied) -> int:
+    def announce(self, zxid: int, applied: Applied, *, ends_session: bool) -> int:
         """Send the events of a transaction; returns their number.
 
         A long multi below thousands of recursive watches could take minutes and gigabytes.  It is
         too late to refuse it, so the watchers beyond a limit lose their connections instead.  They
-        keep their sessions, and catch up as after any lost connection."""
-        firings = self.watches.trigger(applied.changes, self._events_max)
-        count = self.notify(firings, zxid, applied.lost_acls or {}) if firings else 0
+        keep their sessions, and catch up as after any lost connection.
+
+        The end of a session has no such limit, because no client could send a shorter one.  The
+        leader bounds its size (`replica.leader.session_ends`)."""
+        watches_before = self.watches.count
+        firings = self.watches.trigger(applied.changes, ALL if ends_session else self._events_max)
+        count = 0
+        if firings:
+            one_shots = watches_before - self.watches.count
+            free_checks = ALL if ends_session else _ACLS_OF_AN_EVENT * one_shots
+            count = self.notify(firings, zxid, applied.lost_acls or {}, free_checks)
         if self.watches.flooded:
             self._close_flooded(self.watches.take_flooded())
         return count
@@ -109,9 +119,13 @@ class Events:
                 "maxRequestWork"
             )
 
-    def notify(self, firings: list[Firing], zxid: int, lost: dict[str, AclList]) -> int:
+    def notify(
+        self, firings: list[Firing], zxid: int, lost: dict[str, AclList], free_checks: int = 0
+    ) -> int:
         """Send events to connections that may read the path, by its ACL at the change.  Returns the
-        number of all events, also of those that were not sent."""
+        number of all events, also of those that were not sent.
+
+        `free_checks` is the number of checks of ACLs that do not count against the limit."""
         links, by_id = self._links, self._links.by_id
         verdicts: _Verdicts | None = None
         count = 0
@@ -119,7 +133,8 @@ class Events:
             count += len(connections)
             acls = self._acls_at_event(event, path, lost)
             if acls and verdicts is None:
-                verdicts = _Verdicts(self._count_checks(sum([len(each[0]) for each in firings])))
+                events = sum([len(firing[0]) for firing in firings])
+                verdicts = _Verdicts(free_checks + self._count_checks(events))
             if verdicts is not None:
                 connections = verdicts.find_readers(connections, by_id, acls)
             encoded, sent = encode_event(zxid, event, path), 0

@@ -36,8 +36,6 @@ PATH_BYTES: Final = 300
 """The memory of a watch beside its path, and of a watched path, which connections share."""
 EVENT_BYTES: Final = 256
 """An event counts once more for each time that its path has this many characters."""
-SPENT: Final = 7
-"""The removal of a one-shot watch counts as this many events."""
 
 
 class Kind(IntEnum):
@@ -99,11 +97,6 @@ def _unite(groups: list[dict[int, None]]) -> dict[int, None]:
     for watchers in groups:
         told.update(watchers)
     return told
-
-
-def _count_repeated(groups: list[dict[int, None]], told: dict[int, None]) -> int:
-    """The further watches of connections that get an event anyway.  Each counts as an event."""
-    return 0 if len(groups) == 1 else sum(map(len, groups)) - len(told)
 
 
 class WatchTable:
@@ -241,7 +234,8 @@ class WatchTable:
     def trigger(self, changes: list[Change], room: int = ALL) -> list[Firing]:
         """The events for these changes, in their order; one-shot watches that fire are removed.
 
-        Beyond the work of `room` plain events, events are left out: see `take_flooded`."""
+        Beyond the work of `room` plain events, events are left out: see `take_flooded`.  One-shot
+        watches take no room: each fires once, so the memory for watches bounds their work."""
         firings: list[Firing] = []
         if self.count:
             for path, before, after in changes:
@@ -250,9 +244,9 @@ class WatchTable:
                         self._leave_out(kinds, path, event)
                     elif groups := self._watchers_of(kinds, path, event):
                         told = _unite(groups)
-                        weight = 1 + len(path) // EVENT_BYTES
-                        room -= len(told) * weight + _count_repeated(groups, told)
-                        room -= SPENT * self._spend(kinds, path)
+                        matching = sum([len(group) for group in groups])
+                        persistent = matching - self._spend(kinds, path)
+                        room -= persistent * (1 + len(path) // EVENT_BYTES)
                         firings.append((list(told), event, path))
                         self.told[event].add(len(told))
         return firings
