@@ -6,10 +6,12 @@ holds the old or the new configuration whenever the machine stops:
     {"path":"/shop","born":<czxid>,"version":7,"sha256":"<of document>","document":"{...}"}
 """
 
+import errno
 import hashlib
 import json
 import logging
 import os
+import sys
 from pathlib import Path
 from typing import Final, TypeVar
 
@@ -23,6 +25,7 @@ log = logging.getLogger(__name__)
 
 T = TypeVar("T")
 NEW_SUFFIX: Final = ".new"
+_CANNOT_SYNC: Final = (errno.ENOTSUP, errno.EOPNOTSUPP, errno.EINVAL, errno.ENOSYS, errno.EBADF)
 
 
 @attrs.frozen
@@ -50,9 +53,18 @@ def save(file: Path, path: str, node: Node, data: bytes) -> None:
         out.flush()
         os.fsync(out.fileno())
     fresh.replace(file)
-    opened = os.open(file.parent, os.O_RDONLY)
+    if sys.platform != "win32":  # Windows cannot open a directory.
+        _sync_directory(file.parent)
+
+
+def _sync_directory(directory: Path) -> None:
+    """Shared folders may not support this.  A power cut can then bring the previous copy back."""
+    opened = os.open(directory, os.O_RDONLY)
     try:
         os.fsync(opened)
+    except OSError as error:
+        if error.errno not in _CANNOT_SYNC:
+            raise
     finally:
         os.close(opened)
 

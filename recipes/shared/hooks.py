@@ -17,6 +17,7 @@ import math
 import os
 import select
 import socket
+import sys
 import threading
 import time
 import weakref
@@ -283,13 +284,15 @@ def poll(
 ) -> tuple[list[socket.socket], list[socket.socket], list[socket.socket]]:
     """`select` for kazoo's connection.  kazoo's own makes and closes an epoll object five times for
     each request, which is much of a request's cost."""
-    waiter = select.poll()
-    for sockets, event in ((readers, select.POLLIN), (writers, select.POLLOUT)):
-        for each in sockets:
-            waiter.register(each, event)
-    ready = dict(waiter.poll(timeout * 1000))
-    readable = [each for each in readers if each.fileno() in ready]
-    return readable, [each for each in writers if each.fileno() in ready], []
+    if sys.platform != "win32":
+        waiter = select.poll()
+        for sockets, event in ((readers, select.POLLIN), (writers, select.POLLOUT)):
+            for each in sockets:
+                waiter.register(each, event)
+        ready = dict(waiter.poll(timeout * 1000))
+        readable = [each for each in readers if each.fileno() in ready]
+        return readable, [each for each in writers if each.fileno() in ready], []
+    raise NotImplementedError("Windows has no poll, so kazoo keeps its own select there")
 
 
 def wake_when_ready(asked: Any, wake: Callable[[], object]) -> None:

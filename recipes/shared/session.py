@@ -7,6 +7,7 @@ kazoo.  One thread keeps the time, since kazoo's own may be stuck in an attempt 
 
 import contextlib
 import logging
+import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -35,13 +36,17 @@ log = logging.getLogger(__name__)
 HEARTBEAT: Final = "/zookeeper/heartbeat"
 """The path of the heartbeats' syncs.  No such znode exists."""
 ENDS: Final = (KeeperState.EXPIRED_SESSION, KeeperState.AUTH_FAILED, KeeperState.CLOSED)
-CLOCK: Final = getattr(time, "CLOCK_BOOTTIME", None)
+CLOCK: Final = getattr(time, "CLOCK_BOOTTIME", getattr(time, "CLOCK_MONOTONIC", None))
+"""Linux has the first clock.  On macOS the second one counts sleep, and `time.monotonic` does not.
+Windows has neither, and its `time.monotonic` counts sleep."""
 _MUTEX: Final = module_lock()
 
 
 def now() -> float:
-    """A monotonic clock.  On Linux, it also counts the time for which the machine was asleep."""
-    return time.monotonic() if CLOCK is None else time.clock_gettime(CLOCK)
+    """A monotonic clock that also counts the time for which the machine was asleep."""
+    if sys.platform != "win32" and CLOCK is not None:
+        return time.clock_gettime(CLOCK)
+    return time.monotonic()
 
 
 class Session(Hooks):

@@ -105,7 +105,7 @@ def process_families() -> Iterator[Family]:
     except (OSError, ValueError, IndexError):  # not Linux
         return
     virtual, resident = measure_memory()
-    booted = time.time() - time.clock_gettime(time.CLOCK_BOOTTIME)
+    booted = time.time() - time.clock_gettime(getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
     started = booted + started_ticks / os.sysconf("SC_CLK_TCK")
     yield one("process_open_fds", "gauge", count_descriptors())
     yield one("process_resident_memory_bytes", "gauge", resident)

@@ -66,6 +66,8 @@ def fit_volume(wanted: int, directory: str) -> int:
         found = os.statvfs(directory)
     except OSError:
         return wanted
+    if not found.f_blocks:  # the file system reports no size
+        return wanted
     return min(wanted, max(found.f_blocks * found.f_frsize // VOLUME_PARTS, SEGMENT_MIN_BYTES))
 
 

@@ -216,9 +216,11 @@ BLOCK_BYTES: Final = 4096
 
 _allocate: Callable[[int, int, int], None] | None = getattr(os, "posix_fallocate", None)
 _advise: Callable[[int, int, int, int], None] | None = getattr(os, "posix_fadvise", None)
+_DONT_NEED: int = getattr(os, "POSIX_FADV_DONTNEED", 0)
 _NOWAIT: int | None = getattr(os, "RWF_NOWAIT", None)
 _FULL_SYNC: int | None = getattr(fcntl, "F_FULLFSYNC", None)
-_NOT_SUPPORTED: Final = (errno.EOPNOTSUPP, errno.EINVAL, errno.ENOSYS)
+_NOT_SUPPORTED: Final = (errno.ENOTSUP, errno.EOPNOTSUPP, errno.EINVAL, errno.ENOSYS)
+"""The first two are one number on Linux, but not on macOS."""
 _CANNOT_FULL_SYNC: Final = (*_NOT_SUPPORTED, errno.ENOTTY)
 _CANNOT_LOCK: Final = (*_NOT_SUPPORTED, errno.ENOLCK)
 _CANNOT_LOCK_DIR: Final = (*_CANNOT_LOCK, errno.EBADF)
@@ -390,7 +392,7 @@ class OsFile:
         if _advise is not None:
             # Linux starts writing dirty pages whose content is not needed any more.
             with suppress(OSError):
-                _advise(self._fd, offset, length, os.POSIX_FADV_DONTNEED)
+                _advise(self._fd, offset, length, _DONT_NEED)
 
     def _write_directly(self, offset: int, data: mmap.mmap) -> bool:
         """Write past the cache, whose pages cost 3 % of a write's processor time.  False after any
@@ -417,7 +419,7 @@ class OsFile:
         if _advise is None or _NOWAIT is None:
             return False
         with _naming(self.path):
-            _advise(self._fd, 0, 0, os.POSIX_FADV_DONTNEED)
+            _advise(self._fd, 0, 0, _DONT_NEED)
             size = os.fstat(self._fd).st_size
             return not any(self._may_be_cached(at) for at in (0, size // 2, max(size - 1, 0)))
 

@@ -45,7 +45,9 @@ def measure_free(directories: Iterable[str]) -> int | None:
         found = [os.statvfs(directory) for directory in directories]
     except OSError:
         return None
-    return min(each.f_bavail * each.f_frsize for each in found)
+    # Some file systems, such as ramfs, report no blocks at all.
+    free = [volume.f_bavail * volume.f_frsize for volume in found if volume.f_blocks]
+    return min(free, default=None)
 
 
 def reserve_of(segment_bytes: int) -> int:
