@@ -1,6 +1,5 @@
 """What commands may read of a running server, gathered for one answer."""
 
-import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from datetime import datetime
 from typing import Final
@@ -23,14 +22,6 @@ RELEASED: Final = "2026-12-28 00:00 UTC"
 def version_text() -> str:
     """In ZooKeeper's form: kazoo reads the digits and dots up to the first dash."""
     return f"{ZOOKEEPER_VERSION}-zkpy-{__version__}, built on {RELEASED}"
-
-
-def read_version(text: str) -> str:
-    """What a server's `version_text` names: "zkpy 0.2.0" or "ZooKeeper 3.9.5"; "" if neither."""
-    found = re.match(r"([0-9][0-9.]*)(?:-zkpy-([^,\s]+))?", text)
-    if found is None:
-        return ""
-    return f"zkpy {found[2]}" if found[2] else f"ZooKeeper {found[1]}"
 
 
 NS_PER_MS: Final = 1_000_000

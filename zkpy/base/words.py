@@ -1,5 +1,7 @@
 """Parts of messages for people."""
 
+import re
+
 
 def counted(count: int, noun: str, plural: str = "", *, grouped: bool = False) -> str:
     """Such as "1 lease" and "2 leases".  `grouped` separates the thousands."""
@@ -12,3 +14,11 @@ def describe_error(why: BaseException) -> str:
     if not isinstance(why, OSError) or not why.strerror:
         return str(why)
     return why.strerror if why.filename is None else f"{why.filename}: {why.strerror}"
+
+
+def read_version(text: str) -> str:
+    """What the version in `srvr` names: "zkpy 0.2.0" or "ZooKeeper 3.9.5"; "" if neither."""
+    found = re.match(r"([0-9][0-9.]*)(?:-zkpy-([^,\s]+))?", text)
+    if found is None:
+        return ""
+    return f"zkpy {found[2]}" if found[2] else f"ZooKeeper {found[1]}"

@@ -1,10 +1,14 @@
 """The commands of `zkpy`, one file each, on click.
 
 A command's module is imported when it is called, so that `zkpy serve` starts without the others.
+A command that only talks to a server imports neither the core nor `zkpy.config` until it needs
+them, since health checks and scripts start it often.  tests/cli/test_quick_starts.py checks that.
+
 The table of commands is in `main`.  These modules are no commands of their own:
 
     of the shell  shell_commands; link, requests and watches, its connection
     of check      port_table
+    of status     configured_servers
     shared        child, formatting, numbers, options, recipe_client, refusals, srvr
     children      embedded_server and controlled_server, the processes that `zkpy.embedded` and
                   `zkpy.testing` start

@@ -14,8 +14,6 @@ from datetime import UTC, datetime
 from difflib import get_close_matches
 from typing import TYPE_CHECKING, Any, Final
 
-from zkpy.base.zxid import show
-
 if TYPE_CHECKING:  # other commands need no kazoo, which is slow to import
     from kazoo.protocol.states import ZnodeStat
 
@@ -51,7 +49,7 @@ def show_stat(stat: "ZnodeStat") -> str:
         "cversion": stat.cversion,
         "dataVersion": stat.version,
         "aclVersion": stat.aversion,
-        "ephemeralOwner": show(stat.ephemeralOwner),
+        "ephemeralOwner": f"{stat.ephemeralOwner % 2**64:#x}",
         "dataLength": stat.dataLength,
         "numChildren": stat.numChildren,
     }

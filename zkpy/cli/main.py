@@ -12,7 +12,6 @@ from typing import Final
 import click
 
 from zkpy import __version__
-from zkpy.base.compiled import BUILD
 from zkpy.base.errors import ConfigError, StorageError
 from zkpy.base.words import describe_error
 from zkpy.cli.formatting import escape_unprintable, suggest
@@ -84,8 +83,23 @@ def suggest_key(why: click.NoSuchOption) -> click.UsageError:
     return click.UsageError(f"No such option {why.option_name!r}. Write -D {key}=VALUE.", why.ctx)
 
 
+def print_version(ctx: click.Context, _: click.Parameter, is_asked: bool) -> None:
+    if is_asked and not ctx.resilient_parsing:
+        from zkpy.base.compiled import BUILD  # loads the compiled core
+
+        click.echo(f"zkpy {__version__} ({BUILD})")
+        ctx.exit()
+
+
 @click.command(cls=LazyGroup, context_settings={"help_option_names": ["-h", "--help"]})
-@click.version_option(__version__, message=f"zkpy %(version)s ({BUILD})")
+@click.option(
+    "--version",
+    is_flag=True,
+    is_eager=True,
+    expose_value=False,
+    callback=print_version,
+    help="Show the version and exit.",
+)
 def zkpy() -> None:
     """A coordination server for the clients of ZooKeeper, etcd and Consul.
 

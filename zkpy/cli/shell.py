@@ -25,7 +25,6 @@ from zkpy.cli.shell_commands import acls, members, quotas, watching, znodes  # n
 from zkpy.cli.shell_commands.arguments import BY_NAME, Verb
 from zkpy.cli.shell_commands.context import Context, Leave, Redo
 from zkpy.cli.shell_commands.lines import split_line
-from zkpy.config.text import read_lines
 
 DONE, REFUSED, WRONG = 0, 1, 2
 
@@ -171,6 +170,8 @@ class Prompt:
 
     def _lines(self) -> Iterator[str]:
         if not sys.stdin.isatty():
+            from zkpy.config.text import read_lines
+
             yield from read_lines(sys.stdin.buffer, "standard input")
             return
         sys.stdin.reconfigure(errors="surrogateescape")  # type: ignore[union-attr]

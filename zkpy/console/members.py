@@ -11,8 +11,9 @@ from typing import Final
 import attrs
 
 from zkpy.admin.members import member_specs
-from zkpy.admin.view import ServerView, read_version, version_text
+from zkpy.admin.view import ServerView, version_text
 from zkpy.base.hosts import join_address
+from zkpy.base.words import read_version
 from zkpy.base.zxid import epoch_of
 from zkpy.config import ServerSpec
 from zkpy.config.member_lines import is_wildcard

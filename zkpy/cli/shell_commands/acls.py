@@ -7,7 +7,6 @@ from typing import Final
 import click
 from kazoo.security import ACL, Id
 
-from zkpy.cli import requests
 from zkpy.cli.formatting import show_stat
 from zkpy.cli.shell_commands.arguments import OLD_VERSION, PATH, STAT, VERSION, command, flag
 from zkpy.cli.shell_commands.context import Context, walk
@@ -99,5 +98,7 @@ def add_auth(context: Context, scheme: str, auth: str) -> None:
 @command("whoami")
 def who_am_i(context: Context) -> None:
     """Show the identities of this session."""
-    for scheme, user in requests.who_am_i(context.client):
+    from zkpy.cli.requests import who_am_i
+
+    for scheme, user in who_am_i(context.client):
         context.tell(f"{scheme}: {user}")

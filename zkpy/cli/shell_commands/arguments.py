@@ -10,8 +10,6 @@ from typing import Any, Final, TypeVar
 
 import click
 
-from zkpy.state.lifetimes import TTL_MS_MAX
-
 QUOTA: Final = "/zookeeper/quota"
 ANY_VERSION: Final = -1
 _NEGATIVE: Final = re.compile(r"-\d*\.?\d+")
@@ -106,6 +104,8 @@ def parse_positive(text: str) -> int:
 
 
 def parse_ttl(text: str) -> int:
+    from zkpy.state.lifetimes import TTL_MS_MAX
+
     number = parse_int(text)
     if not 0 < number <= TTL_MS_MAX:
         raise click.BadParameter(f"{text} is not a time to live from 1 to {TTL_MS_MAX} ms")

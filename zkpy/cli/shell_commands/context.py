@@ -1,6 +1,7 @@
 """The context of the commands of `zkpy shell`, and a walk over a tree."""
 
 from collections.abc import Callable, Iterator
+from typing import TYPE_CHECKING
 
 import attrs
 from kazoo.client import KazooClient
@@ -8,7 +9,9 @@ from kazoo.exceptions import NoAuthError, NoNodeError
 from kazoo.protocol.states import WatchedEvent
 
 from zkpy.cli.link import Client, Link
-from zkpy.cli.watches import PersistentWatches
+
+if TYPE_CHECKING:
+    from zkpy.cli.watches import PersistentWatches
 
 
 class Leave(Exception):
@@ -33,15 +36,17 @@ class Context:
     history: list[str] = attrs.Factory(list)
     """All lines so far; empty if the shell runs a single command."""
     tells_watches: bool = True
-    _watches: PersistentWatches | None = None
+    _watches: "PersistentWatches | None" = None
 
     @property
     def client(self) -> Client:
         return self.link.client
 
     @property
-    def watches(self) -> PersistentWatches:
+    def watches(self) -> "PersistentWatches":
         """The persistent watches of this connection, with which they end."""
+        from zkpy.cli.watches import PersistentWatches
+
         client = self.client
         if self._watches is None or self._watches.client is not client:
             self._watches = PersistentWatches.of(client, self.on_event)

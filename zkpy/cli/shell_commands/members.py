@@ -11,7 +11,6 @@ from zkpy.base.errors import ConfigError
 from zkpy.cli.formatting import quote_lines, show_stat
 from zkpy.cli.shell_commands.arguments import ANY_VERSION, STAT, WATCH, command, flag
 from zkpy.cli.shell_commands.context import Context
-from zkpy.config.text import read_text
 
 CONFIG: Final = "/zookeeper/config"
 LINE: Final = "N=HOST:QUORUM:ELECTION[:ROLE];CLIENT[,...]"
@@ -75,6 +74,8 @@ def reconfig(
 
 def read_members(path: str) -> str:
     """The server.N lines of a file."""
+    from zkpy.config.text import read_text
+
     try:
         lines = map(str.strip, read_text(path).split("\n"))
     except ConfigError as why:

@@ -6,7 +6,6 @@ import click
 from kazoo.client import KazooClient
 from kazoo.exceptions import NoNodeError
 
-from zkpy.cli import requests
 from zkpy.cli.shell_commands.arguments import QUOTA, command, parse_positive, parse_quota_path
 from zkpy.cli.shell_commands.context import Context, join, walk
 
@@ -66,7 +65,9 @@ def read_use(client: KazooClient, path: str) -> dict[str, int]:
     try:
         stats = client.get(f"{QUOTA}{path}/zookeeper_stats")[0].decode("utf-8", "replace")
     except NoNodeError:
-        return {"znodes": requests.count_descendants(client, path) + 1}
+        from zkpy.cli.requests import count_descendants
+
+        return {"znodes": count_descendants(client, path) + 1}
     found = parse_limits(stats)
     return {"znodes": found["count"], "bytes": found["bytes"]}
 

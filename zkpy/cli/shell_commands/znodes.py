@@ -14,7 +14,6 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import NoAuthError, NoNodeError
 from kazoo.security import OPEN_ACL_UNSAFE
 
-from zkpy.cli import requests
 from zkpy.cli.formatting import can_print, dump_hex, quote_data, show_stat
 from zkpy.cli.refusals import NoParentError, UnreadableError
 from zkpy.cli.shell_commands.acls import parse_acl
@@ -163,14 +162,18 @@ def stat(context: Context, path: str, watch: bool) -> None:
 @PATH_OR_ROOT
 def count(context: Context, path: str) -> None:
     """Count the znodes below a znode."""
-    context.tell(str(requests.count_descendants(context.client, path)))
+    from zkpy.cli.requests import count_descendants
+
+    context.tell(str(count_descendants(context.client, path)))
 
 
 @command("getEphemerals")
 @PATH_OR_ROOT
 def get_ephemerals(context: Context, path: str) -> None:
     """List the ephemeral znodes of this session."""
-    for each in requests.find_ephemerals(context.client, path):
+    from zkpy.cli.requests import find_ephemerals
+
+    for each in find_ephemerals(context.client, path):
         context.tell(each)
 
 
@@ -254,9 +257,13 @@ def create(
         )
     try:
         if container:
-            made = requests.create_container(client, path, new, rights)
+            from zkpy.cli.requests import create_container
+
+            made = create_container(client, path, new, rights)
         elif ttl_ms is not None:
-            made = requests.create_ttl(client, path, new, rights, ttl_ms, sequential)
+            from zkpy.cli.requests import create_ttl
+
+            made = create_ttl(client, path, new, rights, ttl_ms, sequential)
         else:
             made = client.create(path, new, acl=rights, ephemeral=ephemeral, sequence=sequential)
     except NoNodeError as why:

@@ -11,7 +11,8 @@ from typing import Final
 import attrs
 
 from zkpy.admin.fourletter import NOT_SERVING
-from zkpy.admin.view import ServerView, read_version
+from zkpy.admin.view import ServerView
+from zkpy.base.words import read_version
 from zkpy.console.members import Answer, find_places
 
 TIMEOUT_S: Final = 1.5
