@@ -87,6 +87,16 @@ class Session(Hooks):
         is_ending = is_stopping(self.client) or is_forked(self.client)
         return not is_ending and self.state_by_clock() is State.CONFIRMED
 
+    @property
+    def trusted_until(self) -> float | None:
+        """The time of `now` until which the session cannot expire; None without a session."""
+        return self._trust.until
+
+    @property
+    def timeout(self) -> float:
+        """The timeout that the server has granted, in seconds."""
+        return self._trust.timeout
+
     def state_by_clock(self) -> State:
         return self._trust.state(now())
 

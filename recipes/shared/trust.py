@@ -67,6 +67,10 @@ class Trust:
     _heard: float = -math.inf
     """When anything was last read on a confirmed connection."""
 
+    @property
+    def until(self) -> float | None:
+        return self._until
+
     def dial(self, now: float) -> None:
         self._earlier = now
 
