@@ -6,11 +6,13 @@ not depend on the machine or its load.
 """
 
 import contextlib
+import gc
 import random
 import sys
 import threading
 import time
 import uuid
+from collections import defaultdict
 from functools import cached_property, partial
 from types import SimpleNamespace
 
@@ -49,6 +51,17 @@ def simulate_all_recipes(clock, monkeypatch):
     names = random.Random(1)
     monkeypatch.setattr(uuid, "uuid4", lambda: uuid.UUID(int=names.getrandbits(128), version=4))
     monkeypatch.setattr("kazoo.protocol.connection.random", random.Random(1))
+    monkeypatch.setattr("kazoo.client.defaultdict", lambda factory: defaultdict(Watchers))
+
+
+class Watchers(dict):
+    """kazoo keeps the watchers of a path in a set, whose order follows their addresses."""
+
+    def add(self, watcher):
+        self[watcher] = None
+
+    def discard(self, watcher):
+        self.pop(watcher, None)
 
 
 class Mutex:
@@ -108,6 +121,7 @@ class Stage:
         self.play([lambda: prepared.append(operation(self))])
         calls = [partial(prepared[0], caller) for caller in range(self.callers)]
         self.play(calls)
+        gc.collect(0)
         return self.play(calls)
 
     def play(self, calls):
