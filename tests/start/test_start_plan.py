@@ -133,8 +133,21 @@ def test_a_new_member_stays_out_of_a_cluster_with_another_token(token):
     assert says(plan_new({A: RUNS, C: RUNS}, token=token), Wait, "http://a:1,http://c:1 have anoth")
 
 
-def test_the_remains_of_an_old_cluster_do_not_stop_a_new_one():
-    outcome = plan_new({A: RUNS, C: "down"}, token="staging")
+def test_a_server_without_a_token_founds_no_cluster_beside_data():
+    assert says(plan_new({A: RUNS, C: "down"}), Wait, "http://a:1 have another")
+    assert isinstance(plan_new({A: Answer(THREE, 0, token="production"), C: "down"}), Plan)
+
+
+@pytest.mark.parametrize("token", ["staging", ""])
+def test_no_token_founds_a_cluster_beside_a_backup_that_waits(token):
+    waiting = Answer(THREE, 0, id_with(BACKUP, b"a"), "again")
+    outcome = plan_new({A: waiting, C: "down"}, token=token)
+    assert says(outcome, Wait, "--initial-cluster-token=again")
+
+
+@pytest.mark.parametrize("cluster_id", [THEIRS, id_with(BACKUP, b"a")])
+def test_the_remains_of_an_old_cluster_do_not_stop_a_new_one(cluster_id):
+    outcome = plan_new({A: attrs.evolve(RUNS, cluster_id=cluster_id), C: "down"}, token="staging")
     assert outcome == Plan(True, Permit.TOLD, markers={TOKEN: "staging\n"}, token="staging")
 
 

@@ -1,4 +1,4 @@
-"""A member without data ignores servers with another `--initial-cluster-token`."""
+"""A member without data joins no server with another `--initial-cluster-token`."""
 
 from dataclasses import replace
 
@@ -6,9 +6,12 @@ import pytest
 
 from tests.zab.scripted import OPTIONS, Driver, log_to, member, vote_from
 from tests.zab.voters import ELECTING, OTHER, Voter, record_of
-from zkpy.wire.peer import NO_CLUSTER, NO_TOKEN, Role, Standing
+from zkpy.wire.peer import NO_CLUSTER, NO_TOKEN, NO_VOTE, Role, Standing
+from zkpy.zab.bootstrap import Permit
+from zkpy.zab.origin import id_with
 
 OURS, THEIRS = 7, 8
+RESTORED = id_with(b"backup", b"")
 
 
 def hear_leader(own, token, identity=None):
@@ -31,7 +34,36 @@ def test_a_blank_member_stays_out_of_a_cluster_with_another_token():
     assert "server 3 has another --initial-cluster-token" in driver.last.alarm
     driver.pass_time(5000)
     assert driver.zab.dial is None and "server 2 has" in driver.zab.election.other_tokens
-    assert driver.zab.member.may_found, "the remains of an old cluster do not stop a new one"
+
+
+@pytest.mark.parametrize(
+    ("standing", "cluster_id", "has_own_token", "leader"),
+    [
+        (Standing.MEMBER, OTHER, False, None),
+        (Standing.SUSPECT, NO_CLUSTER, False, None),
+        (Standing.FOUNDING, RESTORED, False, None),
+        (Standing.FOUNDING, RESTORED, True, None),
+        (Standing.MEMBER, OTHER, True, 3),
+        (Standing.MEMBER, RESTORED, True, 3),
+        (Standing.BLANK, NO_CLUSTER, False, 3),
+    ],
+)
+def test_only_a_token_of_its_own_lets_a_member_found_beside_data(
+    standing, cluster_id, has_own_token, leader
+):
+    options = replace(ELECTING, token=OURS, has_own_token=has_own_token, permit=Permit.TOLD)
+    driver = Driver(None, [], options=options)
+    blank = {"standing": Standing.BLANK, "cluster_id": NO_CLUSTER, "is_told": True, "token": OURS}
+    other = {"standing": standing, "cluster_id": cluster_id, "token": THEIRS}
+    for sequence in range(1, 50):
+        for sid, fields in (3, blank), (2, other):
+            vote = vote_from(driver.zab, sid, leader=sid, sequence=sequence, **fields)
+            driver.zab.receive_vote(sid, vote, driver.now)
+        driver.pass_time(options.founding_wait_ms // 30)
+        if driver.zab.dial is not None:
+            break
+    assert driver.zab.dial == leader
+    assert driver.zab.election.vote.leader == (leader or NO_VOTE)
 
 
 def test_the_token_does_not_part_the_members_of_one_cluster():

@@ -247,6 +247,7 @@ def zab_options(config: Config, server_id: int, plan: Plan) -> ZabOptions:
         autocreate=plan.may_found,
         permit=plan.permit,
         token=hash_token(plan.token),
+        has_own_token=bool(config.etcd.cluster_token),
         keeps_members=config.reconfig_enabled,
         window_bytes_max=limits.window_bytes_max,
         batch_ms=limits.batch_ms,

@@ -21,6 +21,7 @@ The first row that fits counts.  Rows with * are for `zkpy etcd`, which has to f
                                                                 has the backup and runs
                         otherwise                               founds with a majority
     no data             * `new`, and no majority has its token  wait
+                        * `new`, and data has another token     wait; see below
                         * a member has an ensemble              joins it; waits to be added
                         * `existing`, and no member answers     wait
                         * ETCD_START_FROM_SNAPSHOT              refusal
@@ -34,8 +35,10 @@ The first row that fits counts.  Rows with * are for `zkpy etcd`, which has to f
     a member's          the settings name no other member       refusal
                         otherwise                               goes on with the members in its log
 
-A server without data takes no notice of servers with another `--initial-cluster-token`, unless it
-starts with `existing`.  It stores the token of the cluster that it joins, or else its own.
+A server without data joins no server with another `--initial-cluster-token`, unless it starts with
+`existing`.  It founds a cluster beside the data of such a server only if its own flags name a
+token, and never beside a restored backup that waits for its cluster.  It stores the token of the
+cluster that it joins, or else its own.
 
 The core carries a plan out, and holds to one rule (`zkpy.zab.bootstrap`): an ensemble serves for
 the first time only when a majority of the voters in the settings belongs to it for good.  So no
@@ -608,11 +611,22 @@ def _is_meant(facts: Facts, answer: Answer) -> bool:
 
 
 def _judge_tokens(facts: Facts) -> Wait | None:
-    """The remains of an old cluster do not keep a majority from founding a new one."""
-    answers = (facts.answers or {}).items()
-    others = [at for at, each in answers if isinstance(each, Answer) and not _is_meant(facts, each)]
+    """Whether servers with another token keep this one from founding a cluster."""
+    others = {
+        address: answer
+        for address, answer in (facts.answers or {}).items()
+        if isinstance(answer, Answer) and not _is_meant(facts, answer)
+    }
+    for address, answer in others.items():
+        if origin_of(answer.cluster_id) and not answer.version:
+            return Wait(
+                f"the server at {_show(facts, [address])} has a restored backup with another "
+                "token, and this server does not begin an empty cluster beside it. To join it, "
+                f"start this server with --initial-cluster-token={answer.token}"
+            )
     left = [sid for sid, spec in facts.members.servers.items() if not {*others} & {*spec.addresses}]
-    if facts.members.is_quorum(left):
+    is_vetoed = not facts.token and any(answer.version for answer in others.values())
+    if facts.members.is_quorum(left) and not is_vetoed:
         return None
     return Wait(
         f'this server has the --initial-cluster-token "{_own_token(facts)}", but the servers at '

@@ -192,6 +192,7 @@ class Election:
             return False
         if self._has_other_token(n):
             self._tell_of_token(n.sid)
+            self._meet_other_cluster(n, now)
             return False
         peer = self._peers.get(n.sid)
         known = peer is not None and peer.incarnation == n.incarnation
@@ -358,6 +359,17 @@ class Election:
         if n.token == own or NO_TOKEN in (n.token, own) or member.origin:
             return False
         return member.standing in FOUNDERS or member.cluster_id == NO_CLUSTER
+
+    def _meet_other_cluster(self, n: Notification, now: int) -> None:
+        """Data with another token vetoes an empty ensemble too, unless an operator has given this
+        member a token.  A restored backup that waits for its ensemble vetoes in any case."""
+        member = self.member
+        if member.options.has_own_token and n.standing in SETTLED:
+            return
+        could_found = member.may_found
+        member.meet(n.standing, n.cluster_id)
+        if self.looking and could_found != member.may_found:
+            self._restart(now)
 
     def _tell_of_token(self, sid: int) -> None:
         if sid in self._named() and sid not in self._other_tokens:
@@ -644,5 +656,5 @@ class Election:
 def _describe_token(sid: int) -> str:
     return (
         f"server {sid} has another --initial-cluster-token, so it belongs to another cluster, and "
-        "this server ignores it"
+        "this server does not join it"
     )

@@ -74,7 +74,9 @@ class ZabOptions:
     permit: int = Permit.NONE
     """What entitles this member to begin an ensemble (see `bootstrap`)."""
     token: int = NO_TOKEN
-    """A hash of the cluster's token.  A member without data ignores servers with another one."""
+    """A hash of the cluster's token.  A member without data joins no server with another one."""
+    has_own_token: bool = False
+    """An operator has named the token, so the data of a cluster with another one is no veto."""
     keeps_members: bool = False
     """Only a reconfig changes the members (`reconfigEnabled`): a decision for one voter stands,
     whatever the files name."""
