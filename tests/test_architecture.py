@@ -56,6 +56,7 @@ IMPORTS = """
 .testing: LAYERS .embedded .server kazoo pytest
 .cli: .admin .base .config .etcd.cluster .etcd.users .offline .server .simulator .state
     .embedded .start .storage .testing .wire click kazoo
+.cli.lock: .cli .recipes click kazoo
 .cli.register: .base .cli .recipes click kazoo
 .__main__: .cli
 zkpy:

@@ -11,6 +11,7 @@ from zkpy.cli.main import COMMANDS
 from zkpy.testing import Server
 
 CLIENTS = {
+    "lock": "--server {hosts} /job -- true",
     "reconfig": "--help",
     "register": "--help",
     "shell": "--server {hosts} ls /",

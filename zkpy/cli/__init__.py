@@ -8,6 +8,7 @@ The table of commands is in `main`.  These modules are no commands of their own:
 
     of the shell  shell_commands; link, requests and watches, its connection
     of check      port_table
+    of lock       watchdog
     of status     configured_servers
     shared        child, formatting, numbers, options, recipe_client, refusals, srvr
     children      embedded_server and controlled_server, the processes that `zkpy.embedded` and

@@ -1,0 +1,211 @@
+"""`zkpy lock PATH -- COMMAND`: a program runs while the lock is held, and no longer."""
+
+import os
+import select
+import signal
+import subprocess
+import sys
+
+import pytest
+from click.testing import CliRunner
+from kazoo.security import make_acl
+
+from tests.pages import commands
+from tests.waiting import LIMIT_S, until
+from zkpy.cli.main import zkpy
+from zkpy.cli.watchdog import signal_group
+from zkpy.recipes.locks import Lock, Semaphore
+from zkpy.testing.proxy import FaultProxy
+
+pytestmark = pytest.mark.served
+ZKPY = (sys.executable, "-m", "zkpy", "lock")
+STUBBORN = "trap '' TERM; sleep 600 9>$0 & exec 9>$0; echo $$; wait"
+"""Two processes ignore SIGTERM, and keep a named pipe open for as long as they live."""
+
+
+@pytest.fixture
+def start(zookeeper):
+    started = []
+
+    def start(script, *options, hosts=None, argument="sh"):
+        command = [*ZKPY, "/job", "-s", hosts or zookeeper.hosts, *options]
+        pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
+        command += ["--", "sh", "-c", script, argument]
+        started.append(subprocess.Popen(command, text=True, start_new_session=True, **pipes))
+        return started[-1]
+
+    yield start
+    for process in started:
+        with process:
+            process.kill()
+
+
+@pytest.fixture
+def rival(zookeeper):
+    return Lock(zookeeper.client(), "/job")
+
+
+@pytest.fixture
+def is_alive(tmp_path):
+    """Whether any process has the named pipe open.  A zombie does not."""
+    os.mkfifo(tmp_path / "alive")
+    pipe = os.open(tmp_path / "alive", os.O_RDONLY | os.O_NONBLOCK)
+    with open(pipe, "rb", buffering=0) as reader:
+        yield lambda: reader.read(1) is None
+
+
+def test_the_command_waits_for_the_lock_and_gets_token_input_and_exit_code(start, rival):
+    with rival:
+        running = start("echo $ZKPY_LOCK_TOKEN; read code; exit $code")
+        until(lambda: len(rival.contenders()) == 2)
+        assert select.select([running.stdout], [], [], 0)[0] == []
+    assert int(running.stdout.readline()) == rival.contenders()[0].token
+    assert running.communicate("7\n", LIMIT_S) == ("", "")
+    assert running.returncode == 7
+    assert rival.contenders() == []
+
+
+@pytest.mark.parametrize(
+    ("timeout", "message"), [("0", ""), ("1", "zkpy: /job was not free within 1 s\n")]
+)
+def test_a_taken_lock_has_an_exit_code_of_its_own(start, rival, timeout, message):
+    with rival:
+        running = start("echo ran", "--timeout", timeout)
+        assert running.communicate(timeout=LIMIT_S) == ("", message)
+    assert running.returncode == 75
+
+
+def test_leases_count_together_with_a_semaphore(start, zookeeper):
+    with Semaphore(zookeeper.client(), "/job", leases=2):
+        assert start("echo ran; read line", "--leases=2").stdout.readline() == "ran\n"
+        assert start("true", "--leases=2", "--timeout=0").wait(LIMIT_S) == 75
+
+
+def test_the_lock_outlasts_a_short_job(start, rival):
+    running = start("echo $$; exit 3", "--at-least=600")
+    group = int(running.stdout.readline())
+    until(lambda: not signal_group(group, 0))
+    assert start("true", "--timeout=0").wait(LIMIT_S) == 75
+    running.terminate()
+    assert running.wait(LIMIT_S) == 3
+    assert rival.contenders() == []
+
+
+def test_signals_are_passed_on_while_the_lock_is_kept(start, rival):
+    names = ["HUP", "USR1", "INT", "TERM"]
+    traps = "".join(f"trap 'echo {name}' {name}; " for name in names)
+    handler = signal.signal(signal.SIGHUP, signal.SIG_DFL)  # The tests may run under nohup.
+    running = start(f"{traps} echo ready; while :; do sleep 0.05; done")
+    signal.signal(signal.SIGHUP, handler)
+    assert running.stdout.readline() == "ready\n"
+    for name in names:
+        running.send_signal(signal.Signals[f"SIG{name}"])
+        assert running.stdout.readline() == f"{name}\n"
+    assert not rival.acquire(blocking=False)
+    running.send_signal(signal.SIGUSR2)
+    assert running.wait(LIMIT_S) == 128 + signal.SIGUSR2
+
+
+def test_a_signal_takes_a_waiter_out_of_the_queue(start, rival):
+    with rival:
+        running = start("true")
+        until(lambda: len(rival.contenders()) == 2)
+        running.terminate()
+        assert running.wait(LIMIT_S) == 128 + signal.SIGTERM
+        assert len(rival.contenders()) == 1
+
+
+def kill_watchdog(running, group, proxy):
+    children = subprocess.check_output(["pgrep", "-P", str(running.pid)]).split()
+    (watchdog,) = set(map(int, children)) - {group}
+    os.kill(watchdog, signal.SIGKILL)
+
+
+FAULTS = {
+    "silent network": (lambda running, group, proxy: proxy.stall(), 76),
+    "killed": (lambda running, group, proxy: os.killpg(running.pid, signal.SIGKILL), -9),
+    "stopped": (lambda running, group, proxy: os.killpg(running.pid, signal.SIGSTOP), 76),
+    "watchdog killed": (kill_watchdog, 76),
+    "command leaves a child": (lambda running, group, proxy: os.kill(group, signal.SIGKILL), 137),
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("fault", FAULTS)
+def test_the_group_ends_before_a_rival_holds_the_lock(
+    zookeeper, start, rival, is_alive, tmp_path, fault
+):
+    cause, code = FAULTS[fault]
+    with FaultProxy(zookeeper.port) as proxy:
+        hosts = zookeeper.hosts.replace(zookeeper.address, proxy.hosts)
+        running = start(STUBBORN, "--session-timeout=4", hosts=hosts, argument=tmp_path / "alive")
+        group = int(running.stdout.readline())
+        assert is_alive()
+        cause(running, group, proxy)
+        assert rival.acquire(timeout=LIMIT_S)
+        assert not is_alive()
+        running.send_signal(signal.SIGCONT)
+        assert running.wait(LIMIT_S) == code
+
+
+def test_a_deleted_znode_ends_the_group(start, rival, is_alive, tmp_path):
+    running = start(STUBBORN, argument=tmp_path / "alive")
+    running.stdout.readline()
+    rival.client.delete("/job", recursive=True)
+    assert "/job may be lost" in running.communicate(timeout=LIMIT_S)[1]
+    assert running.returncode == 76
+    until(lambda: not is_alive())
+
+
+@pytest.mark.slow
+def test_the_command_outlives_a_lost_connection_and_the_first_deadline(zookeeper, start, rival):
+    with FaultProxy(zookeeper.port) as proxy:
+        hosts = zookeeper.hosts.replace(zookeeper.address, proxy.hosts)
+        running = start("echo ready; read line", "--session-timeout=4", hosts=hosts)
+        running.stdout.readline()
+        proxy.cut()
+        assert not rival.acquire(timeout=4)
+        running.communicate("\n", LIMIT_S)
+    assert running.returncode == 0
+
+
+def test_the_command_has_the_terminal_and_gives_it_back(zookeeper):
+    log_in = "import os, sys; os.login_tty(0); os.execvp('sh', sys.argv[1:])"
+    script = '"$@"; first=$?; read second; exit $((first + second))'
+    locked = [*ZKPY, "/job", "-s", zookeeper.hosts, "--", "sh", "-c", "read n </dev/tty; exit $n"]
+    keyboard, terminal = os.openpty()
+    try:
+        os.write(keyboard, b"3\n4\n")
+        command = [sys.executable, "-c", log_in, "sh", "-c", script, "sh", *locked]
+        assert subprocess.call(command, stdin=terminal, timeout=LIMIT_S) == 7
+    finally:
+        os.close(keyboard)
+        os.close(terminal)
+
+
+def test_a_refusal_of_the_server_is_explained(start, rival):
+    rival.client.create("/job", acl=[make_acl("world", "anyone", read=True)])
+    running = start("true")
+    assert "/job: the ACL does not permit" in running.communicate(timeout=LIMIT_S)[1]
+    assert running.returncode == 125
+
+
+@pytest.mark.parametrize(
+    ("line", "code", "why"),
+    [
+        ("/job -- no-such-command", 127, "no such command"),
+        ("job -- true", 2, "is not a path"),
+        ("/ -- true", 2, "is not a path"),
+        ("/job ls -s", 2, "Put -- before the command"),
+        ("/job --leases 0 -- true", 2, "at least 1"),
+    ],
+)
+def test_a_mistake_is_told_before_anything_runs(line, code, why):
+    done = CliRunner().invoke(zkpy, ["lock", *line.split()])
+    assert done.exit_code == code and why in done.output
+
+
+def test_the_commands_of_the_guide_run(zookeeper):
+    changes = {"./migrate": "echo ran", "./backup": "echo ran", "60": "0.1"}
+    for words in commands("docs/guides/programs/lock-command.md", "--at-least", changes):
+        assert subprocess.check_output([*ZKPY, "-s", zookeeper.hosts, *words[2:]]) == b"ran\n"

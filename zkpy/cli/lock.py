@@ -1,0 +1,305 @@
+"""`zkpy lock PATH -- COMMAND`: run a program while this client holds a lock.
+
+The program runs in a process group of its own.  This process keeps telling a watchdog how long the
+session is certain to live, and the watchdog ends the group by then, whatever becomes of this
+process.  Only an orderly end closes the session, after the group has ended.
+"""
+
+import contextlib
+import os
+import queue
+import signal
+import subprocess
+import sys
+import threading
+from collections.abc import Callable
+from concurrent.futures import Future
+from typing import Final, TypeVar
+
+import attrs
+import click
+from kazoo.exceptions import KazooException
+
+from zkpy.cli.child import (
+    ENDING,
+    OTHERS,
+    check_command,
+    exit_code,
+    pass_on,
+    refuse,
+    tell,
+    wait_for,
+)
+from zkpy.cli.formatting import append_to_files
+from zkpy.cli.link import SESSION_TIMEOUT_S
+from zkpy.cli.numbers import Number, Whole
+from zkpy.cli.recipe_client import Connection, connection_options
+from zkpy.cli.refusals import explain
+from zkpy.cli.watchdog import EXIT_EXPIRED, Watchdog, signal_group
+from zkpy.recipes.locks import HoldState, Lock, LockError, Semaphore
+from zkpy.recipes.shared.session import CLOCK, Session, now
+
+T = TypeVar("T")
+
+EXIT_BUSY: Final = 75
+EXIT_LOST: Final = 76
+GRACE: Final = 1 / 20
+"""The part of the session's timeout between SIGTERM and SIGKILL.  An earlier SIGTERM would leave no
+time to move from a silent server to another one."""
+POLL_S: Final = 0.1
+"""How often the watchdog gets its deadline."""
+CLOSE_S: Final = 2.0
+"""How long the command waits until a server confirms the end of the session."""
+YEAR_S: Final = 365 * 24 * 3600
+
+
+def _parse_path(_: click.Context, __: click.Parameter, path: str) -> str:
+    names = path.removesuffix("/").split("/")
+    if len(names) < 2 or names[0] or any(name in ("", ".", "..") for name in names[1:]):
+        raise click.BadParameter(f"{path!r} is not a path such as /locks/backup")
+    return path
+
+
+class CommandAfterDashes(click.Command):
+    """Without the dashes, an option of the program could be taken for one of `zkpy lock`."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        if "--" not in args and not set(args) & set(ctx.help_option_names):
+            ctx.fail("Put -- before the command: zkpy lock PATH -- COMMAND")
+        return super().parse_args(ctx, args)
+
+
+@click.command(cls=CommandAfterDashes, short_help="Run a program while holding a lock.")
+@click.argument("path", callback=_parse_path)
+@click.option(
+    "--timeout",
+    type=Number(0, YEAR_S),
+    metavar="SECONDS",
+    help="How long to wait for the lock; 0 only tries. Default: without a limit.",
+)
+@click.option(
+    "--leases",
+    type=Whole(1),
+    default=1,
+    show_default=True,
+    help="How many clients may hold the lock at once. All of them must name the same number.",
+)
+@click.option(
+    "--at-least",
+    type=Number(0, YEAR_S),
+    default=0,
+    metavar="SECONDS",
+    help="Keep the lock this long, even if COMMAND ends sooner. Together with --timeout 0, a short "
+    "cron job then runs on one machine only.",
+)
+@click.option(
+    "--session-timeout",
+    type=Number(1, 86400),
+    default=f"{SESSION_TIMEOUT_S:g}",
+    show_default=True,
+    metavar="SECONDS",
+    help="How long the lock outlives a holder that has crashed.",
+)
+@connection_options
+@click.argument("command", metavar="-- COMMAND", nargs=-1, required=True, type=click.UNPROCESSED)
+def lock(
+    path: str,
+    timeout: float | None,
+    leases: int,
+    at_least: float,
+    session_timeout: float,
+    connection: Connection,
+    command: tuple[str, ...],
+) -> None:
+    """Run COMMAND while holding the lock at PATH, and exit with its code.
+
+    COMMAND gets the fencing token in ZKPY_LOCK_TOKEN, and the signals that this command gets. Its
+    process group is ended before another client can get the lock.
+
+    The exit code is 75 if the lock was not free within --timeout, 76 if COMMAND was ended because
+    the lock was lost, and 125 if no server answers within 10 s or the server refuses.
+    """
+    check_command(command[0])
+    append_to_files()
+    client = connection.make_client(session_timeout)
+    if leases == 1:
+        run = LockedRun(Lock(client, path))
+    else:
+        run = LockedRun(Semaphore(client, path, leases=leases))
+    run.catch_signals()
+    try:
+        run.acquire(connection, timeout)
+        if abs(run.session.timeout - session_timeout) > 0.01:
+            tell(f"the server has changed the session's timeout to {run.session.timeout:g} s")
+        code = run.run(command, at_least)
+    finally:
+        # The end of the session releases the lock.  A silent server must not delay the exit.
+        closing = threading.Thread(target=client.stop, daemon=True)
+        closing.start()
+        closing.join(CLOSE_S)
+    sys.exit(code)
+
+
+@attrs.define
+class LockedRun:
+    """The main thread's work.  It waits only for news, so it answers each signal at once."""
+
+    lock: Lock | Semaphore
+    _news: "queue.SimpleQueue[int | None]" = attrs.field(factory=queue.SimpleQueue)
+    """The numbers of signals.  None only wakes the main thread."""
+    _is_told_to_end: bool = False
+
+    @property
+    def session(self) -> Session:
+        return Session.of(self.lock.client)
+
+    def catch_signals(self) -> None:
+        for number in (*ENDING, *OTHERS):
+            is_under_nohup = number == signal.SIGHUP and signal.getsignal(number) == signal.SIG_IGN
+            if not is_under_nohup:
+                signal.signal(number, lambda caught, _: self._news.put(caught))
+
+    def acquire(self, connection: Connection, timeout_s: float | None) -> None:
+        """Return with the lock, or exit."""
+        client, path = self.lock.client, self.lock.path
+
+        def connect_and_acquire() -> bool:
+            connection.start(client)
+            return self.lock.acquire(timeout=timeout_s)
+
+        self.lock.add_listener(lambda _: self._news.put(None))
+        Session.of(client)  # A session that is watched from its handshake on is trusted longer.
+        acquired = self._in_thread(connect_and_acquire)
+        while not acquired.done():
+            number = self._next_signal()
+            if number is not None and number in (*ENDING, signal.SIGHUP):
+                sys.exit(exit_code(-number))
+        try:
+            if acquired.result():
+                return
+        except KazooException as why:
+            refuse(explain(why, path))
+        except LockError as why:
+            refuse(str(why))
+        if not self.session.confirms:
+            refuse(f"cannot lock {path}: no server answers")
+        # cron mails all output, and finding the lock taken is the usual result of a try.
+        if timeout_s or sys.stderr.isatty():
+            tell(f"{path} was not free within {timeout_s:g} s")
+        sys.exit(EXIT_BUSY)
+
+    def run(self, command: tuple[str, ...], at_least_s: float) -> int:
+        """Run the command, and return the exit code.  Its group has ended by then."""
+        keep_until = now() + at_least_s
+        has_terminal = is_in_foreground()
+        # A command that Ctrl-Z stops would keep the lock and the terminal.  It inherits this.
+        signal.signal(signal.SIGTSTP, signal.SIG_IGN)
+        try:
+            code = self._run_watched(command, has_terminal=has_terminal)
+        finally:
+            if has_terminal:
+                take_terminal()
+        was_interrupted = self._is_told_to_end or code == exit_code(-signal.SIGINT)
+        while not was_interrupted and now() < min(keep_until, self._deadline()):
+            was_interrupted = self._next_signal() in ENDING
+        return code
+
+    def _run_watched(self, command: tuple[str, ...], *, has_terminal: bool) -> int:
+        def prepare_child() -> None:
+            if has_terminal:
+                os.setpgid(0, 0)
+                take_terminal()
+            else:
+                os.setsid()  # A group in a terminal's background is stopped when it reads.
+            watchdog.watch_own_group()
+
+        assert CLOCK is not None
+        environment = os.environ | {"ZKPY_LOCK_TOKEN": str(self.lock.token)}
+        try:
+            watchdog = Watchdog(CLOCK, GRACE * self.session.timeout)
+            watchdog.set_deadline(self._deadline())
+            if now() >= self._deadline():
+                refuse(f"{self.lock.path} was lost before the command began", EXIT_LOST)
+            child = subprocess.Popen(command, env=environment, preexec_fn=prepare_child)
+        except OSError as why:
+            refuse(f"cannot run {command[0]}: {why.strerror or why}")
+        try:
+            ended = self._in_thread(lambda: wait_for(child))
+            has_ended_itself = self._supervise(child, ended, watchdog)
+            if not has_ended_itself:
+                signal_group(child.pid, signal.SIGKILL)
+            watchdogs_code = watchdog.finish()
+        finally:
+            signal_group(child.pid, signal.SIGKILL)
+        code = ended.result()
+        if watchdogs_code not in (0, EXIT_EXPIRED):
+            refuse("the command was ended, because its watchdog was killed", EXIT_LOST)
+        if watchdogs_code == EXIT_EXPIRED or not has_ended_itself:
+            refuse(f"the command was ended, because {self.lock.path} may be lost", EXIT_LOST)
+        return code
+
+    def _supervise(
+        self, child: "subprocess.Popen[bytes]", ended: Future[int], watchdog: Watchdog
+    ) -> bool:
+        """Pass signals and deadlines on until the child ends.  False if it must be killed now."""
+        while not ended.done():
+            deadline = self._deadline()
+            if now() >= deadline:
+                return False
+            try:
+                watchdog.set_deadline(deadline)
+            except BrokenPipeError:
+                return False
+            number = self._next_signal()
+            if number is None:
+                continue
+            if number in ENDING:
+                self._is_told_to_end = True
+                signal_group(child.pid, number)
+            else:
+                pass_on(number, child)
+        return True
+
+    def _deadline(self) -> float:
+        """The time until which no other client can get the lock."""
+        # In this order: the hold is lost before a later session is trusted.
+        trusted_until = self.session.trusted_until
+        if trusted_until is None or self.lock.guard().state is HoldState.LOST:
+            return 0.0
+        return trusted_until
+
+    def _next_signal(self) -> int | None:
+        try:
+            return self._news.get(timeout=POLL_S)
+        except queue.Empty:
+            return None
+
+    def _in_thread(self, work: Callable[[], T]) -> Future[T]:
+        """The thread of an executor would keep the process from ending."""
+        result: Future[T] = Future()
+
+        def run() -> None:
+            try:
+                result.set_result(work())
+            except Exception as why:
+                result.set_exception(why)
+            self._news.put(None)
+
+        threading.Thread(target=run, daemon=True).start()
+        return result
+
+
+def is_in_foreground() -> bool:
+    """Whether this process has a terminal that no other program of a pipeline needs."""
+    try:
+        return os.tcgetpgrp(0) == os.getpgrp() == os.tcgetpgrp(1)
+    except OSError:  # There is no terminal.
+        return False
+
+
+def take_terminal() -> None:
+    """Move this process's group to the foreground."""
+    handler = signal.signal(signal.SIGTTOU, signal.SIG_IGN)
+    with contextlib.suppress(OSError):  # The terminal has hung up.
+        os.tcsetpgrp(0, os.getpgrp())
+    signal.signal(signal.SIGTTOU, handler)
