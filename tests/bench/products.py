@@ -57,7 +57,7 @@ class Row:
     largest: tuple[tuple[int, int], ...]
     small: tuple[int, int] | None
     """Sizes at which a product would outweigh all other work.  None if the work is a product that
-    `maxRequestWork` limits, or one in C that no count of lines would show."""
+    a limit bounds, or one in C that no count of lines would show."""
     options: tuple[str, ...] | None
     """Lines of zoo.cfg for a scene that needs a whole server."""
 
@@ -224,7 +224,7 @@ def new_acls(entries, znodes):
     yield "a multi creates them", multi(client, creates)
 
 
-@scene((127, 38_000), small=(60, 100))
+@scene((127, 38_000))
 def many_identities(identities, operations):
     _, client = world_of(audited=True)
     own = log_in(client, identities)
@@ -313,7 +313,7 @@ def places_of_registrations(levels, operations):
     leaves = [f"{paths[-1]}/{each}" for each in range(operations)]
     store(client, map(create, ["/zkpy", "/zkpy/catalog", *paths]))
     store(client, [create(path, acl=[ACL(1, "world", "anyone")]) for path in leaves])
-    yield "a multi of deletes", multi(client, [*map(delete, leaves)], may_be_refused=True)
+    yield "a multi of deletes", multi(client, [*map(delete, leaves)])
 
 
 @scene((10_000, 17_000), small=(100, 100))

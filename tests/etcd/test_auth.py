@@ -96,21 +96,6 @@ def test_too_long_a_transaction_is_refused_before_its_rights_are_checked(scene, 
     assert "maxRequestWork" in scene.start("Txn", request, token=anna).status[1]
 
 
-def test_the_roles_and_permissions_of_a_user_are_limited(scene, anna, monkeypatch):
-    def grant(role, key, kind=0):
-        perm = Permission(permType=kind, key=key)
-        request = AuthRoleGrantPermissionRequest(name=role, perm=perm)
-        return scene.ask("RoleGrantPermission", request) != auth.TOO_MANY
-
-    monkeypatch.setattr(auth, "PERMISSIONS_MAX", 5)
-    scene.ask("RoleAdd", AuthRoleAddRequest(name="ann"))
-    assert grant("anna", b"fifth") and not grant("anna", b"sixth")
-    assert grant("anna", b"fifth", kind=2), "it replaces a permission"
-    assert grant("ann", b"k"), "no user has that role"
-    request = AuthUserGrantRoleRequest(user="anna", role="ann")
-    assert scene.ask("UserGrantRole", request) == auth.TOO_MANY
-
-
 def test_keys_need_permission(scene, anna):
     def ask(name, request):
         answer = scene.ask(name, request, token=anna)

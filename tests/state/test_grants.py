@@ -6,7 +6,7 @@ import pytest
 
 from zkpy.state import acl as acls
 from zkpy.state import grants, networks
-from zkpy.state.acl import LongAcl, allowed, indexed, pack, pack_visible, unpack, visible
+from zkpy.state.acl import LongAcl, allowed, pack, pack_visible, unpack, visible
 from zkpy.wire.records import ACL
 
 NETWORKS = "10.0.0.7 10.0.0.0/29 10.0.0.8/29 010.0.0.9 0.0.0.0/0 ::/0 ::1 ::a00:7 bad".split()
@@ -25,7 +25,7 @@ def test_a_list_allows_what_one_of_its_entries_allows_to_one_of_the_identities()
         expected = any(
             allowed((entry,), perm, some) for entry in acl for some in [(), *zip(who, strict=True)]
         )
-        assert allowed(acl, perm, who) == allowed(acl, perm, indexed(who)) == expected
+        assert allowed(acl, perm, who) == expected
         assert pack_visible(acl, who) == pack(visible(tuple(acl), who))
         verdicts.add((type(acl) is LongAcl, expected))
     assert len(verdicts) == 4
@@ -74,23 +74,6 @@ def test_permissions_with_the_same_entries_share_an_index():
 
 
 @pytest.mark.patches
-@pytest.mark.parametrize("entries", [1, 5])
-def test_a_check_does_not_go_through_many_identities(entries):
-    class Name(str):
-        compared = 0
-
-        def __eq__(self, other):
-            Name.compared += 1
-            return super().__eq__(other)
-
-        __hash__ = str.__hash__
-
-    who = indexed(tuple((Name("digest"), f"user{number}:x") for number in range(100)))
-    Name.compared = 0
-    assert not allowed(unpack(pack(long_list()[:entries])), 1, who) and Name.compared < 10
-
-
-@pytest.mark.patches
 def test_only_networks_of_a_usual_length_are_remembered():
     cache = networks._known_range_of
     cache.cache_clear()
@@ -111,4 +94,4 @@ def test_an_administrator_sees_the_hashes_in_a_long_list_after_a_stranger_has_as
 
 def test_an_entry_that_is_no_network_names_no_client():
     acl = unpack(pack([*long_list(), ACL(1, "ip", "none")]))
-    assert not allowed(acl, 1, indexed((("ip", "none"), *NAMED[-4:])))
+    assert not allowed(acl, 1, [("ip", "none")])

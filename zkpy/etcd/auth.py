@@ -6,14 +6,13 @@ was read, and starts over if something has changed meanwhile.
 
 import base64
 import secrets
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from functools import partial
 from itertools import islice
 from typing import Any, Final
 
-from zkpy.base.steps import batched
 from zkpy.etcd.api import EtcdService
-from zkpy.etcd.calls import Call, Job, Part, Pass, Procedure
+from zkpy.etcd.calls import Call, Job, Part, Procedure
 from zkpy.etcd.permissions import INVALID_CHANGE, WOULD_LOCK_OUT
 from zkpy.etcd.users import (
     BCRYPT,
@@ -35,7 +34,6 @@ from zkpy.state.keys.refusals import (
     INVALID_ARGUMENT,
     LEASE_EXISTS,
     NO_SPACE,
-    RESOURCE_EXHAUSTED,
     Refusal,
 )
 from zkpy.state.keys.row import Fields, key_of, value_of
@@ -102,14 +100,6 @@ BORN_BITS: Final = 48
 SALT_BYTES: Final = 16
 BRANCH_MAX: Final = 100
 """Users that one transaction changes."""
-PERMISSIONS_MAX: Final = 50_000
-"""The roles and permissions of one user.  A member reads them in one step after each change."""
-_PERMISSION_BYTES: Final = 5
-"""A stored permission is no shorter than this."""
-TOO_MANY: Final = (
-    RESOURCE_EXHAUSTED,
-    f"zkpy: a user can have {PERMISSIONS_MAX:,} roles and permissions in all: grant ranges of keys",
-)
 
 
 # --- keys
@@ -303,27 +293,8 @@ def grant_role(api: EtcdService, call: Call, request: AuthUserGrantRoleRequest) 
         if request.role in user.roles:
             return HeaderResponse()
         user.roles = sorted([*user.roles, request.role])
-        yield from _check_room(api, [user], 0)
         if (yield from _store_user(api, call, request.user, user, revision)):
             return HeaderResponse()
-
-
-def _check_room(api: EtcdService, users: Iterable[StoredUser], more: int) -> Part:
-    """Refuse if one of the users cannot have `more` further permissions."""
-    counts: dict[str, int] = {}
-    for some in batched(users, BRANCH_MAX):
-        for user in some:
-            roles = {name: api.users.stored_role(name) for name in user.roles}
-            room = PERMISSIONS_MAX - more - len(roles)
-            if sum(map(len, roles.values())) <= room * _PERMISSION_BYTES:
-                continue
-            for name in roles.keys() - counts.keys():
-                counts[name] = len(StoredRole.decode(roles[name]).permissions)
-                yield Pass()
-            if sum(counts[name] for name in roles) > room:
-                raise Refusal(*TOO_MANY)
-        if len(some) == BRANCH_MAX:
-            yield Pass()
 
 
 def revoke_role(api: EtcdService, call: Call, request: AuthUserRevokeRoleRequest) -> Procedure:
@@ -416,10 +387,6 @@ def _change_permissions(
         ]
         if not given and len(others) == len(role.permissions):
             raise Refusal(*PERMISSION_NOT_GRANTED)
-        if len(others) == len(role.permissions):
-            rows = yield from _list(api, call, USERS, lambda row: name.encode() in row)
-            found = (StoredUser.decode(value_of(row)) for row in rows.values())
-            yield from _check_room(api, (each for each in found if name in each.roles), 1)
         role.permissions = sorted([*others, *given], key=_key_of_permission)
         stored = _put(_role_key(name), role.encode())
         if (yield from _change(api, call, [_unchanged(_role_key(name), revision)], [stored])):

@@ -164,15 +164,11 @@ class Users:
         row = self._rows.get(key)
         return b"" if row is None else value_of(row)
 
-    def stored_role(self, name: str) -> bytes:
-        """An encoded `StoredRole`; empty without such a role."""
-        return self._value_of(ROLES + name.encode())
-
     def _user(self, name: str) -> _Known | None:
         user = self._users.get(name)
         if user is None and (row := self._rows.get(USERS + name.encode())) is not None:
             stored = StoredUser.decode(value_of(row))
-            roles = map(self.stored_role, stored.roles)
+            roles = [self._value_of(ROLES + role.encode()) for role in stored.roles]
             self._users[name] = user = _Known(stored, [*map(StoredRole.decode, roles)])
         return user
 

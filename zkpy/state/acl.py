@@ -6,7 +6,7 @@ no, or a list fit for the tree.  The rules are those of ZooKeeper's fixupACL and
 The packed form, for snapshots, digest and sharing, is jute's.
 
 A multi checks an ACL for each of its operations, and a write for each of its watchers.  So the time
-of a check must grow neither with the entries nor with the identities: see `LongAcl` and `indexed`.
+of a check must not grow with the entries: see `LongAcl`.  `Limits` bounds the identities.
 """
 
 import re
@@ -35,7 +35,7 @@ EXPANDED_MAX: Final = 10_000
 """The largest product of a list's entries and a connection's identities.  Without this bound a
 frame full of `auth` entries would expand to millions."""
 FEW: Final = 4
-"""Up to this many entries, or identities, are compared one by one."""
+"""Up to this many entries are compared one by one."""
 _USE_BYTES: Final = 50
 _ENTRY_BYTES: Final = 170
 """The memory for a znode that has an ACL, and for an entry of an ACL beside its text."""
@@ -55,27 +55,10 @@ class LongAcl(tuple[ACL, ...]):
     grants: dict[int, Grant] | None = None
 
 
-@mypyc_attr(native_class=False)
-class _ManyIdentities(tuple[Identity, ...]):
-    distinct: frozenset[Identity]
-    special: list[Identity]
-    """The identities that also match entries with other ids."""
-
-
 def _list_of(entries: Sequence[ACL]) -> AclList:
     if len(entries) <= FEW:
         return tuple(entries)
     return entries if type(entries) is LongAcl else LongAcl(entries)
-
-
-def indexed(identities: tuple[Identity, ...]) -> tuple[Identity, ...]:
-    """Return the identities in a form for many checks."""
-    if len(identities) <= FEW:
-        return identities
-    many = _ManyIdentities(identities)
-    many.distinct = frozenset(identities)
-    many.special = [each for each in identities if each[0] in ("ip", SUPER) or each == SASL_SUPER]
-    return many
 
 
 def allowed(acl: AclList, perm: int, identities: Sequence[Identity]) -> bool:
@@ -87,24 +70,22 @@ def allowed(acl: AclList, perm: int, identities: Sequence[Identity]) -> bool:
     if type(acl) is LongAcl:
         return _is_granted(acl.grants or _index(acl), int(perm), identities)
     for entry in acl:
-        if entry.perms & perm and entry.scheme == "world" and entry.id == "anyone":
+        if entry.perms & perm and _names_any(entry, identities):
             return True
-    if type(identities) is _ManyIdentities:
-        named = [(each.scheme, each.id) for each in acl]
-        identities = identities.special + [each for each in named if each in identities.distinct]
-    for scheme, name in identities:
+    for scheme, _ in identities:
         if scheme == SUPER:
             return True
-        for entry in acl:
-            if entry.perms & perm and entry.scheme == scheme and _is_named(entry, name):
-                return True
     return not acl
 
 
-def _is_named(entry: ACL, name: str) -> bool:
+def _names_any(entry: ACL, identities: Sequence[Identity]) -> bool:
+    if entry.scheme == "world" and entry.id == "anyone":
+        return True
     if entry.scheme == "ip":
-        return is_within(name, entry.id)
-    return entry.id == name or (entry.scheme, name) == SASL_SUPER
+        return any(is_within(name, entry.id) for scheme, name in identities if scheme == "ip")
+    if entry.scheme == "sasl" and SASL_SUPER in identities:
+        return True
+    return (entry.scheme, entry.id) in identities
 
 
 def _index(acl: LongAcl) -> dict[int, Grant]:
@@ -118,10 +99,6 @@ def _is_granted(index: dict[int, Grant], perm: int, identities: Sequence[Identit
         return any(_is_granted(index, bit, identities) for bit in index if bit & perm)
     if grant.is_open:
         return True
-    if type(identities) is _ManyIdentities:
-        if not grant.grantees.isdisjoint(identities.distinct):
-            return True
-        identities = identities.special
     for identity in identities:  # noqa: SIM110 - a generator would double the time
         if identity[0] == SUPER or grant.covers(identity):
             return True

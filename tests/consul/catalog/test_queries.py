@@ -195,18 +195,3 @@ def test_targets_have_consuls_labels_and_stay_when_they_are_critical(site):
         "__meta_consul_tags": ",,",
     }
     assert found[1]["labels"]["__meta_consul_tags"] == ",v2,"
-
-
-@pytest.mark.parametrize(
-    "target", ["health/service/web", "agent/health/service/id/a", "agent/health/service/name/web"]
-)
-def test_tags_that_are_encoded_once_give_the_same_answer(target, monkeypatch):
-    def ask():
-        site = Site(BEAT, attrs.evolve(CALL, output='"ServiceTags":[]'))
-        site.change(site.service, attrs.evolve(site.service, tags=["a", 'ä"']))
-        site.catalog.note(site.tree.data, "/zkpy/catalog/web/a")
-        return finish(site.begin(target)).response.body
-
-    plain = ask()
-    monkeypatch.setattr(queries, "_FEW_TAGS", 0)
-    assert ask() == plain and b'"ServiceTags":["' in plain

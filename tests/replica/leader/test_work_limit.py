@@ -18,7 +18,6 @@ LIMIT = 200
 PATHS = [f"/{each}" for each in range(10)]
 LARGE = [create(path, bytes(20_000)) for path in PATHS]
 LONG_ACL = [ACL(31, "world", "anyone"), ACL(1, "digest", "x" * 20_000 + ":x")]
-DEEP = [f"/d/d{path}" for path in PATHS]
 QUOTAS, LIMITS = quotas_on(chain(10))
 COSTLY = {
     # What is stored, and the operations of the multi.
@@ -27,13 +26,6 @@ COSTLY = {
     "parents": ([create(p, bytes(5000)) for p in PATHS], [create(f"{p}/c") for p in PATHS]),
     "ACLs": ([create(path, acl=LONG_ACL) for path in PATHS], [*map(delete, PATHS)]),
     "quotas": ([*map(create, chain(15)), *QUOTAS], LIMITS),
-    "registrations": (
-        [
-            *map(create, ["/zkpy", "/zkpy/catalog", *chain(2)]),
-            *[create(path, acl=[ACL(1, "world", "anyone")]) for path in DEEP],
-        ],
-        [*map(delete, DEEP)],
-    ),
 }
 
 

@@ -40,8 +40,6 @@ _NOT_IN_LABELS: Final = re.compile("[^a-zA-Z0-9]")
 _TESTS: Final = ("filter", "tag", "node-meta")
 """With one of these parameters, each item of a list may take long, and has a step of its own."""
 _SORTED_AT_ONCE: Final = 10_000
-_FEW_TAGS: Final = 100
-_NO_TAGS: Final = member("ServiceTags", b"[]")
 
 
 # --- one service
@@ -380,7 +378,7 @@ def agents_health_by_id(query: Query, view: View, id: str) -> Steps[Answer]:
     if entry is None:
         nothing = {"AggregatedStatus": CRITICAL, "Service": None, "Checks": None}
         return (yield from _show_status(query, [encode(nothing)], "", f"ServiceId {id} not found"))
-    pieces = [_encode_instance(entry, _show_agents_health)]
+    pieces = [encode(_show_agents_health(entry))]
     return (yield from _show_status(query, pieces, entry.shown_status))
 
 
@@ -389,7 +387,7 @@ def agents_health_by_name(query: Query, view: View, name: str) -> Steps[Answer]:
     if not found:
         return (yield from _show_status(query, [b"[]"], "", f"ServiceName {name} Not Found"))
     status = max((each.shown_status for each in found), key=[*_HTTP_STATUS].index)
-    pieces = yield from join(_encode_instance(each, _show_agents_health) for each in found)
+    pieces = yield from join(encode(_show_agents_health(entry)) for entry in found)
     return (yield from _show_status(query, pieces, status))
 
 
@@ -428,20 +426,7 @@ def _encode(
             yield None
             continue
         known = entry.encoded.get(show)
-        yield known or view.catalog.kept_json.keep(entry, show, _encode_instance(entry, show))
-
-
-def _encode_instance(entry: Entry, show: _Show) -> bytes:
-    """Each check of an instance repeats its tags, so many tags are encoded once and copied."""
-    shown = show(entry)
-    if len(entry.service.tags) <= _FEW_TAGS or "Checks" not in shown:
-        return encode(shown)
-    tags, checks = member("ServiceTags", encode(entry.service.tags)), shown.pop("Checks")
-    pieces = [encode(shown)[:-1], b',"Checks":[']
-    for number, check in enumerate(checks):
-        head, empty, tail = encode(check | {"ServiceTags": []}).partition(_NO_TAGS)
-        pieces += b"," if number else b"", head, tags if check["ServiceTags"] else empty, tail
-    return b"".join([*pieces, b"]}"])
+        yield known or view.catalog.kept_json.keep(entry, show, encode(show(entry)))
 
 
 def _encode_checks(query: Query, checks: Iterable[_Check | None]) -> Iterator[bytes | None]:

@@ -23,9 +23,9 @@ from zkpy.replica.leader import consul_znodes
 from zkpy.replica.leader.expiry import SessionExpiry
 from zkpy.replica.leader.pending import NodeView, Pending
 from zkpy.replica.leader.quotas import QuotaGuard
-from zkpy.replica.leader.work_limit import FEW_OPERATIONS, LOOKED_UP, TreeWork
+from zkpy.replica.leader.work_limit import FEW_OPERATIONS, TreeWork
 from zkpy.state import paths
-from zkpy.state.acl import SCHEMES_OFF, allowed, are_equal, fix_up, indexed, valid_ids
+from zkpy.state.acl import SCHEMES_OFF, allowed, are_equal, fix_up, valid_ids
 from zkpy.state.apply import ReplicatedState
 from zkpy.state.lifetimes import CONTAINER_OWNER, TTL_MS_MAX, is_session, owner_of_ttl
 from zkpy.state.registration_paths import RECORDS
@@ -158,8 +158,6 @@ class Preparer:
         self._rules = rules
         self._entry_bytes_max = entry_bytes_max
         self._work_max = work_max
-        self._looked_up = 0
-        """How many registrations `_is_consuls` has looked for since they were last counted."""
         self._tell = tell
         self._valid_ids = valid_ids(rules.schemes_off)
         self._rng = rng
@@ -383,7 +381,6 @@ class Preparer:
         if self._pending.view(RECORDS) is None:
             return False
         for each in consul_znodes.records_for(path):
-            self._looked_up += 1
             record = self._pending.view(each)
             if record is not None and are_equal(record.acl, acl):
                 return True
@@ -452,10 +449,8 @@ class Preparer:
             raise ZkError(ErrorCode.MARSHALLING_ERROR)  # a read among the writes
         txns: list[Txn] = []
         room = self._entry_bytes_max
-        identities = indexed(identities)
         is_long = len(body.ops) > FEW_OPERATIONS
         work = TreeWork(self._state.tree, self._work_max) if is_long else None
-        self._looked_up = 0
         for opcode, operation in body.ops:
             try:
                 txn = _PREPARE_IN_MULTI[opcode](self, header, operation, identities)
@@ -473,9 +468,6 @@ class Preparer:
         """Count an operation of a multi.  The client gets only an error code, so the log says
         why."""
         work.add_txn(txn)
-        if self._looked_up:
-            work.add(LOOKED_UP * self._looked_up)
-            self._looked_up = 0
         if work.is_too_much:
             self._tell(
                 f"refusing a multi whose first {number:,} operations go through too much stored "

@@ -19,8 +19,6 @@ PARENT: Final = 4
 """The bytes of a parent count this many times, because its new Stat needs a copy of them."""
 COUNTED: Final = 8
 """The work for a znode that a new quota counts."""
-LOOKED_UP: Final = 16
-"""The work for each place where the leader looks for the registration of a deleted znode."""
 FEW_OPERATIONS: Final = 2
 """A multi with no more operations than this is never refused."""
 

@@ -7,11 +7,10 @@ from zkpy.base.compiled import COMPILED
 from zkpy.replica.zookeeper.counts import FRAME_HEAD
 from zkpy.replica.zookeeper.links import ClientLink, LinkTable
 from zkpy.replica.zookeeper.watches import ALL, Firing, WatchTable
-from zkpy.state.acl import FEW, AclList, allowed, indexed, pack
+from zkpy.state.acl import AclList, allowed, pack
 from zkpy.state.apply import Applied, ReplicatedState
 from zkpy.wire.client import encode_event
 from zkpy.wire.codes import EventType, Perm
-from zkpy.wire.forwarding import Identities
 
 WATCHES_AT_ONCE: Final = 1000
 """Watched paths that one pass adds for a client, or removes for closed ones: some 2 ms."""
@@ -31,7 +30,6 @@ class _Verdicts:
         self._checks_left = checks_max
         self._known: dict[bytes, dict[int, bool]] = {}
         """A packed ACL -> connection -> whether it may read."""
-        self._indexed: dict[int, Identities] = {}
         self.unchecked: dict[int, None] = {}
         """The connections that have missed an event, because no check was left."""
 
@@ -54,10 +52,7 @@ class _Verdicts:
         if self._checks_left < 0:
             self.unchecked[link.id] = None
             return False
-        identities = link.identities
-        if len(identities) > FEW:
-            identities = self._indexed[link.id] = self._indexed.get(link.id) or indexed(identities)
-        return allowed(acl, _READ, identities)
+        return allowed(acl, _READ, link.identities)
 
 
 class Events:
