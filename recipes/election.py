@@ -330,3 +330,6 @@ class LeaderWatch(Running):
             return None
         self._is_mixed = False
         return next(iter(in_order(contenders)), None)
+
+
+__all__ = ["Election", "Leader", "LeaderWatch", "Leadership"]

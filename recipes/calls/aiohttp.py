@@ -119,3 +119,6 @@ def judge(why: BaseException) -> Fault:
 
 is_later_hop = functools.partial(has_history, "aiohttp.client", "_request")
 CLIENT = Client(judge, NoInstance, NotAdmitted, is_later_hop=is_later_hop)
+
+
+__all__ = ["NoInstance", "NotAdmitted", "ServiceMiddleware"]

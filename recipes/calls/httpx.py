@@ -192,3 +192,6 @@ parsed = functools.lru_cache(maxsize=1024)(httpx.URL)
 TIMEOUTS = ("connect", "read", "write", "pool")
 is_later_hop = functools.partial(has_history, "httpx._client", "_send_handling_redirects")
 CLIENT = Client(judge, NoInstance, NotAdmitted, anyio.sleep, is_later_hop)
+
+
+__all__ = ["AsyncServiceTransport", "NoInstance", "NotAdmitted", "ServiceTransport"]

@@ -167,3 +167,6 @@ def is_later_hop() -> bool:
 
 
 CLIENT = Client(judge, NoInstance, NotAdmitted, is_later_hop=is_later_hop)
+
+
+__all__ = ["NoInstance", "NotAdmitted", "ServiceAdapter"]

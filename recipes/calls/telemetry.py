@@ -210,3 +210,6 @@ def error_of(attempt: Attempt) -> str:
     if attempt.error is not None:
         return type(attempt.error).__qualname__
     return str(attempt.status) if attempt.status is not None and attempt.status >= 400 else ""
+
+
+__all__ = ["Telemetry"]

@@ -25,7 +25,7 @@ from tests.reference.markdown import (
 
 RECIPES = "aio barriers calls config counter election kafka locks membership queue registry tasks"
 MODULES = {f"docs/reference/python/{name}.md": [f"zkpy.recipes.{name}"] for name in RECIPES.split()}
-"""Page -> the modules that it describes: the names in their `__all__`, or else their classes."""
+"""Page -> the modules that it describes: the names in their `__all__`."""
 MODULES["docs/reference/python/calls.md"] += [
     f"zkpy.recipes.calls.{name}" for name in ("httpx", "requests", "aiohttp", "telemetry")
 ]
@@ -36,23 +36,21 @@ INTERNAL = """
     *.pause_after *.check_begun *.entrance *.dice *.handle_*request [CLR]*.choose
     Attempt.shorten Attempt.ends_with Attempt.target Attempt.tls_name Call.__init__ Call.next*
     Calls.start *Transport.*close ServiceAdapter.send ServiceAdapter.build_* Telemetry.on_*
-    ServiceMiddleware.__call__ requests.Addressed telemetry.Place telemetry.Open
-    config.MAX_BYTES config.Schema Refused.node election.Candidacy
+    ServiceMiddleware.__call__ Refused.node Schema.*
     BrokerRegistration.leave ClusterView.leave Consumer.leave Controller.leave Controller.note
     BrokerRegistration.path Consumer.path *.calm_s Replicas.moved_to Subscription.topics Topic.of
     Replicas.origin Replicas.target Subscription.timestamp_ms Znodes.*
-    kafka.UnequalSubscriptions kafka.prepare
     Guard.__init__ *Transaction.__init__ *Transaction.create *Transaction.commit
-    membership.choose_master Item.__init__ queue.free_entries
+    Item.__init__
     Access.admits Ejection.[cfiks]* ServiceRules.admit* ServiceRules.route
     ServiceInstance.parameters ServiceInstance.put_in_service Presence.gone_at
     ServiceConsumer.begin ServiceConsumer.end ServiceConsumer.has_others
-    Job.claim TaskWorker.report tasks.choose tasks.StaleReportError
+    Job.claim TaskWorker.report
     *.own_chroot Run.__init__ Run.met Run.requests Server.litter Server.command Server.more
     Server.process Server.begin_to_heal Server.move_clock Server.number Server.reached Server.wait
     Server.serves Server.tick_ms Attempt.began Attempt.timeout
 """.split()
-"""Patterns of names that programs have no use for, although they have no underscore."""
+"""Patterns of members that programs have no use for, although they have no underscore."""
 WHOLLY_SHARED = ("Lock", "Strategy")
 """The classes whose relatives have all of their members."""
 WIDTH = 88
@@ -229,17 +227,11 @@ def describe_constant(module, name, page):
     yield convert(docstring, page)
 
 
-def list_names(module):
-    classes = [each.name for each in parse_module(module).body if isinstance(each, ast.ClassDef)]
-    owner = module.__name__.rpartition(".")[2]
-    return [name for name in getattr(module, "__all__", classes) if is_public(owner, name)]
-
-
 def describe_module(module, page):
     """The first paragraph of the module's docstring is for its users, the rest for developers."""
     yield convert(module.__doc__.partition("\n\n")[0], page)
     yield f"Import the following names from `{module.__name__}`."
-    names = list_names(module)
+    names = module.__all__
     shown = {each: name for name in names if inspect.isclass(each := getattr(module, name))}
     for name in names:
         described = getattr(module, name)
@@ -259,7 +251,7 @@ def name_origins(text):
         yield "`CancelledError` is that of `kazoo.exceptions`, not of asyncio."
     used = find_types(text) - set(re.findall(r"^## `(\w+)`", text, re.MULTILINE))
     for other, (home, *_) in MODULES.items():
-        if names := [each for each in list_names(importlib.import_module(home)) if each in used]:
+        if names := [each for each in importlib.import_module(home).__all__ if each in used]:
             used -= set(names)
             link = f"[`{home}`]({os.path.basename(other)})"
             yield f"{link} has {', '.join(f'`{each}`' for each in names)}."

@@ -1,0 +1,64 @@
+"""`__all__` says what is public, and a program of the last release finds what it names."""
+
+import importlib
+import re
+
+import griffe
+import pytest
+
+from tests.pages import PAGES, ROOT
+from tests.reference import api
+from tests.releases import LAST_RELEASE, check_out
+
+PUBLIC_MODULES = [module for modules in api.MODULES.values() for module in modules]
+
+
+def test_each_recipe_has_a_page_in_the_reference():
+    recipes = {path.stem for path in (ROOT / "recipes").iterdir() if path.name[0].isalpha()}
+    assert recipes - {"shared", "py"} == set(api.RECIPES.split())
+
+
+def test_the_manual_imports_only_public_names():
+    text = "".join(page.read_text(encoding="utf-8") for page in PAGES)
+    imports = re.findall(r"^from (zkpy[\w.]+) import (\([^)]*|[\w, ]+)", text, re.MULTILINE)
+    assert imports
+    for module, names in imports:
+        assert module in PUBLIC_MODULES
+        assert set(re.findall(r"\w+", names)) <= set(importlib.import_module(module).__all__)
+
+
+def find_breaks(old, new):
+    """Compare two versions of a module.  A name without an underscore counts even if `__all__`
+    lacks it, because programs import such names all the same."""
+    for name, member in old.members.items():
+        if not member.is_alias and not member.is_module and not name.startswith("_"):
+            member.public = True
+    return [
+        f"{found.obj.path}: {found.kind.value}"
+        for found in griffe.find_breaking_changes(old, new)
+        # griffe compares the source text of values, which is no part of the promise.
+        if found.kind is not griffe.BreakageKind.ATTRIBUTE_CHANGED_VALUE
+    ]
+
+
+@pytest.mark.parametrize(
+    "change", [("def helper", "def _helper"), ("timeout", "limit"), ("=1", "=2"), ("READY", "SET")]
+)
+def test_a_break_is_found(change):
+    source = "__all__ = ['wait']\nREADY = 'ready'\ndef helper(): ...\ndef wait(timeout=1): ..."
+    old = griffe.visit("recipe", None, source)
+    assert not find_breaks(old, griffe.visit("recipe", None, source))
+    assert find_breaks(old, griffe.visit("recipe", None, source.replace(*change)))
+
+
+@pytest.mark.slow
+def test_names_and_signatures_of_the_last_release_are_kept(tmp_path_factory):
+    source = check_out(LAST_RELEASE, tmp_path_factory)
+    old, new = (
+        griffe.load("zkpy", search_paths=[root], try_relative_path=False) for root in (source, ROOT)
+    )
+    assert old.filepath != new.filepath
+    pages = "".join(page.read_text("utf-8") for page in source.glob("docs/reference/python/*.md"))
+    modules = re.findall(r"Import the following names from `zkpy\.([\w.]+)`", pages)
+    assert "recipes.locks" in modules
+    assert [found for name in modules for found in find_breaks(old[name], new[name])] == []
