@@ -21,6 +21,10 @@ from collections.abc import Sequence
 
 def main(arguments: Sequence[str] | None = None) -> None:
     """The entry point of `zkpy` and of `python -m zkpy`."""
+    if sys.platform == "win32":
+        from zkpy.embedded.process import NOT_ON_WINDOWS
+
+        sys.exit(f"zkpy: {NOT_ON_WINDOWS}")
     from zkpy.cli.main import run
 
     run(list(sys.argv[1:] if arguments is None else arguments))

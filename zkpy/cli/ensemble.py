@@ -16,7 +16,6 @@ server that is only added in zoo.cfg gets no vote.
 
 import contextlib
 import signal
-import socket
 import subprocess
 import sys
 import threading
@@ -258,18 +257,14 @@ def count_up(settings: Iterable[Setting], client_port: int, count: int) -> dict[
 def free_admin_ports(count: int, others: Collection[int]) -> list[int]:
     """Free ports that are not in `others`, from the default one on."""
     found: list[int] = []
-    with contextlib.ExitStack() as stack:
-        for number in range(configs.ADMIN_PORT, 65536):
-            if len(found) == count:
-                break
-            if number in others:
-                continue
-            held = stack.enter_context(socket.socket())
-            held.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            with contextlib.suppress(OSError):  # in use
-                held.bind((LOOPBACK, number))
-                held.listen()
-                found.append(number)
+    for number in range(configs.ADMIN_PORT, 65536):
+        if len(found) == count:
+            break
+        if number in others:
+            continue
+        with contextlib.suppress(OSError):  # in use
+            bind_one(*place(LOOPBACK, number)).close()
+            found.append(number)
     return found
 
 

@@ -9,6 +9,7 @@ import os
 import select
 import signal
 import subprocess
+import sys
 import threading
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -21,9 +22,18 @@ STOP_S: Final = 15.0
 """A server hands over, and then waits up to 10 s for its disk."""
 ROOT: Final = str(Path(__file__).resolve().parents[2])
 """The directory from which this process has imported zkpy."""
+NOT_ON_WINDOWS: Final = (
+    "the server and its commands do not run on Windows: run them in WSL or in a container. "
+    "Programs on Windows can use the package zkpy-recipes"
+)
 
 parent_ended: Final = threading.Event()
 """In the child: set before the server is told to stop for that reason."""
+
+
+def check_platform() -> None:
+    if sys.platform == "win32":
+        raise OSError(NOT_ON_WINDOWS)
 
 
 def spawn(

@@ -23,7 +23,7 @@ from concurrent.futures import Future
 from typing import Final, Self, TypeVar
 
 from zkpy.embedded import heritage
-from zkpy.embedded.process import end, spawn
+from zkpy.embedded.process import check_platform, end, spawn
 
 T = TypeVar("T")
 log = logging.getLogger("zkpy.embedded")
@@ -165,6 +165,7 @@ class _Supervisor:
     """The processes of a server, from one `start` until it is stopped or has ended for good."""
 
     def __init__(self, order: Mapping[str, object]) -> None:
+        check_platform()
         self.hosts: Future[str] = _promise()
         self.ended: Future[None] = _promise()
         self._owner = os.getpid()

@@ -2,7 +2,9 @@
 
 import errno
 import logging
+import os
 import socket
+import sys
 import threading
 from collections.abc import Callable, Iterable
 from typing import Any, Final, TypeVar
@@ -50,6 +52,10 @@ def keep_alive(opened: Any) -> None:
 RETRY_S: Final = 1.0
 REMIND_TRIES: Final = 10
 """Tries between two log lines about a missing address."""
+SHARES_PORTS: Final = sys.platform != "linux"
+"""With SO_REUSEADDR, macOS and BSD let a socket bind 127.0.0.1 while another program listens at
+that port on all addresses.  The new socket then gets that program's connections."""
+PROBE_S: Final = 1.0
 
 
 def bind(address: ClientAddress) -> list[socket.socket]:
@@ -127,6 +133,8 @@ def wait_to_bind(attempt: Callable[[], T], line: str, stopped: threading.Event) 
 
 def bind_one(family: int, address: Any, kind: int = socket.SOCK_STREAM) -> socket.socket:
     stream = kind == socket.SOCK_STREAM
+    if stream and SHARES_PORTS and _has_listener(family, address):
+        raise OSError(errno.EADDRINUSE, os.strerror(errno.EADDRINUSE))
     # Named as TCP: otherwise asyncio does not set TCP_NODELAY.
     opened = socket.socket(family, kind, socket.IPPROTO_TCP if stream else socket.IPPROTO_UDP)
     try:
@@ -142,6 +150,19 @@ def bind_one(family: int, address: Any, kind: int = socket.SOCK_STREAM) -> socke
         opened.close()
         raise
     return opened
+
+
+def _has_listener(family: int, address: Any) -> bool:
+    """A bind without SO_REUSEADDR fails for a listener, and also for old connections in TIME_WAIT.
+    A connection tells the two apart."""
+    with socket.socket(family) as probe:
+        try:
+            probe.bind(address)
+        except OSError as why:
+            if why.errno == errno.EADDRINUSE:
+                probe.settimeout(PROBE_S)
+                return probe.connect_ex(address) == 0
+    return False
 
 
 def close_all(sockets: Iterable[socket.socket]) -> None:

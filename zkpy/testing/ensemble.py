@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
+from zkpy.embedded.process import check_platform
 from zkpy.testing.base import ZooKeeper
 from zkpy.testing.proxy import LIMIT_S
 from zkpy.testing.realserver import AS_ZOOKEEPER, HOST, POLL_S, free_ports, leader_of
@@ -32,6 +33,7 @@ class Ensemble(ZooKeeper):
     """
 
     def __init__(self, size: int = 3, settings: str = "", keeps_clients: bool = False) -> None:
+        check_platform()
         super().__init__()
         self._scratch = Path(tempfile.mkdtemp(prefix="zkpy-test-"))
         numbers = range(1, size + 1)

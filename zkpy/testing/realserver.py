@@ -24,6 +24,7 @@ import attrs
 
 from zkpy.embedded.process import end as end
 from zkpy.embedded.process import spawn
+from zkpy.server.sockets import bind_one
 
 HOST: Final = "127.0.0.1"
 START_S: Final = 60.0
@@ -272,15 +273,10 @@ def free_ports(count: int) -> list[int]:
 
 
 def _are_free(ports: Iterable[int]) -> bool:
-    with contextlib.ExitStack() as stack:
-        try:
-            for port in ports:
-                for kind in (socket.SOCK_STREAM, socket.SOCK_DGRAM):
-                    probe = stack.enter_context(socket.socket(socket.AF_INET, kind))
-                    if kind is socket.SOCK_STREAM:
-                        # Like servers do, so that connections in TIME_WAIT do not count.
-                        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-                    probe.bind((HOST, port))
-        except OSError:
-            return False
+    try:
+        for port in ports:
+            for kind in (socket.SOCK_STREAM, socket.SOCK_DGRAM):
+                bind_one(socket.AF_INET, (HOST, port), kind).close()
+    except OSError:
+        return False
     return True

@@ -17,6 +17,7 @@ from typing import Final
 from kazoo.client import KazooClient
 
 from zkpy.config.properties import read_properties
+from zkpy.embedded.process import check_platform
 from zkpy.testing.base import ZooKeeper
 from zkpy.testing.control import Line
 from zkpy.testing.realserver import HOST, RealServer, free_ports
@@ -44,6 +45,7 @@ class Server(ZooKeeper, RealServer):
         self, directory: Path | str | None = None, settings: str = "", number: int = 0
     ) -> None:
         """`number` is the N of `server.N`, for a member of an `Ensemble`."""
+        check_platform()
         self._scratch = None if directory is not None else tempfile.mkdtemp(prefix="zkpy-test-")
         self.litter = self._scratch or ""
         """A temporary folder, which the process deletes if the test run is killed."""
