@@ -138,7 +138,7 @@ def _state_in(file: IO[bytes]) -> IO[bytes]:
     """Return the backup inside the archive of `consul snapshot save`."""
     try:
         packed = tarfile.TarFile(fileobj=file)
-        member = _find_state(packed)
+        member = _find_state(packed, file)
     except (ValueError, OverflowError) as why:  # tarfile does not check the numbers in a header.
         raise tarfile.ReadError(why) from why
     state = packed.extractfile(member) if member.isfile() else None
@@ -152,11 +152,15 @@ def _state_in(file: IO[bytes]) -> IO[bytes]:
     return state
 
 
-def _find_state(packed: tarfile.TarFile) -> tarfile.TarInfo:
+def _find_state(packed: tarfile.TarFile, file: IO[bytes]) -> tarfile.TarInfo:
     for member in packed:
         if member.size < 0:  # tarfile would go back, and read the same header for ever.
             raise tarfile.ReadError(f"{member.name!r} has a negative size")
     if archive.CONSUL_STATE not in packed.getnames():
+        # tarfile takes a damaged header for the end of the archive, which is a block of zeros.
+        file.seek(packed.offset)
+        if any(file.read(tarfile.BLOCKSIZE)):
+            raise tarfile.ReadError("a header is not valid")
         raise StorageError(_PACKED.format("tar"))
     return packed.getmember(archive.CONSUL_STATE)
 
