@@ -1,20 +1,26 @@
 """Compiles the modules that run for each request, with mypyc; setup.cfg has everything else.
 
 The sources stay in the wheel, beside the extension modules that Python imports in their place.
-Without a C compiler, or with ZKPY_NO_EXTENSIONS=1, a wheel has the sources alone.  An editable
+If the compilation fails, or with ZKPY_NO_EXTENSIONS=1, a wheel has the sources alone.  An editable
 installation always runs the sources.  CONTRIBUTING.md lists what mypyc demands of a module.
 """
 
 import os
+import shlex
 import shutil
+import subprocess
+import sys
 import sysconfig
+import tempfile
 from concurrent.futures import ThreadPoolExecutor
+from functools import cache
 from pathlib import Path
 
 from setuptools import Distribution, setup
 from setuptools.command.build import build
 from setuptools.command.build_ext import build_ext
 from setuptools.command.build_py import build_py
+from setuptools.errors import CCompilerError
 
 COMPILED = """
     zkpy/admin/metrics.py
@@ -43,9 +49,11 @@ NOT_COMPILED = """
     zkpy/zab/election.py zkpy/zab/retries.py zkpy/zab/stuck_election.py zkpy/zab/sync.py
 """
 """Modules with attrs classes, which mypyc cannot compile, or that run too seldom to gain."""
-COMPILER = (os.environ.get("CC") or sysconfig.get_config_var("CC") or "cc").split()[0]
+COMPILER_COMMAND = shlex.split(os.environ.get("CC") or sysconfig.get_config_var("CC") or "cc")
+COMPILER = COMPILER_COMMAND[0]
 
 
+@cache
 def find_obstacle():
     """Why the core cannot or must not be compiled; empty if it is."""
     if os.environ.get("ZKPY_NO_EXTENSIONS", "0") not in ("", "0"):
@@ -54,7 +62,34 @@ def find_obstacle():
         return f"there is no C compiler ({COMPILER})"
     if not Path(sysconfig.get_path("include"), "Python.h").exists():
         return f"{COMPILER} finds no Python.h (on Debian: apt-get install python3-dev)"
+    if not compiler_works():
+        return (
+            f"{COMPILER} cannot build a program that includes Python.h "
+            "(on Debian: apt-get install libc6-dev; on macOS: xcode-select --install)"
+        )
     return ""
+
+
+def compiler_works():
+    """Finds out in a moment what would otherwise show only after mypyc's long work."""
+    command = [*COMPILER_COMMAND]
+    for name in ("CPPFLAGS", "CFLAGS", "LDFLAGS"):
+        command += shlex.split(os.environ.get(name, ""))
+    for name in ("include", "platinclude"):
+        command += ["-I", sysconfig.get_path(name)]
+    with tempfile.TemporaryDirectory() as folder:
+        source = Path(folder, "probe.c")
+        source.write_text("#include <Python.h>\nint main(void) { return 0; }\n")
+        command += [source, "-o", source.with_suffix("")]
+        try:
+            return subprocess.run(command, capture_output=True).returncode == 0
+        except OSError:
+            return False
+
+
+def report_plain_python(reason):
+    """scripts/compile looks for this line."""
+    print(f"zkpy: not compiled, and slower for it: {reason}")
 
 
 def find_files(patterns):
@@ -72,7 +107,7 @@ class BuildAnew(build):
         """Keeps nothing of an earlier build: a stale extension module would hide its source."""
         shutil.rmtree(self.build_lib, ignore_errors=True)
         if obstacle := find_obstacle():
-            print(f"zkpy: not compiled, and slower for it: {obstacle}")
+            report_plain_python(obstacle)
         super().run()
 
 
@@ -86,6 +121,21 @@ class CompileCore(build_ext):
     def run(self):
         if self.editable_mode:
             return
+        try:
+            self.compile_core()
+        except CCompilerError:
+            self.keep_sources_only(f"{COMPILER} has failed")
+        except SystemExit:  # mypyc has printed its errors
+            self.keep_sources_only("mypyc has refused the sources")
+
+    def keep_sources_only(self, reason):
+        """An extension module does not work without the others."""
+        for library in list(Path(self.build_lib).rglob("*.so")):
+            library.unlink()
+        self.extensions = []
+        report_plain_python(reason)
+
+    def compile_core(self):
         from mypyc.build import mypycify
 
         modules = sorted(find_files(COMPILED) - find_files(NOT_COMPILED))
@@ -112,6 +162,12 @@ class CompileCore(build_ext):
         self.compiler.compile = compile_at_once
         super().build_extensions()
 
+
+if not (Path("zkpy/wire").is_dir() and Path("zkpy/recipes").is_dir()):
+    sys.exit(
+        "zkpy/wire and zkpy/recipes must be symbolic links, and this checkout has lost them: "
+        "clone it again with `git clone -c core.symlinks=true`. On Windows, do that in WSL."
+    )
 
 setup(
     distclass=ZkpyDistribution,

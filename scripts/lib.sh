@@ -40,6 +40,7 @@ requirements() {
 }
 
 fill_venv() {
+    check_links
     has_space 100 || die "$NO_SPACE"
     # An environment that a developer made has no such mark, and stays.
     made_in=$(cat "$VENV/made-in" 2>/dev/null || echo "$ROOT")
@@ -48,12 +49,21 @@ fill_venv() {
         make_venv "$base_python"
         echo "$ROOT" >"$VENV/made-in"
     fi
+    # uv makes environments without pip.
+    "$VENV/bin/python" -c 'import pip' 2>/dev/null || add_pip ||
+        die "$VENV has no pip, and pip could not be added: remove $VENV, and try again"
     say "installing what setup.cfg asks for"
     # shellcheck disable=SC2086 # the requirement may be several words
     (cd "$ROOT" && { install_sources "$2" || install $2; }) ||
         die "pip could not install what setup.cfg asks for (see above)"
     [ ! -e "$VENV/made-in" ] || lead_to_compiled
     requirements >"$VENV/installed-$1"
+}
+
+check_links() {
+    [ -d "$ROOT/zkpy/wire" ] && [ -d "$ROOT/zkpy/recipes" ] ||
+        die "zkpy/wire and zkpy/recipes must be symbolic links, and this checkout has lost them:" \
+            "clone it again with \`git clone -c core.symlinks=true\`"
 }
 
 # has_space MEGABYTES: neither venv nor pip names a full disk as the cause of an error.
@@ -63,8 +73,11 @@ has_space() {
     [ "$free" -ge "$1" ]
 }
 
-# Python compiles what it imports, and pip would compile everything.
-install() { "$VENV/bin/python" -m pip install -qq --no-compile --disable-pip-version-check "$@"; }
+# Python compiles what it imports, and pip would compile everything.  The newest release of a package
+# may have no wheel for this machine, and need Rust.
+install() {
+    "$VENV/bin/python" -m pip install -qq --no-compile --prefer-binary --disable-pip-version-check "$@"
+}
 
 # The sources need setuptools alone.  With build isolation, pip would first install mypyc, which takes
 # longer than all the rest.
@@ -90,14 +103,16 @@ find_python() {
     die "needs Python 3.11 or later; none found (set PYTHON to its path)"
 }
 
-# A pip outside puts pip into the new environment in a fifth of the time that `venv` itself takes.
-# Debian ships `venv` without that part, unless python3-venv is installed; virtualenv has it.
+# A pip outside puts pip into the environment in a fifth of the time that ensurepip takes.
+add_pip() {
+    "$base_python" -m pip --python "$VENV/bin/python" install -qq --no-compile pip >/dev/null 2>&1 ||
+        "$VENV/bin/python" -m ensurepip --default-pip >/dev/null
+}
+
+# Debian ships `venv` without ensurepip, unless python3-venv is installed; virtualenv needs neither.
 make_venv() {
     rm -rf "$VENV"
-    "$1" -m venv --without-pip "$VENV" >/dev/null 2>&1 &&
-        "$1" -m pip --python "$VENV/bin/python" install -qq --no-compile pip >/dev/null 2>&1 && return
-    rm -rf "$VENV"
-    why=$("$1" -m venv "$VENV" 2>&1) && return
+    why=$("$1" -m venv --without-pip "$VENV" 2>&1 && add_pip 2>&1) && return
     rm -rf "$VENV"
     "$1" -m virtualenv -q "$VENV" >/dev/null 2>&1 && return
     rm -rf "$VENV"

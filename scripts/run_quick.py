@@ -19,9 +19,11 @@ from tests.tiers import LEFT_OUT, NOT_QUICK, QUICK
 
 SIDE_BY_SIDE_MAX = 4
 PYTEST = ["pytest", "-q", "--timeout=300", "-m", NOT_QUICK]
+SOURCES = ["recipes", "scripts", "setup.py", "tests", "wire", "zkpy"]
+"""ruff leaves out what a user has saved in the checkout, such as the README's example."""
 JOBS = {
-    "lint": ["ruff", "check"],
-    "format": ["ruff", "format", "--check"],
+    "lint": ["ruff", "check", *SOURCES],
+    "format": ["ruff", "format", "--check", *SOURCES],
     "types": ["mypy"],
     **{name: [*PYTEST, *paths] for name, paths in QUICK.items()},
 }

@@ -12,6 +12,7 @@ import subprocess
 import sys
 import sysconfig
 import venv
+import zipfile
 from pathlib import Path
 
 import attrs
@@ -29,7 +30,7 @@ ROOT = Path(__file__).resolve().parent.parent
 EXAMPLE = re.compile(r"^```python\n(.*?)^```$", re.DOTALL | re.MULTILINE)
 NAMED_FILE = re.compile(r"^```\w+\n# ([\w.]+)\n(.*?)^```$", re.DOTALL | re.MULTILINE)
 """A block of a page that begins with the name of its file."""
-BUILD_INPUTS = ("setup.py", "setup.cfg", "pyproject.toml", "README.md", "LICENSE")
+BUILD_INPUTS = ("setup.py", "setup.cfg", "pyproject.toml", "README.md", "LICENSE", ".gitattributes")
 PACKAGES = ("zkpy", "zkpy/wire", "zkpy/recipes")
 CLEAN = {
     key: value for key, value in os.environ.items() if not key.startswith(("PYTHON", "VIRTUAL_ENV"))
@@ -148,7 +149,7 @@ def small(checkout, tmp_path_factory):
     venv.create(directory, with_pip=False)
     python = directory / "bin" / "python"
     url = {"https://git.example.com/zkpy": f"file://{checkout}"}
-    lines = example("docs/guides/operations/install.md", "subdirectory", url).splitlines()
+    lines = example("docs/guides/operations/install.md", "pip install ./scripts", url).splitlines()
     pip = f'pip() {{ {sys.executable} -m uv pip "$@" --python {python}; }}\n'
     run("bash", "-ec", pip + lines[0], cwd=checkout)
     (site,) = directory.glob("lib/python3.*/site-packages")
@@ -237,9 +238,11 @@ def test_the_lines_that_install_zkpy_lead_to_a_server_and_to_passing_tests(check
 
 
 def test_the_first_start_of_the_readme_serves_in_a_fresh_clone(checkout, tmp_path):
-    """With the sources: nothing compiles in the background."""
+    """Git is told to write CRLF, and .venv is there without pip, as uv leaves it.  The environment
+    `user` of tox begins without a .venv.  Nothing compiles in the background."""
     clone = tmp_path / "clone"
-    run("git", "clone", "-q", checkout, clone, cwd=tmp_path)
+    run("git", "clone", "-q", "-c", "core.autocrlf=true", checkout, clone, cwd=tmp_path)
+    venv.create(clone / ".venv", with_pip=False)
     (port,) = free_ports(1)
     serve, test = commands("README.md", "scripts/test")
     assert "the quick tier" in run(*test, "--help", cwd=clone)
@@ -252,3 +255,56 @@ def test_the_first_start_of_the_readme_serves_in_a_fresh_clone(checkout, tmp_pat
             server.terminate()
     assert server.returncode == 0
     assert (clone / "data").is_dir()
+
+
+def test_a_clone_without_links_names_the_remedy(checkout, tmp_path):
+    run("git", "clone", "-q", "-c", "core.symlinks=false", checkout, ".", cwd=tmp_path)
+    for command in (["scripts/serve"], ["scripts/test"], [sys.executable, "setup.py", "egg_info"]):
+        done = subprocess.run(command, cwd=tmp_path, env=CLEAN, capture_output=True, text=True)
+        assert done.returncode == 1
+        (line,) = done.stderr.splitlines()
+        assert "git clone -c core.symlinks=true" in line
+
+
+@pytest.mark.skipif(not COMPILED, reason="it needs a C compiler: scripts/test -e install")
+@pytest.mark.parametrize(
+    ("compiler", "source", "reason"),
+    [
+        ('cc -nostdinc "$@"', "x = 1", "cannot build a program that includes Python.h"),
+        ('case "$*" in *base/zxid.c*) exit 1 ;; esac; cc "$@"', "x = 1", "compiler has failed"),
+        ('cc "$@"', "x: str = 1", "mypyc has refused the sources"),
+    ],
+    ids=["no headers", "the last file fails", "mypyc fails"],
+)
+def test_a_failed_compilation_gives_plain_python(compiler, source, reason, tmp_path):
+    """The core has two tiny modules here, which saves a minute."""
+    for name in BUILD_INPUTS:
+        shutil.copy(ROOT / name, tmp_path)
+    for package in (*PACKAGES, "zkpy/base"):
+        (tmp_path / package).mkdir()
+        (tmp_path / package / "__init__.py").write_text('__version__ = "1"')
+    for name in ("crc.py", "zxid.py"):
+        (tmp_path / "zkpy/base" / name).write_text(source)
+    program = tmp_path / "compiler"
+    program.write_text(f"#!/bin/sh\n{compiler}\n")
+    program.chmod(0o755)
+    build = "from setuptools import build_meta; build_meta.build_wheel('dist')"
+    printed = run(sys.executable, "-c", build, cwd=tmp_path, CC=str(program), MYPYC_OPT_LEVEL="0")
+    (line,) = re.findall("zkpy: not compiled.*", printed)
+    assert reason in line
+    (wheel,) = tmp_path.glob("dist/*.whl")
+    with zipfile.ZipFile(wheel) as files:
+        assert "zkpy/base/zxid.py" in files.namelist()
+        assert [name for name in files.namelist() if name.endswith(".so")] == []
+
+
+def test_a_project_with_both_packages_keeps_the_recipes_without_the_server(checkout, tmp_path):
+    url = {"https://git.example.com/zkpy": f"file://{checkout}"}
+    project = example("docs/guides/operations/install.md", "[dependency-groups]", url)
+    (tmp_path / "pyproject.toml").write_text(project)
+    sync = (sys.executable, "-m", "uv", "sync", "--python", sys.executable)
+    for option in ("--dev", "--no-dev", "--dev"):
+        run(*sync, option, cwd=tmp_path, ZKPY_NO_EXTENSIONS="1")
+        run(".venv/bin/python", "-c", "import zkpy.recipes.locks", cwd=tmp_path)
+        assert (tmp_path / ".venv/bin/zkpy").exists() == (option == "--dev")
+    assert zkpy.__version__ in run(".venv/bin/zkpy", "--version", cwd=tmp_path)

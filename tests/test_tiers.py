@@ -96,3 +96,11 @@ def starts_an_ensemble():
 )
 def test_markers_follow_from_the_code(function, markers):
     assert find_markers(function) == markers
+
+
+def test_the_tools_of_the_quick_tier_are_pinned_to_one_version_everywhere():
+    files = ("setup.cfg", "tox.ini", "pyproject.toml")
+    text = "".join((ROOT / name).read_text() for name in files).replace("[mypyc]", "")
+    for tool in ("hypothesis", "mypy", "ruff"):
+        (version,) = set(re.findall(rf"\b{tool}([<>=~]=[\d.]+)", text))
+        assert version.startswith("==")

@@ -16,7 +16,11 @@ COMPUTING = tuple(
 PARTS = (
     # (part, beginnings of paths, marker).  The first row that fits decides.
     ("sweeps", "", "sweep"),
-    ("install", ("tests/test_packaging.py", "tests/test_containers.py"), None),
+    (
+        "install",
+        ("tests/test_packaging.py", "tests/test_wheels.py", "tests/test_containers.py"),
+        None,
+    ),
     ("programs", "tests/programs/", None),
     ("kerberos", "tests/kerberos/", None),
     ("console", "tests/console/test_browser", None),

@@ -58,7 +58,8 @@ def describe() -> configparser.ConfigParser:
     part["metadata"] = {
         "name": "zkpy-recipes",
         "description": "Locks, elections, queues and more on kazoo, for zkpy and Apache ZooKeeper",
-        **{key: whole["metadata"][key] for key in ("version", "license", "classifiers")},
+        **{key: whole["metadata"][key] for key in ("version", "license")},
+        "classifiers": whole["metadata"]["classifiers"].replace("POSIX", "OS Independent"),
     }
     requirements = whole["options"]["install_requires"].splitlines()
     needed = [each for each in requirements if re.split(r"[^\w-]", each)[0] in REQUIRED]

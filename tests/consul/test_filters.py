@@ -1,9 +1,13 @@
 """Consul's filter expressions."""
 
+from importlib.util import find_spec
+
 import pytest
 
 from zkpy.consul.errors import Refusal
 from zkpy.consul.filters import compile_filter
+
+needs_re2 = pytest.mark.skipif(not find_spec("re2"), reason="it needs the extra `filters`")
 
 ENTRY = {
     "Node": {"Node": "n1", "Meta": {}},
@@ -41,13 +45,13 @@ ENTRY = {
         ("Checks.Status == critical", True),
         ("Checks.Status == warning", False),
         ('Checks.Status != "critical"', True),
-        ('Checks.Status not matches "crit"', True),
+        pytest.param('Checks.Status not matches "crit"', True, marks=needs_re2),
         ('Service.TaggedAddresses["lan"].Address == "10.0.0.5"', True),
         ('Service.TaggedAddresses["wan"].Address == "10.0.0.5"', False),
         ("Service.Meta.none != x", True),
         ("Service.Meta.none is empty", True),
-        ('Node.Node matches "^n[0-9]$"', True),
-        ('Node.Node not matches "^n"', False),
+        pytest.param('Node.Node matches "^n[0-9]$"', True, marks=needs_re2),
+        pytest.param('Node.Node not matches "^n"', False, marks=needs_re2),
         ("not Service.Port == 80 or Node.Node == n1", True),
         ("Service.Port == 80 and not (Node.Node == n1 or Service.Port == 1)", False),
         ("Node.Node != ``", True),
@@ -57,6 +61,7 @@ def test_an_expression_selects_entries(expression, wanted):
     assert compile_filter(expression)(ENTRY) is wanted
 
 
+@needs_re2
 def test_no_regular_expression_takes_long():
     for pattern in ("(a|a)*b", "(a+)+b", ".*.*.*.*b"):
         test = compile_filter(f'Meta.x matches "{pattern}"')
@@ -90,7 +95,7 @@ def test_an_expression_with_an_error_is_refused(expression):
     [
         ("x in Tags", {"Tags": ["a"] * 100_000}),
         ("x in Text", {"Text": "a" * 1_000_000}),
-        ("Text matches x", {"Text": "a" * 500_000}),
+        pytest.param("Text matches x", {"Text": "a" * 500_000}, marks=needs_re2),
         ("List.Name == x", {"List": [{"Name": "a"}] * 1000}),
     ],
 )
@@ -101,6 +106,7 @@ def test_the_work_for_one_entry_is_limited(term, entry):
         long(entry)
 
 
+@needs_re2
 def test_the_regular_expressions_of_a_filter_are_limited_together():
     term = "Text matches `[a-z]{1000}`"
     compile_filter(term)
