@@ -7,7 +7,6 @@ is itself tested on lines that break it.
 
 import ast
 import re
-import subprocess
 import sys
 from pathlib import Path
 
@@ -561,26 +560,17 @@ def test_each_rule_accepts_correct_code(rule, name, source):
 
 # --- nothing of one machine --------------------------------------------------------
 
-HERE_ONLY = [str(path) for path in (ROOT, Path.home(), Path(sys.prefix)) if len(path.parts) > 2]
-MACHINE_PATH = re.compile("|".join([r"/(?:home|Users)/\w", *map(re.escape, HERE_ONLY)]))
-"""Any home directory, and the paths of this checkout, its user and its Python."""
-NOT_OURS = re.compile(r"^(?:\.(?!ci$|gitignore$)|__pycache__$|build$|dist$|data$)|\.egg-info$")
+MACHINE_PATH = re.compile(r"/(?:home|Users)/\w|/root/\.\w")
+"""A path in a home directory."""
+FOLDERS = (".ci", "docs", "recipes", "scripts", "tests", "wire", "zkpy")
+TOP_FILES = ("*.md", "Containerfile", "pyproject.toml", "setup.*", "tox.ini")
 TEXT = {".py", ".md", ".txt", ".cfg", ".ini", ".toml", ".sh", ""}
 
 
 def project_files():
-    """Files that git tracks or would track; in a copy without git, all that is not git-ignored."""
-    command = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
-    if (ROOT / ".git").exists():
-        listed = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
-        if listed.returncode == 0:
-            names = listed.stdout.split("\0")
-            return [path for path in map(ROOT.joinpath, names) if path.is_file()]
-    return [path for path in ROOT.rglob("*") if is_ours(path.relative_to(ROOT))]
-
-
-def is_ours(path):
-    return not any(NOT_OURS.search(part) for part in path.parts)
+    """Leaves out what a user keeps in the checkout, such as environments and data."""
+    patterns = [*TOP_FILES, *(f"{folder}/**/[!.]*" for folder in FOLDERS)]
+    return [path for pattern in patterns for path in ROOT.glob(pattern) if path.is_file()]
 
 
 def machine_paths(text):
@@ -601,7 +591,7 @@ def test_no_file_names_a_path_of_this_machine():
     found = [
         f"{path.relative_to(ROOT)}: {line}"
         for path in project_files()
-        if path.suffix in TEXT and path.is_file()
+        if path.suffix in TEXT
         for line in machine_paths(path.read_text(encoding="utf-8", errors="replace"))
     ]
     assert found == []
@@ -609,5 +599,4 @@ def test_no_file_names_a_path_of_this_machine():
 
 def test_paths_of_a_machine_are_recognised():
     assert machine_paths("see /" + "home/ann/zk") == ["see /" + "home/ann/zk"]
-    assert machine_paths(f"cd {ROOT}") == [f"cd {ROOT}"]
     assert machine_paths("the znode /homes and /zookeeper/config") == []

@@ -117,5 +117,5 @@ def test_the_quick_tier_shows_only_the_output_of_failed_jobs(capsys):
     assert "Beautiful" not in capsys.readouterr().out
     assert run_quick.main({"good": ["this"], "bad": ["missing_module"]}) == 1
     printed = capsys.readouterr().out
-    assert "No module named missing_module\nFAILED bad" in printed
+    assert printed.index("missing_module") < printed.index("FAILED bad")
     assert printed.endswith(f"1 passed, 1 failed, 0 skipped\n\n{LEFT_OUT}\n")

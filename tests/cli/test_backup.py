@@ -9,6 +9,7 @@ import pytest
 from click.testing import CliRunner
 from kazoo.exceptions import QuotaExceededError
 
+from tests import os_messages
 from tests.json_clients import Etcd, Refused, ask, opened
 from tests.offline.backups import states
 from tests.pages import commands
@@ -279,7 +280,7 @@ def test_zxids_stay_exact_in_floating_point_numbers_on_request(options, tmp_path
 def test_restore_explains_misplaced_and_missing_files(tmp_path):
     config, file = tmp_path / "zoo.cfg", tmp_path / "backup"
     config.write_text(f"dataDir={tmp_path}/data\nclientPort=2181\n")
-    assert run("restore", config, file).output == f"zkpy: {file}: No such file or directory\n"
+    assert run("restore", config, file).output == f"zkpy: {file}: {os_messages.ENOENT}\n"
     file.write_bytes(b"\0\1")
     assert f"name the zoo.cfg first: {config} {file}" in run("restore", file, config).output
     assert "is a zoo.cfg: name the backup after it" in run("restore", config).output

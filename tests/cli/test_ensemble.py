@@ -13,6 +13,7 @@ import pytest
 from click.testing import CliRunner
 from kazoo.client import KazooClient
 
+from tests import os_messages
 from tests.server.processes import LIMIT_S
 from zkpy import config as configs
 from zkpy.cli.ensemble import describe, find_refusal, hosts_of, plan_servers, write_files
@@ -190,7 +191,7 @@ def test_a_taken_port_is_found_before_any_server_starts(tmp_path):
         child = run(tmp_path, ports, "--size", "1", "--observers", "1")
         said = child.communicate(timeout=LIMIT_S)[0]
     assert child.returncode == 1
-    assert said == f"zkpy: port {ports[1]}: Address already in use: choose others with --port\n"
+    assert said == f"zkpy: port {ports[1]}: {os_messages.EADDRINUSE}: choose others with --port\n"
     assert list(tmp_path.iterdir()) == []
 
 

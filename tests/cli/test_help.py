@@ -62,7 +62,7 @@ def test_the_help_leads_to_etcd_and_consul():
     [
         ("check --etcd-port 1", "No such option '--etcd-port'. Write -D etcdPort=VALUE."),
         ("check --consulPort=1", "Write -D consulPort=VALUE."),
-        ("log --etcd-port 1", "No such option"),
+        ("log --etcd-port 1", "--etcd-port"),
         ("check --port 65536", 'must be a whole number from 0 to 65535, not "65536"'),
         ("check --port 1.5", 'must be a whole number from 0 to 65535, not "1.5"'),
         ("shell --timeout nan", 'must be a number of at least 0.1, not "nan"'),

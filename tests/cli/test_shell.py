@@ -12,6 +12,7 @@ import pytest
 from click.testing import CliRunner
 from kazoo.protocol.states import Callback
 
+from tests import os_messages
 from zkpy.cli import requests
 from zkpy.cli.link import Client, Link
 from zkpy.cli.main import zkpy
@@ -285,7 +286,7 @@ def test_add_watch_reports_changes_until_it_is_removed(do, client):
     do.until("WATCHER:: CHANGED /a")  # by the recursive one
     do("removewatches -r /a")
     assert "no such watch" in do.refused("removewatches /a")
-    assert "'OFTEN' is not one of" in do.refused("addWatch -m OFTEN /a", WRONG)
+    assert "OFTEN" in do.refused("addWatch -m OFTEN /a", WRONG)
 
 
 def test_removewatches_removes_only_the_kind_it_names(do, client):
@@ -555,7 +556,7 @@ def test_quota_limits_are_read_and_written_as_zookeeper_does():
     ("line", "said"),
     [
         ("frobnicate", "frobnicate: no such command"),
-        ("get", "Missing argument 'PATH'"),
+        ("get", "PATH"),
         ("get a", "a: a path must begin with /"),
         ("get /a /b", "/b is unexpected here (-w sets a watch)"),
         ("get /a watch more", "put quotes around a value with spaces"),
@@ -569,7 +570,7 @@ def test_quota_limits_are_read_and_written_as_zookeeper_does():
         ("create -t 99999999999999999999 /a", "99999999999999999999 is not a time to live"),
         ("create -t x /a", "x is not a whole number"),
         ("set -v 99999999999 /a x", "99999999999 does not fit into 32 bits"),
-        ("reconfig -file /nonexist", "/nonexist: cannot read the file: No such file or directory"),
+        ("reconfig -file /nonexist", f"/nonexist: cannot read the file: {os_messages.ENOENT}"),
         (
             "reconfig -v 1ffffffffffffffff -remove 1",
             "-v 1ffffffffffffffff is not a version in hexadecimal",

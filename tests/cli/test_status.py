@@ -11,6 +11,7 @@ import time
 import pytest
 from click.testing import CliRunner
 
+from tests import os_messages
 from tests.server.authority import Authority
 from tests.server.etcd.members import issue
 from tests.server.processes import Members
@@ -116,7 +117,7 @@ def test_a_server_that_does_not_run_is_exit_code_1():
     (port,) = free_ports(1)
     code, said = ask(f"127.0.0.1:{port}")
     assert code == 1
-    assert said == f"127.0.0.1:{port}  not serving  Connection refused\n"
+    assert said == f"127.0.0.1:{port}  not serving  {os_messages.ECONNREFUSED}\n"
 
 
 def test_a_port_that_waits_for_more_may_be_of_another_protocol(monkeypatch):
@@ -130,7 +131,7 @@ def test_a_port_that_waits_for_more_may_be_of_another_protocol(monkeypatch):
 def test_a_wrong_call_is_exit_code_2(tmp_path):
     assert ask("a b")[0] == 2
     code, said = ask(str(tmp_path / "nothing.cfg"))
-    assert code == 2 and "No such file" in said
+    assert code == 2 and os_messages.ENOENT in said
 
 
 @pytest.mark.served

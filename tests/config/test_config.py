@@ -4,6 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from tests import os_messages
 from zkpy.base.config_keys import KEYS
 from zkpy.base.errors import ConfigError
 from zkpy.base.limits import Limits
@@ -1158,7 +1159,9 @@ def test_a_server_alone_needs_no_myid_that_makes_sense(zoo, text):
 
 
 def test_a_missing_zoo_cfg_is_named():
-    with pytest.raises(ConfigError, match=r"^/none/zoo.cfg: cannot read the file: No such file"):
+    with pytest.raises(
+        ConfigError, match=rf"^/none/zoo.cfg: cannot read the file: {os_messages.ENOENT}"
+    ):
         load("/none/zoo.cfg")
 
 

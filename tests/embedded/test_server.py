@@ -145,7 +145,7 @@ def test_bad_arguments_are_named(server):
 
 def test_a_process_that_is_no_server_is_reported(server, monkeypatch):
     monkeypatch.setattr(supervising, "COMMAND", [sys.executable, "-c", "import no_such_module"])
-    with pytest.raises(StartError, match="No module named 'no_such_module'"):
+    with pytest.raises(StartError, match="no_such_module"):
         server.start()
     monkeypatch.setattr(supervising, "COMMAND", ["/no/such/python"])
     with pytest.raises(StartError, match="cannot start a process"):

@@ -60,7 +60,7 @@ def test_a_privileged_port_is_not_reported_as_taken():
     assert config.client is not None
     why = PermissionError(errno.EACCES, os.strerror(errno.EACCES))
     said = cannot_listen(config, config.client, why)
-    assert said.startswith("cannot listen on *:81: Permission denied; ports below 1024")
+    assert said.startswith(f"cannot listen on *:81: {why.strerror}; ports below 1024")
     assert "is a server running there" not in said
 
 

@@ -16,6 +16,7 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import KazooException
 from kazoo.security import make_digest_acl
 
+from tests import os_messages
 from tests.server.figures import keys_of
 from tests.server.processes import ZKPY, Process
 from tests.simulator.malformed_input import CONNECT, cases, packet
@@ -193,8 +194,8 @@ def test_a_start_waits_for_a_taken_http_port(start, tmp_path):
             start, tmp_path / "data", "-Dadmin.enableServer=true", f"-Dadmin.serverPort={port}"
         )
         server.find(
-            f"( WARNING  -D: admin.serverPort={port}: cannot listen on 127.0.0.1:{port}: Address "
-            "already in use; trying again for )"
+            f"( WARNING  -D: admin.serverPort={port}: cannot listen on 127.0.0.1:{port}: "
+            f"{os_messages.EADDRINUSE}; trying again for )"
         )
         assert not (tmp_path / "data").exists()
     assert server.hosts
@@ -211,7 +212,7 @@ def test_a_server_that_waits_for_a_port_can_be_stopped(start, tmp_path):
         port = taken.getsockname()[1]
         server = start("serve", "--port", str(port), "--data-dir", str(tmp_path / "data"))
         server.find(
-            f"(cannot listen on 127.0.0.1:{port}: Address already in use; is a server running "
+            f"(cannot listen on 127.0.0.1:{port}: {os_messages.EADDRINUSE}; is a server running "
             "there. Another port is chosen with --port or clientPort; trying again)"
         )
         assert server.end() == -signal.SIGTERM

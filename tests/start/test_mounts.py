@@ -1,5 +1,7 @@
 """Disks that are in /etc/fstab and not mounted."""
 
+import os
+
 import pytest
 
 from zkpy.start.mounts import find_unmounted
@@ -30,8 +32,9 @@ def test_a_machine_may_have_no_fstab(tmp_path):
     assert find_unmounted(str(tmp_path), str(tmp_path / "nothing")) is None
 
 
-def test_a_disk_below_a_mounted_one_counts(tmp_path):
+def test_a_disk_below_a_mounted_one_counts(tmp_path, monkeypatch):
+    monkeypatch.setattr(os.path, "ismount", lambda path: path in ("/", str(tmp_path)))
     fstab = tmp_path / "fstab"
-    fstab.write_text(f"a / ext4\nb {tmp_path} ext4\nc {tmp_path}/logs ext4\nd /proc proc\n")
+    fstab.write_text(f"a / ext4\nb {tmp_path} ext4\nc {tmp_path}/logs ext4\n")
     assert find_unmounted(f"{tmp_path}/logs/zkpy", str(fstab)) == f"{tmp_path}/logs"
-    assert find_unmounted("/proc/1", str(fstab)) is None
+    assert find_unmounted(f"{tmp_path}/data", str(fstab)) is None

@@ -8,6 +8,7 @@ from itertools import pairwise
 
 import pytest
 
+from tests import os_messages
 from tests.storage.model import (
     DATA_DIR,
     IDENTITY,
@@ -131,7 +132,7 @@ def test_a_server_that_locks_only_the_file_excludes_others(place):
 
 def test_an_unusable_directory_is_named_in_the_error(tmp_path):
     (tmp_path / "file").write_text("x")
-    with pytest.raises(StorageError, match=r"file: Not a directory \(ENOTDIR\)"):
+    with pytest.raises(StorageError, match=rf"file: {os_messages.ENOTDIR} \(ENOTDIR\)"):
         Storage.open(OsFileSystem(), str(tmp_path / "file" / "data"))
 
 
@@ -208,7 +209,7 @@ def test_a_start_that_fails_late_leaves_the_log_unlocked(tmp_path, monkeypatch):
     """The next start in this process would wait for that lock for ever."""
 
     def fail(*arguments):
-        raise OSError(errno.ENOSPC, "No space left on device")
+        raise OSError(errno.ENOSPC, os_messages.ENOSPC)
 
     storage, _ = Storage.open(OsFileSystem(), str(tmp_path))
     do(storage, WriteIdentity(IDENTITY))
@@ -241,7 +242,7 @@ def test_a_snapshot_is_refused_without_an_identity_record(memory):
 def test_a_failure_names_file_and_reason(memory):
     storage = found(memory)
     memory.fail(lambda call: call.operation == "sync_data", errno.EIO)
-    wanted = r"/data/gen-0001/log\.0{16}: Input/output error \(EIO\)"
+    wanted = rf"/data/gen-0001/log\.0{{16}}: {os_messages.EIO} \(EIO\)"
     with pytest.raises(StorageError, match=wanted):
         append(storage, [])
     with pytest.raises(StorageError, match=wanted):
@@ -370,7 +371,7 @@ def test_nothing_is_written_after_a_failed_sync_of_the_caller(memory):
     storage, history = found(memory), list[Entry]()
     assert storage.begin(next_batch(history)) is not None
     with pytest.raises(StorageError, match="EIO"):
-        storage.finish(OSError(errno.EIO, "Input/output error"))
+        storage.finish(OSError(errno.EIO, os_messages.EIO))
     with pytest.raises(StorageError, match="earlier failure"):
         append(storage, history)
 
@@ -573,7 +574,7 @@ def test_an_unreadable_snapshot_stops_neither_server_nor_start(memory, monkeypat
 
     def refuse(self, offset, length):
         if "image" in self.path and offset:
-            raise OSError(errno.EIO, "Input/output error", self.path)
+            raise OSError(errno.EIO, os_messages.EIO, self.path)
         return read(self, offset, length)
 
     monkeypatch.setattr(MemFile, "read", refuse)
@@ -581,7 +582,7 @@ def test_an_unreadable_snapshot_stops_neither_server_nor_start(memory, monkeypat
     append(storage, history)
     storage.close()
     _, recovered = open_storage(memory)
-    assert "Input/output error; using an older snapshot" in recovered.notes[0]
+    assert f"{os_messages.EIO}; using an older snapshot" in recovered.notes[0]
     assert state_of(recovered).history == tuple(history)
 
 

@@ -9,6 +9,7 @@ from contextlib import suppress
 import pytest
 
 import zkpy.storage.fs
+from tests import os_messages
 from zkpy.storage.fs import (
     FileSystem,
     OsFileSystem,
@@ -202,7 +203,7 @@ def test_on_macos_a_sync_reaches_the_disk(tmp_path, monkeypatch, code):
     monkeypatch.setattr(fcntl, "fcntl", full_sync)
     monkeypatch.setattr(os, "fsync", lambda fd: synced.append("fsync"))
     if code == errno.EIO:
-        with pytest.raises(OSError, match="Input/output error"):
+        with pytest.raises(OSError, match=os_messages.EIO):
             zkpy.storage.fs._sync_fully(3)
     else:
         zkpy.storage.fs._sync_fully(3)
@@ -297,7 +298,7 @@ def test_preallocation_needs_space_but_no_support(tmp_path, monkeypatch, code):
     monkeypatch.setattr("zkpy.storage.fs._allocate", refuse)
     file = OsFileSystem().open(str(tmp_path / "f"), create=True)
     if code == errno.ENOSPC:
-        with pytest.raises(OSError, match="No space left") as caught:
+        with pytest.raises(OSError, match=os_messages.ENOSPC) as caught:
             file.preallocate(100)
         assert caught.value.filename == str(tmp_path / "f")
     else:

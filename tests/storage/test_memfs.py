@@ -6,6 +6,7 @@ from collections import Counter
 
 import pytest
 
+from tests import os_messages
 from zkpy.simulator.memfs import SECTOR, MemFileSystem, PowerCut
 
 
@@ -71,7 +72,7 @@ def test_a_failed_sync_drops_the_data_though_the_next_one_succeeds(memory):
     memory.sync_dir("/data")
     file.write(0, (b"dropped",))
     memory.fail(lambda call: call.operation == "sync_data")
-    with pytest.raises(OSError, match="Input/output error") as caught:
+    with pytest.raises(OSError, match=os_messages.EIO) as caught:
         file.sync_data()
     assert (caught.value.errno, caught.value.filename) == (errno.EIO, "/data/f")
     file.sync_data()
@@ -84,7 +85,7 @@ def test_a_failed_write_may_have_written_a_part(memory):
     for number in range(50):
         file = memory.open(f"/data/{number}", create=True)
         memory.fail(lambda call: call.operation == "write", errno.ENOSPC)
-        with pytest.raises(OSError, match="No space left"):
+        with pytest.raises(OSError, match=os_messages.ENOSPC):
             file.write(0, (b"abcd", b"efgh"))
         sizes.add(file.size())
     assert {0, 8} <= sizes
@@ -96,7 +97,7 @@ def test_a_kill_leaves_all_as_seen_and_nothing_more_durable(memory):
     file.write(0, (b"cached",))
     memory.kill()
     assert memory.get("/data/f") == b"cached"
-    with pytest.raises(OSError, match="Bad file descriptor"):
+    with pytest.raises(OSError, match=os_messages.EBADF):
         file.write(0, (b"dead",))
     assert set(outcomes(memory, "/data/f")) == {None, b"", b"cached"}
     held = memory.lock("/data/lock")

@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 from cryptography.hazmat.primitives.serialization import Encoding
 
+from tests import os_messages
 from tests.server.authority import Authority, lines_of, read_tls
 from tests.server.certificates.test_keystore import KEY, OTHER, PASSWORD, TRUST
 from zkpy.base.errors import ConfigError
@@ -156,7 +157,7 @@ def test_client_auth_none_asks_for_no_certificate():
 @pytest.mark.parametrize(
     ("data", "password", "why"),
     [
-        (None, "", "key.pem: No such file or directory"),
+        (None, "", f"key.pem: {os_messages.ENOENT}"),
         (b"", "", "the file has no certificate"),
         ("key", "", "the file has no certificate"),
         ("certificate", "", "the file has no private key"),

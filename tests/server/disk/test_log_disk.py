@@ -14,6 +14,7 @@ from pathlib import Path
 import attrs
 import pytest
 
+from tests import os_messages
 from zkpy.admin.metrics import Metrics
 from zkpy.base.effects import (
     CHAIN_START,
@@ -311,7 +312,7 @@ async def test_a_thread_writes_batches_that_the_kernel_cancelled(tmp_path, code,
 
 async def test_nothing_is_written_after_a_failed_sync(tmp_path):
     kernel = FakeKernel()
-    kernel.failure = OSError(5, "Input/output error")
+    kernel.failure = OSError(5, os_messages.EIO)
 
     scene = started(Scene(tmp_path, kernel))
     scene.submit()
@@ -319,7 +320,7 @@ async def test_nothing_is_written_after_a_failed_sync(tmp_path):
     await scene.until_told(1)
     await scene.write()
     assert [type(each) for each in scene.told] == [StorageError, StorageError]
-    assert "log.0000000000000000: Input/output error" in str(scene.told[0])
+    assert f"log.0000000000000000: {os_messages.EIO}" in str(scene.told[0])
     assert "refused after an earlier failure" in str(scene.told[1])
     assert len(kernel.begun) == 1
 
@@ -350,7 +351,7 @@ async def test_stop_waits_for_the_result_of_the_kernel(tmp_path):
 
 async def test_a_failed_sync_while_stopping_is_only_logged(tmp_path, caplog):
     kernel = FakeKernel()
-    kernel.failure = OSError(errno.EIO, "Input/output error")
+    kernel.failure = OSError(errno.EIO, os_messages.EIO)
 
     scene = started(Scene(tmp_path, kernel))
     scene.submit()

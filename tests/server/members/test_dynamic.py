@@ -8,6 +8,7 @@ from pathlib import Path
 import attrs
 import pytest
 
+from tests import os_messages
 from zkpy.base.membership import parse_configuration
 from zkpy.config import load, parse_server
 from zkpy.config.given import Given
@@ -78,7 +79,7 @@ def test_a_file_that_cannot_be_written_brings_a_warning(config, tmp_path, caplog
     caplog.set_level(logging.WARNING)
     dynamic.keep(attrs.evolve(config, dynamic_file=target), FOUNDED)
     assert caplog.messages == [
-        f"{target}: cannot write the membership to this file: No such file or directory"
+        f"{target}: cannot write the membership to this file: {os_messages.ENOENT}"
     ]
     dynamic.keep(attrs.evolve(config, given=Given("the command line")), FOUNDED)
     assert len(caplog.messages) == 1
@@ -128,7 +129,7 @@ def test_the_file_is_durable_readable_and_not_written_twice(config, tmp_path, mo
 
 def test_a_failed_write_leaves_no_file(config, tmp_path, monkeypatch):
     def fail(descriptor):
-        raise OSError(28, "No space left on device")
+        raise OSError(28, os_messages.ENOSPC)
 
     monkeypatch.setattr(os, "fsync", fail)
     dynamic.keep(config, FOUNDED)

@@ -10,6 +10,7 @@ from itertools import islice
 
 import pytest
 
+from tests import os_messages
 from tests.server.figures import keys_of, left_out
 from tests.server.processes import LIMIT_S, Members, is_told
 from tests.simulator.malformed_input import packet
@@ -265,7 +266,7 @@ def test_a_taken_port_of_members_is_waited_for(tmp_path, kind):
         use = "TCP, the quorum port" if stream else "UDP, the election port"
         said = (
             f"{member.config}: server.1: cannot listen on localhost:{port} ({use}): "
-            "Address already in use; trying again"
+            f"{os_messages.EADDRINUSE}; trying again"
         )
         member.until(lambda lines: any(said in line for line in lines))
         assert sorted(path.name for path in member.data.iterdir()) == ["myid"]

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from tests import os_messages
 from tests.cli.test_etcdutl import imitate_etcdutl
 from tests.etcd.stores import Shape, Store
 from tests.offline.test_refusals import DATA, SMALL, change_member, leave_data
@@ -124,11 +125,11 @@ def test_a_removed_member_is_told_so_even_if_its_list_cannot_be_loaded(start):
 
 def test_a_disk_that_fails_during_the_work_is_named(start, monkeypatch):
     def fail(*_):
-        raise OSError(errno.ENOSPC, "No space left on device", DATA)
+        raise OSError(errno.ENOSPC, os_messages.ENOSPC, DATA)
 
     change_member(is_replaced=False)
     monkeypatch.setattr(joining, "set_data_aside", fail)
-    with pytest.raises(StorageError, match="No space left"):
+    with pytest.raises(StorageError, match=os_messages.ENOSPC):
         start()
 
 

@@ -4,6 +4,7 @@ import socket
 
 import pytest
 
+from tests import os_messages
 from tests.recipes.faults import until
 from tests.server.authority import Authority, lines_of
 from tests.server.processes import LIMIT_S, Members
@@ -117,7 +118,7 @@ def test_partly_protected_ports_are_warned_of(tmp_path, authority):
 @pytest.mark.parametrize(
     ("text", "why"),
     [
-        (None, "cannot read the file: No such file"),
+        (None, f"cannot read the file: {os_messages.ENOENT}"),
         ("\n", "each line must"),
         ("short", "each line must"),
     ],

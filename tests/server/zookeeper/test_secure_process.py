@@ -17,6 +17,7 @@ from kazoo.exceptions import (
 )
 from kazoo.security import CREATOR_ALL_ACL, make_acl
 
+from tests import os_messages
 from tests.server.authority import Authority, lines_of
 from tests.server.test_process import LIMIT_S, start
 from tests.server.zookeeper.test_sasl import jaas
@@ -291,7 +292,8 @@ def read_config(directory):
         ),
         (
             ["ssl.keyStore.location=/none.pem", "ssl.clientAuth=none"],
-            "zoo.cfg:8: ssl.keyStore.location=/none.pem: cannot read /none.pem: No such file",
+            "zoo.cfg:8: ssl.keyStore.location=/none.pem: "
+            f"cannot read /none.pem: {os_messages.ENOENT}",
         ),
         (
             ["ssl.keyStore.location=/none.kdb"],
