@@ -13,11 +13,11 @@ from zkpy.base.errors import ConfigError
 from zkpy.cli.etcd import find_start, load_config
 from zkpy.cli.main import zkpy
 from zkpy.config.etcd_members import number_members
+from zkpy.config.member_directory import DATABASE, find_data
 from zkpy.offline.backups import etcd_directory as wal
 from zkpy.offline.backups.sources import read_backup
 from zkpy.server.members import joining
 from zkpy.start.data import open_storage
-from zkpy.start.member_directory import DATABASE
 from zkpy.start.procedure import peek
 from zkpy.state.keys.keyspaces import ETCD
 from zkpy.zab.origin import origin_of
@@ -58,7 +58,7 @@ def test_the_backup_and_the_token_make_the_origin(tmp_path):
         restore(f"--data-dir={name}", *flags)
     (tmp_path / "saved").write_bytes(Store(Shape(4, revisions=9)).pack())
     restore("--data-dir=d")
-    a, b, c, d = (origin_of(peek(name).identity.cluster_id) for name in "abcd")
+    a, b, c, d = (origin_of(peek(find_data(name)).identity.cluster_id) for name in "abcd")
     assert a == b and len({a, c, d}) == 3
 
 
@@ -116,7 +116,11 @@ def test_a_directory_of_etcdutl_is_converted_once_with_its_members(unpack, tmp_p
     for _ in range(2):
         assert members_of(find_start(START)[0]) == (IDS["b"], sorted(IDS.values()))
     assert read_backup(str(home)).state.keys.get(ETCD).table.count == 3
-    (home / "member.converted").rename(home / "member")
+
+
+def test_a_directory_of_etcdutl_beside_other_data_is_refused(tmp_path):
+    restore("--data-dir=b.etcd")
+    imitate_etcdutl(tmp_path / "b.etcd")
     with pytest.raises(ConfigError, match="holds zkpy's data, and a snapshot"):
         find_start(START)
 
@@ -131,7 +135,7 @@ def test_a_conversion_leaves_the_new_log_in_the_wal_dir(place, tmp_path):
     storage, recovered = open_storage(config)
     storage.close()
     assert recovered.identity is not None and recovered.suspect is None
-    assert all((home / "member.converted" / each).is_file() for each in before)
+    assert all((home / "member/from-etcd" / each).is_file() for each in before)
 
 
 @pytest.mark.parametrize("is_cut", [False, True])

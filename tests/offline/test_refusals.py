@@ -3,6 +3,7 @@
 Each command runs on each kind of directory.  Many of those pairs are refused."""
 
 import errno
+import os
 import shutil
 import socket
 from contextlib import ExitStack, closing, suppress
@@ -34,7 +35,6 @@ from zkpy.cli.serve import build_config
 from zkpy.offline import migrate
 from zkpy.server.members import joining
 from zkpy.server.resources import acquire
-from zkpy.start import member_directory
 from zkpy.start.start_plan import Answer
 from zkpy.storage import OsFileSystem, Storage, StorageOptions
 from zkpy.storage.fs import OsFile
@@ -47,10 +47,10 @@ SMALL = "preAllocSize=64"
 # --- directories
 
 
-def leave_data(voters, **changes):
+def leave_data(voters, log_dir=DATA, **changes):
     """A member that was killed during a write: the next start has something to repair."""
     options = StorageOptions(segment_bytes=4096)
-    storage, _ = Storage.open(OsFileSystem(), DATA, options=options)
+    storage, _ = Storage.open(OsFileSystem(), DATA, log_dir, options)
     zxid, kind = 5 << 32 | 1, int(EntryKind.EPOCH)
     entry = Entry(zxid, kind, OURS * 2, chain_next(CHAIN_START, zxid, kind, OURS * 2))
     identity = record(voters)
@@ -73,9 +73,23 @@ def unpack(**more):
     imitate_etcdutl(Path(DATA), **more)
 
 
+def leave_notes(cluster_id):
+    """What `zkpy etcd` of 0.3.0 writes beside its data."""
+    for path in (Path(DATA, "member/wal/zkpy.wal"), Path(DATA, "member/snap/db")):
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(f"This file is no database and no backup.\nCluster: {cluster_id.hex()}\n")
+    Path(DATA, "has-member").write_text(cluster_id.hex())
+
+
+def leave_in_member(voters):
+    leave_data(voters)
+    os.rename(DATA, "moved")
+    os.renames("moved", f"{DATA}/member/snap/db")
+
+
 def change_member(is_replaced):
     leave_data(ALONE)
-    member_directory.write(DATA, OURS)
+    leave_notes(OURS)
     shutil.rmtree(f"{DATA}/member")
     if is_replaced:
         unpack()
@@ -98,6 +112,8 @@ DIRECTORIES = {
     "of a single server": lambda: leave_data(ALONE),
     "of a member": lambda: leave_data(ALL),
     "of a removed member": lambda: leave_data(REMOVED),
+    "of 0.3.0": lambda: (leave_data(ALL), leave_notes(OURS)),
+    "with its data in member": lambda: leave_in_member(ALL),
     "without member": lambda: change_member(is_replaced=False),
     "with another member": lambda: change_member(is_replaced=True),
     "without identity": lambda: (leave_data(ALONE), Path(DATA, "identity").unlink()),
@@ -238,13 +254,3 @@ def test_a_stopped_zookeeper_is_not_copied_for_a_port_that_is_taken(monkeypatch)
         with pytest.raises(ConfigError, match="in use"):
             take_over("one.cfg", "old", None, True)
     assert not read_all()
-
-
-def test_a_member_directory_that_cannot_be_read_does_not_count_as_deleted():
-    """A loop of links stands for missing rights, which root would ignore."""
-    leave_data(ALONE)
-    member_directory.write(DATA, OURS)
-    shutil.rmtree(f"{DATA}/member/snap")
-    Path(DATA, "member/snap").symlink_to("snap")
-    with pytest.raises(ConfigError, match="does not belong to the data"):
-        start_etcd()

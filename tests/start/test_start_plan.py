@@ -10,9 +10,9 @@ from zkpy.base.membership import Configuration, parse_configuration
 from zkpy.config.etcd_members import MemberList
 from zkpy.replica.membership import alone_in, founding_set
 from zkpy.start.markers import (
+    BEGAN_NEW,
     FORCED,
     FRESH,
-    HAS_MEMBER,
     IMPORTING,
     INITIALIZE,
     MOVED,
@@ -148,7 +148,9 @@ def test_no_token_founds_a_cluster_beside_a_backup_that_waits(token):
 @pytest.mark.parametrize("cluster_id", [THEIRS, id_with(BACKUP, b"a")])
 def test_the_remains_of_an_old_cluster_do_not_stop_a_new_one(cluster_id):
     outcome = plan_new({A: attrs.evolve(RUNS, cluster_id=cluster_id), C: "down"}, token="staging")
-    assert outcome == Plan(True, Permit.TOLD, markers={TOKEN: "staging\n"}, token="staging")
+    assert outcome == Plan(
+        True, Permit.TOLD, markers={TOKEN: "staging\n", BEGAN_NEW: ""}, token="staging"
+    )
 
 
 @pytest.mark.parametrize(
@@ -352,42 +354,30 @@ def test_an_empty_cluster_is_not_begun_in_place_of_a_snapshot():
     assert isinstance(plan(autocreate=False, has_list=True, wants_snapshot=True), Plan)
 
 
-@pytest.mark.parametrize(
-    ("identity", "had", "note", "data", "outcome"),
-    [
-        (record(ALL), OURS, OURS.hex(), EtcdData.NONE, Plan),
-        (record(ALL), OURS, None, EtcdData.NONE, Prepare.DISCARD),
-        (record(REMOVED), OURS, None, EtcdData.NONE, Prepare.DISCARD),
-        (record(ALL), OURS, "", EtcdData.RESTORED, Prepare.DISCARD),
-        (None, OURS, None, EtcdData.NONE, Prepare.DISCARD),  # the last start has crashed in it
-        (record(ALL), OURS, "", EtcdData.USED, Refusal),
-        (record(ALL), OURS, THEIRS.hex(), EtcdData.NONE, Refusal),
-        (None, None, OURS.hex(), EtcdData.NONE, Refusal),  # only `member` was copied
-        (None, OURS, OURS.hex(), EtcdData.NONE, Plan),  # the identity record is lost
-        (record(ALL), None, None, EtcdData.NONE, Plan),  # the data of 0.2.0
-        (record(ALL), THEIRS, None, EtcdData.NONE, Plan),  # data that has come since
-    ],
-)
-def test_what_the_directory_member_says_of_the_data(identity, had, note, data, outcome):
-    directory = Directory("DIR", identity, {HAS_MEMBER: had.hex()} if had else {}, note=note)
-    facts = Facts(directory, 2, THREE, None, 0, etcd=EtcdStart("b", data=data, answers={}))
-    found = plan_start(facts)
-    assert found is outcome or type(found) is outcome
-    assert isinstance(plan_start(attrs.evolve(facts, etcd=None)), Plan), "zoo.cfg ignores `member`"
+def test_a_founding_goes_on_with_existing_until_a_server_has_data():
+    began = plan_new({A: "down"}, token="ours").markers
+    again = {"markers": began, "autocreate": False, "token": "ours"}
+    assert plan(answers={A: Answer(THREE, 0)}, **again) == Plan(True, Permit.TOLD, token="ours")
+    for answer in (RUNS, Answer(THREE, 0, id_with(BACKUP, b"a"))):
+        assert plan(answers={A: answer}, **again) == MemberList(2, THREE)
+        joined = plan(answers={A: answer}, has_list=True, **again)
+        assert not joined.may_found and joined.markers[BEGAN_NEW] is None
+    assert plan(record(ALL), answers={}, **again).markers == {BEGAN_NEW: None}
+    assert not plan(**again).may_found, "db.autocreate=false in a zoo.cfg stands"
+    assert says(plan_damaged(began, autocreate=False, answers={}), Wait, "no member has answered")
 
 
 # --- damaged and half-founded directories
 
 
-def plan_damaged(markers=(), members=THREE, autocreate=None, note=None, **etcd):
-    directory = Directory("DIR", None, dict(markers), is_damaged=True, note=note)
+def plan_damaged(markers=(), members=THREE, autocreate=None, **etcd):
+    directory = Directory("DIR", None, dict(markers), is_damaged=True)
     flags = EtcdStart("b", **etcd) if etcd else None
     return plan_start(Facts(directory, 2, members, autocreate, 0, etcd=flags))
 
 
 def test_data_without_a_sound_identity_is_not_taken_for_an_empty_directory():
     assert plan_damaged(members=NONE, autocreate=False) == Plan(False)
-    assert isinstance(plan_damaged(note=OURS.hex(), answers={}), Plan)
     assert isinstance(plan_damaged(data=EtcdData.USED, answers={}), Plan)
     assert says(plan_damaged(data=EtcdData.RESTORED), Refusal, "holds zkpy's data")
     assert plan_damaged({TOKEN: "ours\n"}, answers={}).token == "ours"
@@ -484,14 +474,6 @@ def test_a_time_that_is_no_number_gives_sessions_the_longest_time():
 
 def test_the_operator_is_shown_urls_with_the_scheme_of_the_flags():
     assert says(plan(autocreate=False, answers={A: "down"}, has_tls=True), Wait, "https://a:1")
-
-
-def test_data_that_has_come_beside_an_old_directory_member_is_served():
-    directory = Directory("DIR", record(ALL), note=THEIRS.hex())
-    assert isinstance(plan_start(Facts(directory, 2, THREE, None, 0, etcd=EtcdStart("b"))), Plan)
-    bare = Directory("DIR", note="")
-    etcd = EtcdStart("b", data=EtcdData.USED)
-    assert says(plan_start(Facts(bare, 2, THREE, None, 0, etcd=etcd)), Refusal, "etcd's data")
 
 
 def test_a_founding_goes_on_although_a_snapshot_is_asked_for():

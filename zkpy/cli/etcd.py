@@ -16,6 +16,7 @@ from zkpy.config.etcd_flags import KEYS_OF_FLAGS, TRANSLATED, Flags, read_flags,
 from zkpy.config.etcd_members import MemberList
 from zkpy.config.etcd_settings import find_data_dir, is_forced, load_flags
 from zkpy.config.log import read_log_variables
+from zkpy.config.member_directory import find_data, named_directory
 from zkpy.config.properties import write_property
 from zkpy.config.urls import to_peer_urls
 from zkpy.server.startup_retry import retry_start
@@ -78,9 +79,9 @@ def find_start(arguments: tuple[str, ...]) -> "tuple[Config, EtcdStart]":
     flags = read_arguments(arguments)
     return joining.find_start(
         find_data_dir(flags),
-        is_forced(flags),
         lambda listed: add_logins(load_members(flags, listed)),
-        wants_snapshot(os.environ),
+        is_forced=is_forced(flags),
+        wants_snapshot=wants_snapshot(os.environ),
     )
 
 
@@ -90,7 +91,7 @@ def load_config(arguments: tuple[str, ...]) -> Config:
     from zkpy.start.start_plan import stored_members
 
     flags = read_arguments(arguments)
-    return load_members(flags, stored_members(peek(find_data_dir(flags))))
+    return load_members(flags, stored_members(peek(find_data(find_data_dir(flags)))))
 
 
 def read_arguments(arguments: tuple[str, ...]) -> Flags:
@@ -156,7 +157,7 @@ def show(config: Config) -> None:
         click.echo(f"zkpy: {warning}", err=True)
     lines = {"tickTime": str(config.limits.tick_ms)}
     lines |= {key: setting.value for key, setting in config.given.lines.items()}
-    lines["dataDir"] = config.data_dir
+    lines["dataDir"] = named_directory(config)
     if data.is_quota and too_high:  # a server lowers the flag, but would obey the key
         lines["maxDataBytes"] = "auto"
     for key, value in lines.items():

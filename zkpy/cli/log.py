@@ -14,6 +14,7 @@ from zkpy.base.effects import Entry, EntryKind
 from zkpy.base.words import counted
 from zkpy.base.zxid import show as show_id
 from zkpy.cli.formatting import quote_data, show_json, show_time
+from zkpy.config.member_directory import find_data
 from zkpy.state.keys.keyspaces import SPACES, request_of
 from zkpy.storage import OsFileSystem
 from zkpy.storage.inspect import Segment, find_segments, open_segment
@@ -66,7 +67,7 @@ class Damaged(Exception):
 def read_fields(path: str, with_data: bool, batches: bool) -> Iterator[Fields]:
     fs = OsFileSystem(read_only=True)
     damaged = False
-    for name in find_segments(fs, path):
+    for name in find_segments(fs, find_data(path)):
         try:
             segment = open_segment(fs, name)
         except FileNotFoundError:

@@ -15,6 +15,7 @@ import click
 from zkpy.base.words import counted
 from zkpy.base.zxid import show as show_id
 from zkpy.cli.formatting import quote_data, show_json, show_time
+from zkpy.config.member_directory import find_data
 from zkpy.etcd.users import ROLES, USERS
 from zkpy.offline.backups.sources import Backup, read_backup
 from zkpy.offline.zookeeper_files.directory import VERSION_DIR
@@ -105,7 +106,7 @@ def _count(keys: Keyspace, prefix: bytes) -> int:
 def read_state(path: str) -> tuple[str, ReplicatedState]:
     """Load and verify the newest snapshot; CorruptionError if it is damaged."""
     fs = OsFileSystem(read_only=True)
-    name = find_snapshots(fs, path)[-1]
+    name = find_snapshots(fs, find_data(path))[-1]
     return name, load(open_snapshot(fs, name).chunks)
 
 

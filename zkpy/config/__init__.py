@@ -32,6 +32,7 @@ Warnings contain no values, and errors none of secrets.
     files.py           the files of a server, and options -> Config
     images.py          the variables of ZooKeeper's container images -> settings
     volumes.py         the data directory in a container
+    member_directory.py  the place of the data in a directory of `zkpy etcd`
     etcd_flags.py      etcd's flags and variables
     etcd_file.py       etcd's YAML file
     etcd_settings.py   those flags -> Config

@@ -11,6 +11,7 @@ from zkpy.config.build import parse
 from zkpy.config.config import Config
 from zkpy.config.given import MEMBER, is_member
 from zkpy.config.http import LOOPBACK, PROMETHEUS
+from zkpy.config.member_directory import DATABASE, NEW_DATABASE, find_data, with_data_in
 from zkpy.config.properties import Setting, read_properties
 from zkpy.config.text import decode_text, read_bytes, read_text
 
@@ -42,7 +43,8 @@ def load(path: str, options: Iterable[Setting] = (), *, elsewhere: bool = False)
         return parse([each for each in settings if each.key != "serverId"], path, members[0])
     if not members and has_data(data_dir.value):  # as in `from_settings`
         settings = [each for each in settings if each.key != "serverId"]
-    return parse(settings, path, read_myid(data_dir.value, _has_members(settings)))
+    config = parse(settings, path, read_myid(data_dir.value, _has_members(settings)))
+    return with_data_in(config, find_data(config.data_dir))
 
 
 def standalone(data_dir: str, port: int = CLIENT_PORT, options: Iterable[Setting] = ()) -> Config:
@@ -78,11 +80,13 @@ def from_settings(settings: Iterable[Setting], source: str) -> Config:
     directory, has_members = by_key["dataDir"].value, _has_members(by_key.values())
     if not has_members and has_data(directory):
         by_key.pop("serverId", None)
-    return parse(by_key.values(), source, read_myid(directory, has_members))
+    config = parse(by_key.values(), source, read_myid(directory, has_members))
+    return with_data_in(config, find_data(config.data_dir))
 
 
 def has_data(data_dir: str) -> bool:
-    return os.path.exists(os.path.join(data_dir, "identity"))
+    places = (".", DATABASE, NEW_DATABASE)
+    return any(os.path.exists(os.path.join(data_dir, place, "identity")) for place in places)
 
 
 def _replace_client_port(options: Mapping[str, Setting]) -> bool:

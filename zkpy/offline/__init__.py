@@ -7,6 +7,7 @@ takeover.py       fills a directory with ZooKeeper's data, and follows its log
 migrate.py        waits until ZooKeeper has stopped, and takes over
 transfer.py       import from ZooKeeper, and export
 restore.py        fills a directory with a backup
+etcdutl.py        converts a directory that etcdutl has restored
 keys_file.py      the keys in an export
 
 backups/          the formats of backups, and what a restore changes in them

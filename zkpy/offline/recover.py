@@ -37,7 +37,7 @@ from zkpy.base.zxid import show
 from zkpy.config import Config
 from zkpy.offline.spoiled_log import cut_spoiled_end
 from zkpy.replica.membership import alone_in, founding_set
-from zkpy.start import markers, member_directory
+from zkpy.start import markers
 from zkpy.start.data import SERVER_ID, open_storage
 from zkpy.storage import Storage
 from zkpy.storage.identity import IDENTITY_NAME
@@ -142,8 +142,6 @@ def recover(
         assert data.storage is not None
         data.storage.execute(DiskBatch(1, steps_to(config.membership, data, cluster_id, time_ms)))
         markers.change(config.data_dir, {markers.SEED: ""})
-        if markers.exists(config.data_dir, markers.HAS_MEMBER):
-            member_directory.write(config.data_dir, cluster_id)
         return True
 
 

@@ -60,7 +60,7 @@ from zkpy.server.zookeeper import descriptors
 from zkpy.server.zookeeper.browsers import answer_browser
 from zkpy.server.zookeeper.connection_view import reset_connections, show_connection
 from zkpy.server.zookeeper.tcp import TcpClients
-from zkpy.start import markers, member_directory
+from zkpy.start import markers
 from zkpy.start.data import OpenData, open_storage
 from zkpy.start.start_plan import EtcdStart, markers_when_serving
 from zkpy.storage.uring import KernelSync
@@ -167,8 +167,6 @@ def run(
             tasks = [asyncio.create_task(remind_of_acls())] if config.access.skip_acl else []
             if config.etcd.manages_members:
                 tasks.append(asyncio.create_task(stop_when_removed(replica, server.leave)))
-            if etcd is not None:
-                tasks.append(asyncio.create_task(write_member_directory(server, replica)))
             if companion is not None:
                 tasks.append(asyncio.create_task(companion(server)))
             code = await server.run()
@@ -178,13 +176,6 @@ def run(
 
         runner = stack.enter_context(asyncio.Runner(loop_factory=find_loop_factory()))
         return runner.run(serve())
-
-
-async def write_member_directory(server: "Server", replica: Replica) -> None:
-    """Not earlier: a script that finds `member` starts the server with `existing`, and servers
-    without data would then wait for each other."""
-    await server.serving.wait()
-    member_directory.write(server.config.data_dir, replica.hello().cluster_id)
 
 
 async def remind_of_acls() -> None:

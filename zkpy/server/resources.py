@@ -7,7 +7,6 @@ import logging
 import socket
 from contextlib import ExitStack, suppress
 from functools import partial
-from typing import Final
 
 import attrs
 
@@ -34,11 +33,6 @@ from zkpy.start.startup_checks import check_data, refuse_unmounted
 from zkpy.storage import Storage
 
 log = logging.getLogger("zkpy.server")
-
-HAD_NO_MEMBER: Final = (
-    "%s has data, but had no directory `member`. The server has made one, and serves that data. "
-    "From now on, deleting `member` empties this server, as in etcd"
-)
 
 
 @attrs.define
@@ -130,8 +124,5 @@ def _acquire(
         stack.enter_context(taken.pop_all())
     for note in recovered.notes:
         log.warning("%s: %s", config.data_dir, note)
-    if etcd is not None and (directory.member is not None or directory.is_restored):
-        is_made = member_directory.write(config.data_dir, replica.hello().cluster_id)
-        if is_made and directory.member is not None:
-            log.warning(HAD_NO_MEMBER, config.data_dir)
+    member_directory.make_wal_directory(config.data_dir)
     return Resources(*ports, space, storage, replica, len(recovered.entries), plan, opened_ns)

@@ -4,7 +4,8 @@ start_plan.py        decides how a server starts: the table of all cases
 procedure.py         reads the facts for that, and carries the plan out
 data.py              opens the directory
 markers.py           files that commands leave for the next start
-member_directory.py  the directory `member`, which etcd's scripts look for
+member_directory.py  what `zkpy etcd` finds in the directory `member`
+flat_layout.py       moves data from beside `member` into it
 memory_limit.py      the memory that the process may use, and the limits that follow from it
 mounts.py            disks that belong below a directory and are not mounted
 startup_checks.py    refuses a disk that is missing, damaged or full

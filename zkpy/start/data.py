@@ -9,6 +9,7 @@ from typing import Final, TypeAlias
 from zkpy.base.effects import EntryKind, Recovered
 from zkpy.base.errors import ConfigError, MissingError
 from zkpy.config import Config
+from zkpy.config.member_directory import named_directory
 from zkpy.replica.membership import founding_set
 from zkpy.replica.snapshots import load_state
 from zkpy.start.memory_limit import LOG_PARTS, find_memory
@@ -31,10 +32,10 @@ def open_storage(
     """Open the data directory, which no other process may use meanwhile.
 
     The directory stays as it is until `Storage.put_in_order` or the first write."""
-    if not config.data_dir_autocreate and not os.path.isdir(config.data_dir):
+    root = named_directory(config)
+    if not config.data_dir_autocreate and not os.path.isdir(root):
         raise MissingError(
-            f"{config.data_dir}: no such directory, and datadir.autocreate is false: is its disk "
-            "mounted?"
+            f"{root}: no such directory, and datadir.autocreate is false: is its disk mounted?"
         )
     options = StorageOptions(
         segment_bytes=fit_volume(config.segment_bytes, config.log_dir),
@@ -85,8 +86,8 @@ def find_server_id(config: Config, recovered: Recovered) -> int:
         )
     if known not in (None, config.server_id):
         raise ConfigError(
-            f"{config.data_dir}/myid: it says {config.server_id}, but the data belongs to server "
-            f"{known}: {_way_out(config, known)}"
+            f"{named_directory(config)}/myid: it says {config.server_id}, but the data belongs to "
+            f"server {known}: {_way_out(config, known)}"
         )
     return config.server_id
 

@@ -31,10 +31,11 @@ MOVED: Final = "moved"
 """An import has ended.  The file has the time when ZooKeeper stopped, in ms since 1970."""
 TOKEN: Final = "cluster-token"
 """The `--initial-cluster-token` with which the cluster has begun.  Data without it matches any."""
-HAS_MEMBER: Final = "has-member"
-"""The directory `member` stands for the data with this cluster id (`member_directory`)."""
-ALL: Final = (INITIALIZE, SEED, RESTORED, UNNUMBERED, FORCED, IMPORTING, MOVED, TOKEN, HAS_MEMBER)
-_WITH_TEXT: Final = (SEED, RESTORED, MOVED, TOKEN, HAS_MEMBER)
+BEGAN_NEW: Final = "began-new"
+"""`zkpy etcd` has started with `new`, and may go on with that founding even with `existing`.  Start
+scripts choose `existing` once `member` exists, and empty servers would then wait for each other."""
+ALL: Final = (INITIALIZE, SEED, RESTORED, UNNUMBERED, FORCED, IMPORTING, MOVED, TOKEN, BEGAN_NEW)
+_WITH_TEXT: Final = (SEED, RESTORED, MOVED, TOKEN)
 DISK: Final = OsFileSystem()
 READ_ONLY: Final = OsFileSystem(read_only=True)
 

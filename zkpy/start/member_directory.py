@@ -1,80 +1,100 @@
-"""The directory `member`, by which etcd's scripts tell a used disk from a new one.
+"""What `zkpy etcd` finds in the directory `member`, and where it keeps its data.
 
-Start scripts test for `member`, `member/wal` or `member/snap/db`, and runbooks delete `member` to
-empty a disk.  zkpy's data lies beside that directory, where every release looks for it.  So `zkpy
-etcd` fills `member` with notes, and the marker `HAS_MEMBER` says that it has done so.
-
-Notes and marker have the cluster id.  They say nothing about data that another command or an older
-release has put there since.
+`zkpy.config.member_directory` describes the layout.
 """
 
 import logging
-from contextlib import closing
+import os
+from pathlib import Path
 from typing import Final
 
+from zkpy.base.errors import ConfigError, StorageError
+from zkpy.config import Config
+from zkpy.config.member_directory import (
+    DATABASE,
+    MEMBER,
+    NEW_DATABASE,
+    WAL,
+    find_data,
+    holds_data,
+    named_directory,
+)
 from zkpy.start import markers
-from zkpy.storage.datadir import DataDir
-from zkpy.storage.fs import FileSystem, join, make_dirs, parent, write_new
+from zkpy.start.markers import DISK
+from zkpy.storage.datadir import DataDir, list_server_files
+from zkpy.storage.fs import join, make_dirs, parent
+from zkpy.storage.identity import IDENTITY_NAME
 
 log = logging.getLogger("zkpy.server")
 
-MEMBER: Final = "member"
-DATABASE: Final = "member/snap/db"
-DELETED: Final = "member.deleted"
-_NOTES: Final = ("member/wal/zkpy.wal", DATABASE)
-_TEXT: Final = b"""\
-This file is no database and no backup: use `etcdctl snapshot save`. zkpy's data lies beside the
-directory `member`. If you delete that directory, the next start sets the data aside.
-Cluster: """
-_ID_BYTES: Final = 32
+ETCD_FILES: Final = "member/from-etcd"
+"""Keeps the files of etcd whose place zkpy's data has taken."""
 
 
-def read_note(data_dir: str, fs: FileSystem = markers.READ_ONLY) -> str | None:
-    """The cluster id in `DATABASE`; None without that file, and empty if the file is etcd's."""
+def choose_place(root: str) -> str:
+    """Where the server's files are at present, or where a new server is to make them."""
+    found = find_data(root)
+    if holds_data(found) or is_in_member(root):
+        return found
+    if markers.read(root) or list_server_files(DISK, root):
+        return root
+    return join(root, DATABASE)
+
+
+def is_in_member(place: str) -> bool:
+    return Path(place).absolute().match("snap/db")
+
+
+def refuse_stray_data(config: Config) -> None:
+    """Refuse to start without data in a directory that has some at another place."""
+    if holds_data(config.data_dir):
+        return
+    root = named_directory(config)
+    DataDir(DISK, root, root).refuse_foreign()
+    if Path(root, NEW_DATABASE).is_dir() and Path(root, DATABASE).is_file():
+        return  # An interrupted conversion has left that data, and is repeated.
+    for identity in Path(root, MEMBER).rglob(IDENTITY_NAME):
+        raise ConfigError(
+            f"{identity.parent} holds data, but the server looks for it in {join(root, DATABASE)}. "
+            "Move the data there, or move it out of `member` to start without it"
+        )
+    directories = DataDir(DISK, config.data_dir, config.log_dir)
+    if any(map(directories.was_in_force, directories.generations())):
+        raise ConfigError(
+            f"{config.log_dir} holds the log of a member whose other data is not in {root}. Bring "
+            "its directory `member` back, or empty --wal-dir too"
+        )
+
+
+def make_wal_directory(data_dir: str) -> None:
+    """Some start scripts tell a used disk from a new one by `member/wal`."""
+    if not data_dir.endswith(f"/{DATABASE}"):
+        return
     try:
-        if not fs.exists(join(data_dir, MEMBER)):
-            return None
-        with closing(fs.open(join(data_dir, DATABASE))) as file:
-            head = file.read(0, min(file.size(), len(_TEXT) + _ID_BYTES))
-    except (FileNotFoundError, NotADirectoryError):
-        return None
-    except OSError:  # another user owns the directory, which must not look like a deletion
-        return ""
-    return head[len(_TEXT) :].decode(errors="replace") if head.startswith(_TEXT) else ""
-
-
-def write(data_dir: str, cluster_id: bytes) -> bool:
-    """Make `member` stand for this data; returns whether there was none.  Files of etcd stay."""
-    note, wanted = read_note(data_dir), cluster_id.hex()
-    if note == "" or note == wanted == markers.read(data_dir).get(markers.HAS_MEMBER):
-        return False
-    try:
-        markers.change(
-            data_dir, {markers.HAS_MEMBER: None}
-        )  # a crash must not look like a deletion
-        for path in (join(data_dir, name) for name in _NOTES):
-            make_dirs(markers.DISK, parent(path))
-            write_new(markers.DISK, path, (_TEXT, f"{wanted}\n".encode()))
-        markers.change(data_dir, {markers.HAS_MEMBER: wanted})
+        make_dirs(DISK, data_dir.removesuffix(DATABASE) + WAL)
     except OSError as why:  # a server has to start on a full disk
-        log.warning("%s is not written, so scripts may take this member for new: %s", MEMBER, why)
-        return False
-    return note is None
+        log.warning("%s is missing, so scripts may take this member for new: %s", WAL, why)
 
 
-def set_data_aside(data_dir: str, log_dir: str) -> None:
-    """Leave an empty directory.  After a crash, the marker has the next start do the rest."""
-    dirs = DataDir.claim(markers.DISK, data_dir, log_dir, on_trial=True)
-    dirs.is_on_trial = False  # both directories are locked
-    try:
-        others = [name for name in markers.ALL if name != markers.HAS_MEMBER]
-        dirs.move_data(DELETED, others)
-        markers.change(data_dir, {markers.HAS_MEMBER: None})
-    finally:
-        dirs.release()
-    kept = " and ".join(join(root, DELETED) for root in dirs.roots())
-    log.warning(
-        "%s: the directory `member` was deleted or replaced, so this server does not serve its old "
-        "data. That data is now in %s, which you may delete",
-        *(data_dir, kept),
-    )
+def list_etcd_files(root: str) -> list[Path]:
+    """etcd's files in `member`: first its database, and last its logs."""
+    member = Path(root, MEMBER)
+    paths = [Path(root, DATABASE), *member.glob("snap/*.snap"), *member.glob("wal/[0-9]*.wal")]
+    return [path for path in paths if path.is_file()]
+
+
+def set_etcd_files_aside(root: str) -> None:
+    """Only the files move, since `--wal-dir` may have put zkpy's log beside them."""
+    for path in list_etcd_files(root):
+        kept = Path(root, ETCD_FILES, path.relative_to(Path(root, MEMBER)))
+        make_dirs(DISK, str(kept.parent))
+        move(str(path), str(kept))
+
+
+def move(old: str, new: str) -> None:
+    """Rename a file or a directory durably, and never replace another one."""
+    if os.path.lexists(new):
+        raise StorageError(f"{old} cannot be moved, because {new} exists: move one of them away")
+    DISK.rename(old, new)
+    DISK.sync_dir(parent(new))
+    DISK.sync_dir(parent(old))

@@ -8,7 +8,6 @@ from zkpy.base.membership import Configuration
 from zkpy.config import Config
 from zkpy.start import markers
 from zkpy.start.data import SERVER_ID
-from zkpy.start.member_directory import read_note
 from zkpy.start.start_plan import Directory, EtcdStart, Facts, Outcome, Plan, Refusal, Wait
 from zkpy.storage import Storage
 from zkpy.storage.fs import FileSystem
@@ -18,11 +17,11 @@ from zkpy.zab.member import recovered_voters
 
 def peek(data_dir: str, fs: FileSystem = markers.READ_ONLY) -> Directory:
     """The directory as far as it can be read without its lock and its log."""
-    found, note = markers.read(data_dir, fs), read_note(data_dir, fs)
+    found = markers.read(data_dir, fs)
     try:
-        return Directory(data_dir, read_identity(fs, data_dir), found, note=note)
+        return Directory(data_dir, read_identity(fs, data_dir), found)
     except StorageError:  # the start reports the damage, and a leader may repair it
-        return Directory(data_dir, None, found, is_damaged=True, note=note)
+        return Directory(data_dir, None, found, is_damaged=True)
 
 
 def describe_directory(
@@ -33,8 +32,8 @@ def describe_directory(
     sets = recovered_voters(identity, recovered.snapshot_zxid, recovered.entries)
     is_damaged = identity is None and recovered.suspect is not None
     newest = sets[-1] if sets else None
-    found, note = markers.read(data_dir, fs), read_note(data_dir, fs)
-    return Directory(data_dir, identity, found, is_damaged, newest, note)
+    found = markers.read(data_dir, fs)
+    return Directory(data_dir, identity, found, is_damaged, newest)
 
 
 def gather_facts(config: Config, directory: Directory, etcd: EtcdStart | None = None) -> Facts:

@@ -3,9 +3,6 @@
 The first row that fits counts.  Rows with * are for `zkpy etcd`, which has to find its members.
 
     the directory       and                                     outcome
-    without `member` *  it had that directory                   DISCARD, and plan again
-                        ... and has another one in its place    refusal, unless it is etcdutl's
-    only `member` *     zkpy has written that directory         refusal
     half filled                                                 refusal
     etcd's *            etcdutl has restored it                 CONVERT, and plan again
                         etcd has run on it                      refusal
@@ -23,6 +20,7 @@ The first row that fits counts.  Rows with * are for `zkpy etcd`, which has to f
     no data             * `new`, and no majority has its token  wait
                         * `new`, and data has another token     wait; see below
                         * a member has an ensemble              joins it; waits to be added
+                        * `existing` after a start with `new`   founds with a majority
                         * `existing`, and no member answers     wait
                         * ETCD_START_FROM_SNAPSHOT              refusal
                         `db.autocreate=true`, `new`, `zkpy init`  founds with a majority
@@ -59,9 +57,9 @@ from zkpy.config.etcd_members import MemberList
 from zkpy.config.urls import to_peer_urls
 from zkpy.replica.membership import alone_in, founding_set, known_to, text_of
 from zkpy.start.markers import (
+    BEGAN_NEW,
     FORCED,
     FRESH,
-    HAS_MEMBER,
     IMPORTING,
     INITIALIZE,
     MOVED,
@@ -95,15 +93,6 @@ class Directory:
     """There is data, but no sound identity record."""
     voters: VoterSet | None = None
     """The newest set in the log, once that has been read."""
-    note: str | None = None
-    """What `member_directory.read_note` finds."""
-
-    @property
-    def is_discarded(self) -> bool:
-        """Whether the directory `member` that stood for this data was deleted or replaced."""
-        had = self.markers.get(HAS_MEMBER)
-        is_current = self.identity is None or self.identity.cluster_id.hex() == had
-        return had is not None and is_current and self.note != had
 
     @property
     def is_restored(self) -> bool:
@@ -118,6 +107,11 @@ class Directory:
         """The identity record, if the server belongs to an ensemble for good."""
         identity = self.identity
         return None if identity is None or identity.founding or self.is_restored else identity
+
+    @property
+    def has_data(self) -> bool:
+        """Part of a founding or of a copy does not count."""
+        return self.member is not None or self.is_restored or self.is_damaged
 
 
 @attrs.frozen
@@ -213,7 +207,6 @@ class Ask:
 class Prepare(Enum):
     """Work on the directory, after which there is another plan."""
 
-    DISCARD = auto()
     CONVERT = auto()
     RECOVER = auto()
 
@@ -257,8 +250,8 @@ def stored_members(directory: Directory) -> MemberList | None:
 
 def plan_start(facts: Facts) -> Outcome:
     directory = facts.directory
-    if facts.etcd is not None and directory.is_discarded:
-        return _judge_discarded(facts)
+    if _resumes_founding(facts):
+        facts = attrs.evolve(facts, autocreate=True)
     if directory.identity is None and IMPORTING in directory.markers and not _converts(facts):
         return Refusal(
             f"{directory.path}: `zkpy import` or `zkpy restore` did not finish; run it again (or "
@@ -308,26 +301,19 @@ def _converts(facts: Facts) -> bool:
     return facts.etcd is not None and facts.etcd.data is EtcdData.RESTORED
 
 
-def _judge_discarded(facts: Facts) -> Outcome:
-    if facts.directory.note is None or _converts(facts):
-        return Prepare.DISCARD
-    return Refusal(
-        f"{facts.directory.path}: the directory `member` has been replaced, and does not belong to "
-        "the data beside it. To serve that data, remove `member` and the file `has-member`. To "
-        "serve other data, load it into an empty directory with `zkpy restore`"
-    )
+def _resumes_founding(facts: Facts) -> bool:
+    """Whether an earlier start with `new` still counts: no server is known to have data."""
+    directory = facts.directory
+    if facts.etcd is None or BEGAN_NEW not in directory.markers or directory.has_data:
+        return False
+    answers = _answered(facts).values()
+    return not any(answer.version or origin_of(answer.cluster_id) for answer in answers)
 
 
 def _judge_etcd_data(facts: Facts) -> Outcome | None:
     """An empty server in etcd's directory would tell Kubernetes that all its objects are gone."""
     directory = facts.directory
     has_own = directory.identity is not None or directory.is_damaged
-    is_bare = not has_own and HAS_MEMBER not in directory.markers
-    if facts.etcd is not None and directory.note and is_bare:
-        return Refusal(
-            f"{directory.path} has zkpy's directory `member`, but not the data that lies beside "
-            "it. Bring the whole data directory, or remove `member` to start without data"
-        )
     if _converts(facts) and has_own:
         return Refusal(
             f"{directory.path} holds zkpy's data, and a snapshot that etcdutl has restored into "
@@ -555,6 +541,10 @@ def _tidy(facts: Facts, plan: Plan) -> Plan:
             "--force-new-cluster acts only once, and only on a server with data: remove the flag. "
             "To force a new cluster again, start this server once without it"
         )
+    if facts.directory.has_data or not plan.may_found:
+        spent.append(BEGAN_NEW)
+    elif facts.etcd is not None and facts.etcd.is_new:
+        changes[BEGAN_NEW] = ""
     changes |= {name: None for name in spent if name in markers}
     return_ms = _time_to_return(markers[MOVED], facts.now_ms) if MOVED in markers else 0
     return attrs.evolve(plan, markers=changes, return_ms=return_ms, warning=warning)
@@ -604,9 +594,7 @@ def _answered(facts: Facts) -> dict[PeerAddress, Answer]:
 def _is_meant(facts: Facts, answer: Answer) -> bool:
     """Whether this server may be meant for that cluster.  As in etcd, the token counts only for a
     server that is `new`, and has no data."""
-    directory = facts.directory
-    has_data = directory.member is not None or directory.is_restored or directory.is_damaged
-    is_new = facts.etcd is not None and facts.etcd.is_new and not has_data
+    is_new = facts.etcd is not None and facts.etcd.is_new and not facts.directory.has_data
     return not is_new or answer.token in ("", _own_token(facts))
 
 

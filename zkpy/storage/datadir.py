@@ -19,7 +19,6 @@ that stopped during its first synchronisation would look like one that lost its 
 """
 
 import re
-from collections.abc import Iterable
 from contextlib import closing, suppress
 from typing import Final, Self
 
@@ -57,6 +56,16 @@ def has_data(fs: FileSystem, root: str) -> bool:
     """Whether a server has data in this directory already."""
     names = fs.listdir(root) if fs.is_dir(root) else []
     return IDENTITY_NAME in names or any(map(_GENERATION.fullmatch, names))
+
+
+def list_server_files(fs: FileSystem, root: str) -> list[str]:
+    """The names of all that `Storage` has made in this directory, the identity record first."""
+    if not fs.is_dir(root):
+        return []
+    names = fs.listdir(root)
+    files = [IDENTITY_NAME, IDENTITY_NAME + TEMP_SUFFIX, CLOCK_NAME, CLOCK_NAME + TEMP_SUFFIX]
+    generations = [name for name in names if _GENERATION.fullmatch(name) or _ASIDE.fullmatch(name)]
+    return [name for name in [*files, *generations, LOCK_NAME] if name in names]
 
 
 def has_log(fs: FileSystem, path: str) -> bool:
@@ -193,30 +202,6 @@ class DataDir:
             aside = [name for name in self.fs.listdir(root) if _ASIDE.fullmatch(name)]
             for name in aside:
                 self._drop(join(root, name))
-
-    def move_data(self, name: str, others: Iterable[str]) -> None:
-        """Move all data, and the files `others`, into a directory `name` in each root.
-
-        The call can be repeated after a crash.  The identity record moves first: while it is in its
-        place, the content of `name` is from an earlier call, and is removed."""
-        is_first = self.fs.exists(join(self.data_dir, IDENTITY_NAME))
-        for aside in (join(root, name) for root in self.roots()):
-            if is_first and self.fs.exists(aside):
-                remove_tree(self.fs, aside)
-            make_dirs(self.fs, aside)
-        generations = map(generation_name, self.generations())
-        for each in (IDENTITY_NAME, CLOCK_NAME, *others, *generations):
-            for root in self.roots():
-                self._move(join(root, each), join(join(root, name), each))
-
-    def _move(self, old: str, new: str) -> None:
-        if not self.fs.exists(old):
-            return
-        if self.fs.exists(new):
-            remove_tree(self.fs, new)
-        self.fs.rename(old, new)
-        self.fs.sync_dir(parent(new))
-        self.fs.sync_dir(parent(old))
 
     def drop_temp_files(self, generation: int) -> None:
         """Remove the files that were being written when the last run ended."""

@@ -81,7 +81,7 @@ def test_the_printed_file_means_the_same(member, tmp_path):
     printed = subprocess.run([*ZKPY, "--print-config", *member.flags], capture_output=True).stdout
     (tmp_path / "zoo.cfg").write_bytes(printed)
     config = load(str(tmp_path / "zoo.cfg"))
-    assert (config.data_dir, config.warnings) == (str(member.data), ())
+    assert (config.data_dir, config.warnings) == (f"{member.data}/member/snap/db", ())
     assert str(config.etcd.urls[1]) == member.url
 
 

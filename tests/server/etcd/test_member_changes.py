@@ -7,6 +7,7 @@ import pytest
 
 from tests.server.etcd.members import HOST, ZKPY, Cluster
 from tests.waiting import until
+from zkpy.config.member_directory import find_data
 from zkpy.server.etcd.member_changes import NO_QUORUM, NOT_A_LEARNER, NOT_IN_SYNC
 from zkpy.storage import OsFileSystem
 from zkpy.storage.identity import read_identity
@@ -35,7 +36,8 @@ def wait_for_votes(member, *voters):
     """Wait until the member has recorded that exactly these members vote."""
 
     def find_weights():
-        recorded = VoterSet.decode(read_identity(OsFileSystem(), str(member.data)).voters)
+        identity = read_identity(OsFileSystem(), find_data(str(member.data)))
+        recorded = VoterSet.decode(identity.voters)
         return not recorded.joint and [each.weight for each in recorded.members.voters.values()]
 
     member.wait()

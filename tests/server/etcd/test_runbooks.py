@@ -48,13 +48,13 @@ def test_a_member_with_another_backup_is_refused_and_keeps_it(tmp_path):
         backup, (first, second, _) = save_backup(cluster), cluster.members
         restore(first, backup)
         restore(second, backup, "--initial-cluster-token=another")
-        before = (second.data / "identity").read_bytes()
+        before = (second.data / "member/snap/db/identity").read_bytes()
         first.start()
         until(lambda: first.probe("/livez")[0] == 200)
         second.start()
         assert second.process.wait(60) == 1
         assert "restored from different backups" in second.log.read_text()
-        assert (second.data / "identity").read_bytes() == before
+        assert (second.data / "member/snap/db/identity").read_bytes() == before
 
 
 def test_a_majority_begins_and_a_forced_cluster_survives_its_flag(tmp_path):

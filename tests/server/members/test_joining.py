@@ -1,21 +1,18 @@
 """`zkpy etcd` fetches what the plan of its start asks for, and works on the directory last."""
 
-import errno
 import socket
 from pathlib import Path
 
 import pytest
 
-from tests import os_messages
 from tests.cli.test_etcdutl import imitate_etcdutl
 from tests.etcd.stores import Shape, Store
-from tests.offline.test_refusals import DATA, SMALL, change_member, leave_data
+from tests.offline.test_refusals import DATA, SMALL, leave_data, leave_in_member
 from tests.start.test_start_plan import ALL, OURS, REMOVED, THEIRS
-from zkpy.base.errors import ConfigError, NotYetError, StorageError
+from zkpy.base.errors import ConfigError, NotYetError
 from zkpy.base.membership import parse_configuration
 from zkpy.cli import etcd
 from zkpy.server.members import joining
-from zkpy.start import member_directory
 from zkpy.start.procedure import peek
 from zkpy.start.start_plan import Answer
 from zkpy.testing.realserver import free_ports
@@ -98,20 +95,19 @@ def test_a_member_with_data_asks_no_other_and_ignores_the_flags(start):
 def test_a_forced_member_becomes_the_only_voter(start):
     leave_data(ALL)
     config, flags = start("--force-new-cluster")
-    assert VoterSet.decode(peek(DATA).identity.proposed_voters).voters() == [2]
+    assert VoterSet.decode(peek(config.data_dir).identity.proposed_voters).voters() == [2]
     assert flags.is_forced and not flags.wants_snapshot
 
 
 @pytest.mark.parametrize("voters", [ALL, REMOVED], ids=["member", "removed"])
 def test_without_its_directory_member_a_server_starts_as_its_flags_say(start, voters):
-    leave_data(voters)
-    member_directory.write(DATA, OURS)
+    leave_in_member(voters)
     Path(DATA, "member").rename("gone")
     with pytest.raises(ConfigError, match="no-such"):
         start("-DtickTime=no-such")
     config, _ = start()
     assert config.membership.voters != [1, 2, 3] and len(config.membership.voters) == 3
-    assert peek(DATA).identity is None and Path(DATA, member_directory.DELETED).is_dir()
+    assert peek(config.data_dir).identity is None
 
 
 def test_a_removed_member_is_told_so_even_if_its_list_cannot_be_loaded(start):
@@ -120,17 +116,7 @@ def test_a_removed_member_is_told_so_even_if_its_list_cannot_be_loaded(start):
 
     leave_data(REMOVED)
     with pytest.raises(ConfigError, match="has been removed"):
-        joining.find_start(DATA, False, load, False)
-
-
-def test_a_disk_that_fails_during_the_work_is_named(start, monkeypatch):
-    def fail(*_):
-        raise OSError(errno.ENOSPC, os_messages.ENOSPC, DATA)
-
-    change_member(is_replaced=False)
-    monkeypatch.setattr(joining, "set_data_aside", fail)
-    with pytest.raises(StorageError, match=os_messages.ENOSPC):
-        start()
+        joining.find_start(DATA, load, is_forced=False, wants_snapshot=False)
 
 
 @pytest.mark.parametrize(("flags", "voters"), [((), 2), (("--force-new-cluster",), 1)])
@@ -141,8 +127,8 @@ def test_a_converted_directory_is_forced_only_by_the_flag(start, flags, voters):
     assert len(config.membership.voters) == voters
 
 
-def test_no_data_is_set_aside_by_a_start_that_cannot_have_its_ports(start):
-    change_member(is_replaced=False)
+def test_no_data_is_moved_by_a_start_that_cannot_have_its_ports(start):
+    leave_data(ALL)
     with socket.create_server(("127.0.0.1", start.port)), pytest.raises(ConfigError):
         start()
     assert peek(DATA).identity is not None

@@ -18,7 +18,7 @@ from typing import Final
 
 import attrs
 
-from zkpy.start.member_directory import MEMBER
+from zkpy.config.member_directory import MEMBER
 from zkpy.wire.errors import RemoteProtocolError
 from zkpy.wire.protobuf_message import Field, Message, uint64
 

@@ -18,6 +18,7 @@ from typing import IO, Final
 import attrs
 
 from zkpy.base.errors import CorruptionError, StorageError
+from zkpy.config.member_directory import find_data
 from zkpy.offline import keys_file
 from zkpy.offline.backups import archive, bolt, etcd_snapshot
 from zkpy.offline.zookeeper_files import directory
@@ -74,6 +75,7 @@ def read_backup(
 
     `with_history` and `skip_hash_check` concern a snapshot of etcd.  `log_dir` has the log that
     belongs to a copy of a data directory."""
+    path = find_data(path)
     if os.path.exists(os.path.join(path, IDENTITY_NAME)):
         found = read_running(OsFileSystem(read_only=True), path, log_dir or path)
         return Backup("a copy of a data directory", replayed(found))

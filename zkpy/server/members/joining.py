@@ -11,6 +11,7 @@ directory as that work will leave it.
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
+from pathlib import Path
 
 import attrs
 
@@ -18,12 +19,12 @@ from zkpy.base.errors import ConfigError, StorageError
 from zkpy.base.membership import PeerAddress
 from zkpy.config import Config
 from zkpy.config.etcd_members import MemberList
+from zkpy.config.member_directory import DATABASE, is_half_converted, with_data_in
 from zkpy.server.boot import read_certificates, read_member_logins
 from zkpy.server.clock import wall_ms
 from zkpy.server.members.inquiry import ask_for_members
 from zkpy.server.resources import rehearse
-from zkpy.start import procedure
-from zkpy.start.member_directory import set_data_aside
+from zkpy.start import flat_layout, member_directory, procedure
 from zkpy.start.start_plan import (
     Answers,
     Ask,
@@ -39,51 +40,78 @@ from zkpy.storage.disk import describe
 
 Load = Callable[[MemberList | None], Config]
 """Returns the settings with these members, or with those in the flags."""
-Work = Callable[[], None]
 
 
 def find_start(
-    data_dir: str, is_forced: bool, load: Load, wants_snapshot: bool
+    root: str, load: Load, *, is_forced: bool, wants_snapshot: bool
 ) -> tuple[Config, EtcdStart]:
-    """Raises ConfigError or StorageError, and NotYetError if the server has to wait."""
-    directory = procedure.peek(data_dir)
-    config, etcd = _load(directory, is_forced, load)
-    etcd = attrs.evolve(
-        etcd, data=_find_etcd_data(config, directory), wants_snapshot=wants_snapshot
-    )
-    works: list[Work] = []
+    """`root` is the directory that `--data-dir` names.
+
+    Raises ConfigError or StorageError, and NotYetError if the server has to wait."""
+    try:
+        _finish_interrupted_work(root)
+        return _find_start(root, load, is_forced, wants_snapshot)
+    except OSError as why:
+        raise StorageError(describe(why)) from why
+
+
+def _finish_interrupted_work(root: str) -> None:
+    flat_layout.finish_move(root)
+    if is_half_converted(root):
+        from zkpy.offline.etcdutl import finish_conversion
+
+        finish_conversion(root)
+
+
+def _find_start(
+    root: str, load: Load, is_forced: bool, wants_snapshot: bool
+) -> tuple[Config, EtcdStart]:
+    place = member_directory.choose_place(root)
+
+    def load_in_place(members: MemberList | None) -> Config:
+        return with_data_in(load(members), place)
+
+    directory = attrs.evolve(procedure.peek(place), path=root)
+    flat_layout.refuse_parted(root, directory.identity)
+    config, etcd = _load(directory, is_forced, load_in_place)
+    member_directory.refuse_stray_data(config)
+    etcd = attrs.evolve(etcd, data=_find_etcd_data(root, config), wants_snapshot=wants_snapshot)
+    conversion = None
     while True:
         outcome = plan_start(procedure.gather_facts(config, directory, etcd))
         if isinstance(outcome, Ask):
             etcd = attrs.evolve(etcd, answers=_ask(config, outcome.addresses))
         elif isinstance(outcome, MemberList):
-            config, etcd = load(outcome), attrs.evolve(etcd, has_list=True)
-        elif outcome is Prepare.DISCARD:
-            works.append(partial(set_data_aside, config.data_dir, config.log_dir))
-            directory = Directory(data_dir)
+            config, etcd = load_in_place(outcome), attrs.evolve(etcd, has_list=True)
         elif outcome is Prepare.CONVERT:
-            from zkpy.offline.restore import Conversion
+            from zkpy.offline.etcdutl import Conversion
 
             conversion = Conversion.read(config, wall_ms())
-            works.append(conversion.write)
             directory = conversion.foresee()
-            config, etcd = _load(directory, is_forced, load)
+            config, etcd = _load(directory, is_forced, load_in_place)
         elif outcome is Prepare.RECOVER:
             from zkpy.offline.recover import force_new_cluster
 
-            _work(config, [partial(force_new_cluster, config)])
-            return find_start(data_dir, is_forced, load, wants_snapshot)
+            rehearse(config)
+            force_new_cluster(config)
+            return _find_start(root, load, is_forced, wants_snapshot)
         else:
             procedure.insist(outcome)
-            _work(config, works)
-            return config, etcd
+            break
+    if conversion is not None:
+        rehearse(config)
+        conversion.write()
+    elif not member_directory.is_in_member(place):
+        rehearse(config)
+        flat_layout.move_into_member(config)
+    return with_data_in(config, member_directory.choose_place(root)), etcd
 
 
 def _load(directory: Directory, is_forced: bool, load: Load) -> tuple[Config, EtcdStart]:
     try:
-        config = load(None if directory.is_discarded else stored_members(directory))
+        config = load(stored_members(directory))
     except ConfigError:  # the list of a removed member may have its successor at the same address
-        refusal = None if directory.is_discarded else judge_removal(directory)
+        refusal = judge_removal(directory)
         if refusal is None:
             raise
         raise ConfigError(refusal.why) from None
@@ -91,22 +119,13 @@ def _load(directory: Directory, is_forced: bool, load: Load) -> tuple[Config, Et
     return config, EtcdStart(config.etcd.name, config.ssl_quorum, is_forced, is_new=is_new)
 
 
-def _find_etcd_data(config: Config, directory: Directory) -> EtcdData:
-    if directory.note != "":
+def _find_etcd_data(root: str, config: Config) -> EtcdData:
+    database = Path(root, DATABASE)
+    if flat_layout.is_note(database) or not member_directory.list_etcd_files(root):
         return EtcdData.NONE
     from zkpy.offline.backups.etcd_directory import read_restored
 
-    return EtcdData.RESTORED if read_restored(config.data_dir, config.log_dir) else EtcdData.USED
-
-
-def _work(config: Config, works: Sequence[Work]) -> None:
-    if works:
-        rehearse(config)
-    try:
-        for work in works:
-            work()
-    except OSError as why:
-        raise StorageError(describe(why)) from why
+    return EtcdData.RESTORED if read_restored(root, config.log_dir) else EtcdData.USED
 
 
 def _ask(config: Config, addresses: Sequence[PeerAddress]) -> Answers:

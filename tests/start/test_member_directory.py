@@ -1,0 +1,344 @@
+"""The data of `zkpy etcd` lies in `member`, and gets there whole from any earlier directory."""
+
+import errno
+import itertools
+import os
+import shutil
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+
+from tests.offline.test_refusals import (
+    DATA,
+    SMALL,
+    command,
+    leave_data,
+    leave_notes,
+    read_all,
+    serve,
+    start_etcd,
+    surroundings,
+    unpack,
+)
+from tests.start.test_start_plan import ALONE, OURS, THEIRS
+from zkpy.base.errors import ConfigError, InUseError, StorageError
+from zkpy.cli.etcd import find_start
+from zkpy.cli.main import zkpy
+from zkpy.cli.serve import build_config
+from zkpy.config.files import has_data
+from zkpy.offline.backups.sources import read_backup
+from zkpy.start.data import open_storage
+from zkpy.start.procedure import peek
+from zkpy.state.keys.keyspaces import ETCD
+from zkpy.storage import OsFileSystem
+
+__all__ = ["surroundings"]
+
+ROOT = Path(DATA)
+MEMBER = ROOT / "member"
+DATABASE = MEMBER / "snap/db"
+WAL_DIRS = [DATA, "home/wal", f"{DATA}/member", f"{DATA}/member/wal"]
+NO_MEMBERS = {"default": "http://localhost:2380"}
+
+
+@pytest.fixture(autouse=True)
+def home(surroundings, monkeypatch):
+    monkeypatch.setattr("zkpy.storage.fs._sync", lambda _: None)  # the crashes need thousands
+    Path("home").mkdir()
+
+
+def prepare(*flags):
+    """The part of a start that converts the directory."""
+    clients = "--listen-client-urls=http://127.0.0.1:0"
+    return find_start((f"--data-dir={DATA}", f"-D{SMALL}", clients, *flags))[0]
+
+
+def leave_0_3_0(wal_dir=DATA):
+    leave_data(ALONE, wal_dir)
+    leave_notes(OURS)
+    (ROOT / "cluster-token").write_text("ours\n")
+
+
+def assert_whole(config):
+    storage, recovered = open_storage(config)
+    storage.close()
+    assert Path(config.data_dir) == DATABASE.absolute()
+    assert (recovered.identity.cluster_id, len(recovered.entries)) == (OURS, 1)
+    assert recovered.suspect is None
+
+
+def assert_refused(words, *flags):
+    before = read_all()
+    with pytest.raises((ConfigError, StorageError), match=words):
+        start_etcd(*flags)
+    assert read_all() == before
+
+
+# --- crashes
+
+
+def crash_at(number, monkeypatch, *flags):
+    """Let the call with that number and all later ones fail; returns whether it was reached."""
+    calls = itertools.count(1)
+
+    def failing(honest):
+        def call(fs, *arguments, **named):
+            if not fs.read_only and next(calls) >= number:
+                raise OSError(errno.EIO, "the machine is down")
+            return honest(fs, *arguments, **named)
+
+        return call
+
+    with monkeypatch.context() as patch:
+        for name in ("open", "mkdir", "rename", "unlink", "rmdir", "sync_dir"):
+            patch.setattr(OsFileSystem, name, failing(getattr(OsFileSystem, name)))
+        try:
+            prepare(*flags)
+        except StorageError as why:
+            if "the machine is down" not in str(why):
+                raise
+            return True
+    return False
+
+
+def assert_other_commands_find_data_or_refuse():
+    try:
+        config = build_config("one.cfg", None, None, ())
+    except ConfigError as why:
+        if "was interrupted" not in str(why):
+            raise
+    else:
+        assert peek(config.data_dir).identity is not None
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("wal_dir", WAL_DIRS)
+def test_a_move_survives_a_crash_at_each_call(wal_dir, monkeypatch):
+    for number in itertools.count(1):
+        shutil.rmtree("home")
+        leave_0_3_0(wal_dir)
+        if not crash_at(number, monkeypatch, f"--wal-dir={wal_dir}"):
+            break
+        assert DATABASE.is_file() or not (ROOT / "has-member").exists(), "0.3.0 would discard it"
+        is_whole = all((ROOT / name).exists() for name in ("identity", "gen-0001", "cluster-token"))
+        assert is_whole or (DATABASE / "identity").exists(), "0.3.0 would serve a part"
+        assert_other_commands_find_data_or_refuse()
+        assert_whole(prepare(f"--wal-dir={wal_dir}"))
+        assert os.listdir(ROOT) == ["member"]
+        assert peek(str(DATABASE)).markers == {"cluster-token": "ours\n"}
+    assert number > 20
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("wal_dir", [DATA, f"{DATA}/member/wal"])
+def test_a_conversion_of_etcdutls_directory_survives_a_crash_at_each_call(wal_dir, monkeypatch):
+    for number in itertools.count(1):
+        shutil.rmtree(ROOT, ignore_errors=True)
+        unpack(urls=NO_MEMBERS)
+        if not crash_at(number, monkeypatch, f"--wal-dir={wal_dir}"):
+            break
+        if not DATABASE.is_file():
+            assert_other_commands_find_data_or_refuse()
+        config = prepare(f"--wal-dir={wal_dir}")
+        assert read_backup(DATA, log_dir=config.log_dir).state.keys.get(ETCD).table.count == 3
+        assert os.listdir(ROOT) == ["member"] and len([*MEMBER.glob("from-etcd/*/*")]) == 3
+    assert number > 20
+
+
+def test_each_step_of_a_move_is_durable_before_the_next(monkeypatch):
+    """So a power cut leaves no other states than the crashes above."""
+    unsynced, honest_sync = set(), OsFileSystem.sync_dir
+
+    def watched(honest):
+        def change(fs, *paths):
+            assert not unsynced, paths
+            honest(fs, *paths)
+            unsynced.update(map(os.path.dirname, paths))
+
+        return change
+
+    def sync_dir(fs, path):
+        unsynced.discard(path)
+        honest_sync(fs, path)
+
+    leave_0_3_0()
+    for name in ("mkdir", "rename", "unlink"):
+        monkeypatch.setattr(OsFileSystem, name, watched(getattr(OsFileSystem, name)))
+    monkeypatch.setattr(OsFileSystem, "sync_dir", sync_dir)
+    prepare()
+    assert not unsynced and os.listdir(ROOT) == ["member"]
+
+
+def test_the_rest_of_a_move_replaces_no_file():
+    leave_0_3_0()
+    prepare()
+    (DATABASE / "moving").touch()
+    leave_data(ALONE, cluster_id=THEIRS)
+    with pytest.raises(StorageError, match="identity exists"):
+        prepare()
+    assert peek(str(DATABASE)).identity.cluster_id == OURS
+
+
+# --- directories of earlier releases
+
+
+BESIDE_THE_DATA = {
+    "no member": lambda: None,
+    "notes": lambda: leave_notes(OURS),
+    "notes of earlier data": lambda: leave_notes(THEIRS),
+    "a marker of earlier data": lambda: (leave_notes(THEIRS), shutil.rmtree(MEMBER)),
+    "no member/wal": lambda: (leave_notes(OURS), shutil.rmtree(MEMBER / "wal")),
+    "etcd's data": lambda: unpack(term=2),
+    "a start without data": lambda: (DATABASE.mkdir(parents=True), (DATABASE / "seed").touch()),
+}
+
+
+@pytest.mark.parametrize("kind", BESIDE_THE_DATA)
+def test_data_beside_member_is_moved_into_it(kind):
+    leave_data(ALONE)
+    BESIDE_THE_DATA[kind]()
+    start_etcd()
+    assert_whole(prepare())
+    assert os.listdir(ROOT) == ["member"] and os.listdir(MEMBER / "wal") == []
+    assert not peek(str(DATABASE)).markers
+    assert (MEMBER / "from-etcd/snap/db").is_file() == (kind == "etcd's data")
+
+
+def test_what_0_3_0_has_set_aside_stays_and_can_be_served():
+    leave_data(ALONE)
+    ROOT.rename("aside")
+    leave_0_3_0()
+    Path("aside").rename(ROOT / "member.deleted")
+    start_etcd()
+    shutil.rmtree(MEMBER)
+    start_etcd()
+    config = prepare(f"--data-dir={DATA}/member.deleted")
+    assert peek(config.data_dir).identity.cluster_id == OURS
+
+
+@pytest.mark.parametrize("replacement", ["nothing", "etcdutl's", "other notes"])
+def test_data_of_0_3_0_without_its_member_waits_for_the_operator(replacement):
+    leave_0_3_0()
+    MEMBER.rename("member.bak")
+    if replacement == "etcdutl's":
+        unpack()
+    if replacement == "other notes":
+        leave_notes(THEIRS)
+        (ROOT / "has-member").write_text(OURS.hex())
+    assert_refused("`member` was deleted or replaced")
+    shutil.rmtree(MEMBER, ignore_errors=True)
+    Path("member.bak").rename(MEMBER)
+    assert_whole(prepare())
+
+
+def test_the_notes_of_0_3_0_are_not_served_as_an_empty_store():
+    leave_notes(OURS)
+    assert_refused("but not the data that lies beside it")
+
+
+def test_the_data_of_a_running_server_is_not_moved():
+    leave_0_3_0()
+    storage, _ = open_storage(build_config("one.cfg", None, None, ()))
+    with closing(storage), pytest.raises(InUseError):
+        prepare()
+    assert DATABASE.is_file()
+
+
+def test_markers_without_data_keep_their_meaning():
+    command("init", "one.cfg")
+    assert "initialize" in peek(prepare().data_dir).markers
+    assert os.listdir(ROOT) == ["member"]
+
+
+def test_a_conversion_that_0_3_0_has_not_finished_is_repeated():
+    unpack(urls=NO_MEMBERS)
+    (ROOT / "gen-0001").mkdir()
+    for name in ("importing", "gen-0001/unadopted"):
+        (ROOT / name).touch()
+    start_etcd()
+    assert os.listdir(ROOT) == ["member"] and has_data(DATA)
+
+
+# --- slips of an operator
+
+
+def test_data_in_member_and_beside_it_is_refused():
+    leave_0_3_0()
+    start_etcd()
+    leave_data(ALONE)
+    assert_refused("holds data twice")
+
+
+@pytest.mark.parametrize("place", ["member", "member/member.bak/snap/db"])
+def test_data_at_a_wrong_place_in_member_is_not_overlooked(place):
+    leave_data(ALONE)
+    ROOT.rename("aside")
+    os.renames("aside", ROOT / place)
+    assert_refused(f"{place} holds data, but")
+
+
+def test_a_log_whose_member_was_moved_away_is_kept():
+    leave_0_3_0("home/wal")
+    start_etcd("--wal-dir=home/wal")
+    MEMBER.rename("member.bak")
+    assert_refused("empty --wal-dir too", "--wal-dir=home/wal")
+
+
+def test_the_log_of_etcd_without_its_database_is_refused():
+    unpack(term=2)
+    DATABASE.unlink()
+    assert_refused("holds etcd's data")
+
+
+def test_the_data_of_zookeeper_is_refused():
+    shutil.copytree("old", DATA)
+    assert_refused("Apache ZooKeeper")
+
+
+@pytest.mark.parametrize("path", [MEMBER, DATABASE])
+def test_a_data_dir_within_member_is_served_as_it_is(path):
+    leave_0_3_0()
+    start_etcd()
+    assert_whole(prepare(f"--data-dir={path}"))
+
+
+# --- other commands
+
+
+@pytest.mark.parametrize("path", [ROOT, MEMBER, DATABASE])
+@pytest.mark.parametrize(
+    "words",
+    [
+        "log copy",
+        "snapshot copy",
+        "restore copy --data-dir=new",
+        "export --data-dir=copy --to=new",
+        "recover --data-dir=copy --accept-loss",
+    ],
+)
+def test_each_command_takes_a_copy_of_any_level(words, path):
+    command("restore", "saved", "--name=b", f"--data-dir={DATA}")
+    assert os.listdir(ROOT) == ["member"] and (MEMBER / "wal").is_dir()
+    shutil.copytree(path, "copy", copy_function=os.link)
+    command(*words.split())
+
+
+def test_a_zoo_cfg_finds_the_data_in_member():
+    leave_0_3_0()
+    start_etcd()
+    printed = CliRunner().invoke(zkpy, ["etcd", "--print-config", f"--data-dir={DATA}"]).stdout
+    assert f"dataDir={ROOT.absolute()}\n" in printed
+    assert_whole(build_config("one.cfg", None, None, ()))
+    serve("one.cfg")
+    with pytest.raises(ConfigError):
+        command("restore", "one.cfg", "saved")
+    assert os.listdir(ROOT) == ["member"]
+
+
+def test_datadir_autocreate_asks_only_for_the_directory_above_member():
+    assert_refused("no such directory", "-Ddatadir.autocreate=false")
+    ROOT.mkdir()
+    start_etcd("-Ddatadir.autocreate=false")
+    assert DATABASE.is_dir()
