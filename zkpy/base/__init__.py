@@ -10,7 +10,9 @@ effects.py        the records by which the core asks for I/O
 errors.py         errors, by what must happen next
 hosts.py          host names and addresses
 limits.py         every limit and timeout of the core
+log_point.py      a point in the log, by its zxid or its time
 membership.py     the members of an ensemble as text
+path_syntax.py    which paths may name a znode
 steps.py          the one way to pause long work
 summary.py        statistics of many values
 traffic.py        counts of the requests at one port

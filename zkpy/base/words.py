@@ -1,6 +1,7 @@
 """Parts of messages for people."""
 
 import re
+from datetime import UTC, datetime
 
 
 def counted(count: int, noun: str, plural: str = "", *, grouped: bool = False) -> str:
@@ -22,3 +23,12 @@ def read_version(text: str) -> str:
     if found is None:
         return ""
     return f"zkpy {found[2]}" if found[2] else f"ZooKeeper {found[1]}"
+
+
+def show_time(wall_ms: int) -> str:
+    """ISO 8601 in UTC, with milliseconds; a time beyond the calendar as its number."""
+    try:
+        moment = datetime.fromtimestamp(wall_ms // 1000, UTC)
+    except (OverflowError, ValueError, OSError):
+        return f"{wall_ms} ms"
+    return f"{moment:%Y-%m-%dT%H:%M:%S}.{wall_ms % 1000:03d}Z"

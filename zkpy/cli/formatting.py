@@ -10,21 +10,13 @@ import stat
 import sys
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
-from datetime import UTC, datetime
 from difflib import get_close_matches
 from typing import TYPE_CHECKING, Any, Final
 
+from zkpy.base.words import show_time as show_time
+
 if TYPE_CHECKING:  # other commands need no kazoo, which is slow to import
     from kazoo.protocol.states import ZnodeStat
-
-
-def show_time(wall_ms: int) -> str:
-    """ISO 8601 in UTC, with milliseconds; a time beyond the calendar as its number."""
-    try:
-        moment = datetime.fromtimestamp(wall_ms // 1000, UTC)
-    except (OverflowError, ValueError, OSError):
-        return f"{wall_ms} ms"
-    return f"{moment:%Y-%m-%dT%H:%M:%S}.{wall_ms % 1000:03d}Z"
 
 
 def show_json(fields: Mapping[str, Any]) -> str:

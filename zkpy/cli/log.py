@@ -4,6 +4,7 @@ It writes nothing and takes no lock, so it can run beside a server.  Exit code 0
 1: it cannot be read, or has damage that a crash cannot cause.
 """
 
+import os
 import sys
 from collections.abc import Callable, Iterator
 from typing import Any, Final
@@ -11,14 +12,18 @@ from typing import Any, Final
 import click
 
 from zkpy.base.effects import Entry, EntryKind
+from zkpy.base.log_point import Point
 from zkpy.base.words import counted
 from zkpy.base.zxid import show as show_id
 from zkpy.cli.formatting import quote_data, show_json, show_time
+from zkpy.cli.log_selection import Selection
+from zkpy.cli.parameters import LogPoint, ZnodePath
 from zkpy.config.member_directory import find_data
 from zkpy.state.keys.keyspaces import SPACES, request_of
 from zkpy.storage import OsFileSystem
 from zkpy.storage.inspect import Segment, find_segments, open_segment
 from zkpy.wire import txn as txns
+from zkpy.wire.consul import Verb
 from zkpy.wire.errors import RemoteProtocolError
 from zkpy.wire.protobuf_message import Message
 from zkpy.wire.records import ACL
@@ -46,25 +51,61 @@ Fields = dict[str, Any]
     "--data", "with_data", is_flag=True, help="Show the data of znodes instead of its size."
 )
 @click.option("--batches", is_flag=True, help="Print a line for each batch before its entries.")
-def log(path: str, as_json: bool, with_data: bool, batches: bool) -> None:
+@click.option(
+    "--path",
+    "znodes",
+    type=ZnodePath(),
+    multiple=True,
+    help="Select the writes to this znode and below it. Repeatable.",
+)
+@click.option(
+    "--key",
+    "keys",
+    metavar="PREFIX",
+    multiple=True,
+    help="Select the writes to the keys of etcd and Consul that begin like this, with the "
+    "deletes of ranges and prefixes that cover such keys. Repeatable.",
+)
+@click.option("--since", type=LogPoint(), help="Begin at this zxid or time.")
+@click.option("--before", "--until", type=LogPoint(), help="End just before this zxid or time.")
+def log(
+    path: str,
+    as_json: bool,
+    with_data: bool,
+    batches: bool,
+    znodes: tuple[str, ...],
+    keys: tuple[str, ...],
+    since: Point | None,
+    before: Point | None,
+) -> None:
     """Print the transactions in a log.
 
     DIR is a data directory (or dataLogDir, if that is set), FILE is one log file.
     Session passwords are never shown.
+
+    Each line begins with a zxid and a time in UTC, which `zkpy restore --before` takes. Write a
+    TIME as 2026-03-14T09:30:00Z or 2026-03-14T10:30+01:00.
     """
     show = show_json if as_json else _show_text
+    selection = Selection(znodes, tuple(map(os.fsencode, keys)), since, before)
+    has_printed = False
     try:
-        for fields in read_fields(path, with_data, batches):
+        for fields in read_fields(path, with_data, batches, selection):
             click.echo(show(fields))
+            has_printed = True
     except Damaged:
         sys.exit(1)
+    if not has_printed and not selection.is_everything:
+        _note("no entry of this log matches")
 
 
 class Damaged(Exception):
     """A part of the log is damaged; a message has said where."""
 
 
-def read_fields(path: str, with_data: bool, batches: bool) -> Iterator[Fields]:
+def read_fields(
+    path: str, with_data: bool, batches: bool, selection: Selection | None = None
+) -> Iterator[Fields]:
     fs = OsFileSystem(read_only=True)
     damaged = False
     for name in find_segments(fs, find_data(path)):
@@ -73,16 +114,19 @@ def read_fields(path: str, with_data: bool, batches: bool) -> Iterator[Fields]:
         except FileNotFoundError:
             _note(f"{name}: the server has removed this file in the meantime")
             continue
-        yield from _read_segment(segment, with_data, batches)
+        yield from _read_segment(segment, with_data, batches, selection or Selection())
         damaged |= _report(segment)
     if damaged:
         raise Damaged
 
 
-def _read_segment(segment: Segment, with_data: bool, batches: bool) -> Iterator[Fields]:
+def _read_segment(
+    segment: Segment, with_data: bool, batches: bool, selection: Selection
+) -> Iterator[Fields]:
     for batch in segment.batches():
         header = batch.header
-        if batches:
+        entries = list(filter(selection.includes, batch.entries))
+        if batches and entries:
             yield {
                 "batch": header.first,
                 "last": header.last,
@@ -93,7 +137,7 @@ def _read_segment(segment: Segment, with_data: bool, batches: bool) -> Iterator[
                 "digest": header.digest,
                 "chain": header.chain_after,
             }
-        for entry in batch.entries:
+        for entry in entries:
             yield describe(entry, with_data)
 
 
@@ -234,6 +278,8 @@ def _show_field(name: str, value: Any) -> str:
     """A field of a request to a keyspace, whose names are too many for `_PARTS`."""
     if name in ("type", "space", "request"):
         return str(value)
+    if name == "verb" and value in list(Verb):
+        return f"verb {value} ({Verb(value).name.lower()})"
     if name == "bytes":
         return _show_bytes(value)
     if isinstance(value, dict):

@@ -10,7 +10,9 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 
 from zkpy.base.errors import ConfigError
+from zkpy.base.log_point import Point
 from zkpy.cli.numbers import Whole
+from zkpy.cli.parameters import LogPoint
 from zkpy.cli.serve import data_dir_option, load_config
 from zkpy.cli.snapshot import describe_backup
 from zkpy.config import Config, read_properties
@@ -59,6 +61,12 @@ def note_map(_: click.Context, __: click.Parameter, given: int | None) -> None:
 @click.command()
 @click.argument("paths", metavar="[ZOO.CFG] FILE", nargs=-1, required=True)
 @data_dir_option
+@click.option(
+    "--before",
+    type=LogPoint(),
+    help="Rebuild the data as it was just before this zxid, or this time, such as "
+    "2026-03-14T09:30:00Z. FILE must be a copy of a data directory. `zkpy log` finds the point.",
+)
 @click.option(
     "--keep-revision",
     is_flag=True,
@@ -114,6 +122,7 @@ def note_map(_: click.Context, __: click.Parameter, given: int | None) -> None:
 def restore(
     paths: tuple[str, ...],
     data_dir: str | None,
+    before: Point | None,
     keep_revision: bool,
     bump_epoch: int | None,
     skip_hash_check: bool,
@@ -141,6 +150,8 @@ def restore(
         raise click.UsageError("name one backup, and at most one zoo.cfg before it")
     if keep_revision and (bump_revision or mark_compacted):
         raise click.UsageError("--keep-revision contradicts --bump-revision and --mark-compacted")
+    if keep_revision and before is not None:
+        raise click.UsageError("--keep-revision contradicts --before: revisions would repeat")
     zoo_cfg = paths[0] if len(paths) == 2 else None
     settings: tuple[str, ...] = () if wal_dir is None else (f"dataLogDir={wal_dir}",)
     urls = {
@@ -176,7 +187,7 @@ def restore(
         raise
     if is_zoo_cfg(paths[-1]):
         raise click.UsageError(f"{paths[-1]} is a zoo.cfg: name the backup after it")
-    restore_backup(config, paths[-1], options, skip_hash_check, logs_from)
+    restore_backup(config, paths[-1], options, skip_hash_check, logs_from, before=before)
 
 
 def is_zoo_cfg(path: str) -> bool:
@@ -197,15 +208,20 @@ def restore_backup(
     skip_hash_check: bool = False,
     logs_from: str | None = None,
     dry_run: bool = False,
+    before: Point | None = None,
 ) -> None:
     from zkpy.base.zxid import show
+    from zkpy.offline.backups.earlier import read_before
     from zkpy.offline.backups.sources import read_backup
     from zkpy.offline.restore import RestoreOptions, restore
     from zkpy.state.keys.keyspaces import ETCD
     from zkpy.state.registration_paths import RECORDS
 
     options = options or RestoreOptions()
-    backup = read_backup(path, options.keep_revision, skip_hash_check, logs_from)
+    if before is None:
+        backup = read_backup(path, options.keep_revision, skip_hash_check, logs_from)
+    else:
+        backup = read_before(path, logs_from, before)
     click.echo(describe_backup(path, backup))
     if dry_run:
         return

@@ -5,11 +5,11 @@ PathUtils: no empty, `.` or `..` element, no control characters, and nothing tha
 UTF-16 cannot hold in one unit (Java tests its characters one by one).
 """
 
-import re
 from collections.abc import Iterator
 from typing import Final
 
 from zkpy.base.errors import ZkError
+from zkpy.base.path_syntax import LEGAL_PATH
 from zkpy.wire.codes import ErrorCode
 
 ROOT: Final = "/"
@@ -19,10 +19,6 @@ CONFIG: Final = "/zookeeper/config"
 SYSTEM_PATHS: Final = (ROOT, ZOOKEEPER, QUOTA, CONFIG)
 """Always there: deleting one of them is refused (BAD_ARGUMENTS).  Parents come first."""
 
-_LEGAL: Final = re.compile(
-    r"(?:/(?!\.\.?(?:/|\Z))[^/\x00-\x1f\x7f-\x9f\ud800-\uf8ff\ufff0-\U0010ffff]+)+"
-)
-
 
 def validate(path: str) -> None:
     """Raise ZkError(BAD_ARGUMENTS) unless `path` may name a znode.
@@ -30,7 +26,7 @@ def validate(path: str) -> None:
     A sequential create is checked with its number appended, so it may ask for `/queue/` or
     `/queue/.`.
     """
-    if not _LEGAL.fullmatch(path) and path != ROOT:
+    if not LEGAL_PATH.fullmatch(path):
         raise ZkError(ErrorCode.BAD_ARGUMENTS)
 
 
