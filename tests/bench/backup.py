@@ -51,9 +51,9 @@ def write_backup(kind, count, path):
         file.writelines(archive.pack(state, 0))
 
 
-def run(*command):
+def run(*command, stdout=subprocess.DEVNULL):
     """Run a program; returns its processor time and the peak of its memory, as text."""
-    child = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    child = subprocess.Popen(command, stdout=stdout, stderr=subprocess.DEVNULL)
     _, child.returncode, usage = os.wait4(child.pid, 0)
     assert child.returncode == 0, command
     return f"{usage.ru_utime + usage.ru_stime:.1f} s, {usage.ru_maxrss >> 10} MiB"
@@ -106,9 +106,14 @@ def measure(kind, count, home, options):
     admin, etcd = free_ports(2)
     more = f"admin.enableServer=true\nadmin.serverPort={admin}\netcdPort={etcd}\n"
     with ExitStack() as stack:
-        pid = stack.enter_context(RealServer(home, more=more)).process.pid
+        server = stack.enter_context(RealServer(home, more=more))
+        pid = server.process.pid
         tell("start", "{:.1f} s, {} MiB, at the peak {} MiB".format(*look_at(pid)))
         tell("zkpy backup", save(pid, file, *ZKPY, "backup", file, "-s", f"{HOST}:{admin}"))
+        if kind == "znodes":
+            with (home / "dump.json").open("wb") as dump:
+                tell("zkpy dump", run(*ZKPY, "dump", "/", "-s", server.hosts, stdout=dump))
+            tell("zkpy load", run(*ZKPY, "load", dump.name, "/copy", "-s", server.hosts))
         if kind != "keys" or programs is None:
             return
         saving = programs / "etcdctl", "snapshot", "save", file

@@ -12,6 +12,8 @@ from zkpy.testing import Server
 
 CLIENTS = {
     "lock": "--server {hosts} /job -- true",
+    "dump": "--server {hosts} /",
+    "load": "--help",
     "reconfig": "--help",
     "register": "--help",
     "shell": "--server {hosts} ls /",

@@ -20,7 +20,7 @@ GROUPS: Final = {
     "Run servers": ("serve", "ensemble", "etcd", "check"),
     "Use servers": ("shell", "status", "register", "lock"),
     "Manage an ensemble": ("init", "reconfig", "recover"),
-    "Back up and inspect data": ("backup", "restore", "snapshot", "log"),
+    "Back up and inspect data": ("backup", "restore", "snapshot", "log", "dump", "load"),
     "Move from or to Apache ZooKeeper": ("migrate", "import", "export"),
     "Test": ("run", "simulate"),
 }

@@ -1,0 +1,191 @@
+"""`zkpy dump` and `zkpy load`.  Like the recipes, they are tested with Apache ZooKeeper too."""
+
+import json
+import tracemalloc
+from contextlib import closing, redirect_stdout
+
+import attrs
+import pytest
+from click.testing import CliRunner
+from kazoo.security import OPEN_ACL_UNSAFE, READ_ACL_UNSAFE, make_digest_acl
+
+from zkpy.cli.main import zkpy
+from zkpy.cli.requests import create_container
+from zkpy.cli.subtrees import pipeline
+from zkpy.recipes.config import ConfigPublisher, ConfigSubscriber
+from zkpy.recipes.queue import Queue
+from zkpy.testing.proxy import LIMIT_S, Fault
+
+ANN = [make_digest_acl("ann", "secret", all=True)]
+AS_ANN = "--auth=digest:ann:secret"
+AS_BOB = "--auth=digest:bob:secret"
+VALUES = [None, b"", b"\xff\0", 'é"\\\r\n\u202e😀'.encode(), b"\x1b[2J", b"x" * 1_048_000]
+
+
+@attrs.frozen
+class Settings:
+    rate: int
+
+
+@pytest.fixture
+def run(server):
+    def run_command(command, *words, file=None, code=0, hosts=server.hosts):
+        if isinstance(file, list):
+            file = json.dumps(file)
+        done = CliRunner().invoke(
+            zkpy, [command, "-s", hosts, *words], file, catch_exceptions=False
+        )
+        assert code in (None, done.exit_code), done.stderr
+        return done
+
+    return run_command
+
+
+def read_tree(client, path):
+    children = {name: read_tree(client, f"{path}/{name}") for name in client.get_children(path)}
+    return client.get(path)[0], client.get_acls(path)[0], children
+
+
+def test_data_and_acls_survive_and_ephemerals_are_left_out(run, client, root):
+    client.add_auth("digest", "ann:secret")
+    for number, value in enumerate(VALUES):
+        client.create(f"{root}/a/read only/ü{number}", value, makepath=True)
+    client.set_acls(f"{root}/a/read only", READ_ACL_UNSAFE)
+    create_container(client, f"{root}/a/box", b"", OPEN_ACL_UNSAFE)
+    client.set_acls(f"{root}/a", ANN)
+    expected = read_tree(client, f"{root}/a")
+    client.create(f"{root}/a/alive", ephemeral=True)
+    dumped = run("dump", f"{root}/a/", AS_ANN)
+    assert f"Left out 1 ephemeral znode ({root}/a/alive)" in dumped.stderr
+    assert dumped.stdout.replace("\n", "").isprintable()
+    assert len(json.loads(dumped.stdout)) == 9
+
+    assert "--auth" in run("load", "-", f"{root}/b/c", file=dumped.stdout, code=1).stderr
+    assert client.exists(f"{root}/b") is None
+    run("load", "-", f"{root}/b/c", AS_BOB, file=dumped.stdout)
+    assert read_tree(client, f"{root}/b/c") == expected
+    assert "Created 0" in run("load", "-", f"{root}/b/c", AS_BOB, file=dumped.stdout).stdout
+
+
+@pytest.mark.parametrize("acl", [ANN, ANN + READ_ACL_UNSAFE], ids=["data", "digest"])
+def test_a_dump_that_an_acl_restricts_fails_and_cannot_be_loaded(run, client, root, acl):
+    client.create(root)
+    client.create(f"{root}/hidden", acl=acl)
+    dumped = run("dump", root, code=1)
+    assert f"{root}/hidden" in dumped.stderr
+    assert "cut short" in run("load", "-", file=dumped.stdout, code=1).stderr
+
+
+def test_an_acl_in_the_ensemble_stops_a_load(run, client, root):
+    client.create(root, acl=READ_ACL_UNSAFE)
+    file = [{"path": root}, {"path": f"{root}/a"}, {"path": f"{root}/b"}]
+    done = run("load", "-", "--keep-existing", file=file, code=1)
+    assert f"{root}/a: an ACL forbids this" in done.stderr
+
+
+def test_a_chroot_has_its_own_zookeeper_znode(run, client, root, server):
+    file = [{"path": "/", "data": "top", "sequence": 3}, {"path": "/zookeeper", "data": ""}]
+    run("load", "-", file=file, hosts=server.hosts + root)
+    assert client.get(root)[0] == b"top"
+    assert json.loads(run("dump", "/", hosts=server.hosts + root).stdout) == file
+    assert "belongs to the servers" in run("load", "-", "--keep-existing", file=file, code=1).stderr
+    assert "no such znode" in run("dump", f"{root}/missing", code=1).stderr
+
+
+def test_nothing_is_overwritten_unless_told(run, client, root):
+    client.create(root, b"later")
+    file = [{"path": root, "data": "old", "acl": ["world:anyone:r"]}, {"path": f"{root}/a"}]
+    before = client.get(root)
+    assert "nothing was written" in run("load", "-", file=file, code=1).stderr
+    listed = run("load", "-", "--overwrite", "--dry-run", file=file).stdout
+    assert listed.startswith(f"create {root}/a\noverwrite {root}\n")
+    assert client.get(root) == before
+    children = {"a": (b"", OPEN_ACL_UNSAFE, {})}
+    run("load", "-", "--keep-existing", file=file)
+    assert read_tree(client, root) == (b"later", OPEN_ACL_UNSAFE, children)
+    run("load", "-", "--overwrite", file=file)
+    assert read_tree(client, root) == (b"old", READ_ACL_UNSAFE, children)
+
+
+@pytest.mark.parametrize(
+    ("last", "said"),
+    [
+        ({"path": "/a"}, "/a twice"),
+        ({"path": "/a/b/c"}, 'add {"path": "/a/b"}'),
+        ({"path": "/a/b", "data": 1}, "put quotes"),
+        ({"path": "/a/b", "data": "x" * (1 << 20)}, "--max-buffer"),
+    ],
+)
+def test_the_whole_file_is_checked_first(run, client, root, last, said):
+    assert said in run("load", "-", root, file=[{"path": "/a"}, last], code=1).stderr
+    assert client.exists(root) is None
+
+
+def test_a_loaded_queue_keeps_its_order_and_its_tokens(run, client, root):
+    with closing(Queue(client, f"{root}/a")) as queue:
+        queue.put_all([b"0", b"1", b"2", b"3", b"4"])
+        for _ in range(3):
+            queue.take(LIMIT_S).done()
+        with queue.take(LIMIT_S):
+            file = run("dump", f"{root}/a").stdout
+    advice = run("load", "-", f"{root}/b", "--skip-numbers=0", file=file).stderr
+    assert f"{root}/b/entries" in advice
+    needed = advice.partition("--skip-numbers ")[2].partition(",")[0]
+    assert run("load", "-", f"{root}/b", "--skip-numbers", needed, file=file).stderr == ""
+    with closing(Queue(client, f"{root}/b")) as queue:
+        queue.put(b"5")
+        for expected in [(b"3", 2), (b"4", 1), (b"5", 1)]:
+            with queue.take(LIMIT_S) as item:
+                assert (item.value, item.token) == expected
+
+
+def test_a_loaded_configuration_is_accepted_and_continues(run, client, root):
+    publisher = ConfigPublisher(client, root, Settings)
+    for rate in (1, 2, 3):
+        publisher.publish(Settings(rate))
+    file = run("dump", root).stdout
+    client.delete(root, recursive=True)
+    run("load", "-", file=file)
+    with ConfigSubscriber(client, root, Settings) as subscriber:
+        subscriber.wait(timeout=LIMIT_S)
+        assert (subscriber.revision, subscriber.refused) == (3, None)
+    assert publisher.rollback(1) == 4
+    assert f"rollback {root} 3" in run("load", "-", "--overwrite", file=file).stderr
+    assert publisher.current().revision == client.exists(root).version == 4
+
+
+def test_a_second_load_finishes_one_that_was_cut(run, proxy, root, when, monkeypatch):
+    monkeypatch.setattr(pipeline, "BATCH_BYTES", 1)
+    monkeypatch.setattr(pipeline, "BATCHES_AHEAD", 0)
+    read_only = {"data": "x", "acl": ["world:anyone:r"]}
+    for request in range(1, 100):
+        top = f"{root}-{request}"
+        file = [
+            {"path": top, "sequence": 3, **read_only},
+            {"path": f"{top}/item-0000000002", "version": 2, **read_only},
+        ]
+        proxy.arm(Fault(request, when))
+        first = run("load", "-", file=file, hosts=proxy.hosts, code=None)
+        run("load", "-", file=file)
+        assert json.loads(run("dump", top).stdout) == file
+        if first.exit_code == 0:
+            break
+    assert 10 < request < 20
+
+
+@pytest.mark.slow
+def test_memory_does_not_follow_the_size_of_the_data(server, client, root, tmp_path):
+    for number in range(200):
+        client.create(f"{root}/a/{number}", b"x" * 100_000, makepath=True)
+    file = tmp_path / "dump.json"
+    tracemalloc.start()
+    try:
+        with file.open("w") as out, redirect_stdout(out):
+            zkpy(["dump", "-s", server.hosts, f"{root}/a"], standalone_mode=False)
+        zkpy(["load", "-s", server.hosts, str(file), f"{root}/b"], standalone_mode=False)
+        _, peak = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert len(client.get_children(f"{root}/b")) == 200
+    client.delete(root, recursive=True)
+    assert peak < file.stat().st_size / 4

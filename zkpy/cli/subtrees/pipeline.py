@@ -1,0 +1,201 @@
+"""Reads and writes many znodes with few round trips, in bounded memory."""
+
+import logging
+import time
+from collections import deque
+from collections.abc import Iterable, Iterator
+from contextlib import closing, contextmanager
+from typing import Any, Final, TypeVar
+
+import attrs
+import click
+from kazoo.exceptions import EXCEPTIONS, KazooException, NoAuthError, NoNodeError, RolledBackError
+from kazoo.protocol.serialization import (
+    GetData,
+    MultiHeader,
+    Transaction,
+    int_struct,
+    stat_struct,
+)
+from kazoo.protocol.states import ZnodeStat
+from kazoo.security import ACL
+
+from zkpy.base.errors import ConfigError
+from zkpy.cli.link import Client, Link
+from zkpy.cli.recipe_client import Connection
+from zkpy.cli.refusals import explain
+from zkpy.cli.subtrees.dump_file import Znode
+from zkpy.wire.codes import OpCode
+
+T = TypeVar("T")
+
+REQUESTS_AHEAD: Final = 200
+"""kazoo writes a byte to a socket pair for each request, and Linux blocks after about 270."""
+BATCHES_AHEAD: Final = 8
+BATCH_BYTES: Final = 64 * 1024
+OPERATION_BYTES: Final = 128
+"""Each operation counts this much beside its own bytes, so a multi holds up no client for long."""
+PROGRESS_S: Final = 2.0
+
+
+@contextmanager
+def connected(connection: Connection, timeout_s: float) -> Iterator[Client]:
+    logging.getLogger("kazoo").setLevel(logging.CRITICAL)  # The commands report what matters.
+    link = Link(connection.server, timeout_s, identities=connection.identities, tls=connection.tls)
+    with closing(link):
+        try:
+            link.client.sync("/")
+            yield link.client
+        except KazooException as why:
+            raise ConfigError(explain(why)) from None
+
+
+def rooted(client: Client, path: str) -> str:
+    """Return the path on the server, with the client's chroot."""
+    return f"{client.chroot}{path}".removesuffix("/") or "/"
+
+
+def with_progress(items: Iterable[T], text: str) -> Iterator[T]:
+    """Print the number of items so far, and the text, every few seconds."""
+    due = time.monotonic() + PROGRESS_S
+    for count, item in enumerate(items):
+        if time.monotonic() >= due:
+            click.echo(f"{count:,} {text}", err=True)
+            due = time.monotonic() + PROGRESS_S
+        yield item
+
+
+def ahead(requests: Iterable[T], count: int) -> Iterator[T]:
+    """Yield each item of a generator that sends requests, once `count` later ones are sent too."""
+    sent: deque[T] = deque()
+    for request in requests:
+        sent.append(request)
+        if len(sent) > count:
+            yield sent.popleft()
+    yield from sent
+
+
+@attrs.define
+class Operation:
+    path: str
+    request: Any
+    size: int
+    """About how many bytes the server has to handle for it."""
+    joins_previous: bool = False
+    """Whether it must be in one multi with the operation before it."""
+
+
+def _batches(operations: Iterable[Operation]) -> Iterator[list[Operation]]:
+    batch: list[Operation] = []
+    size = 0
+    for operation in operations:
+        if batch and size + operation.size > BATCH_BYTES and not operation.joins_previous:
+            yield batch
+            batch, size = [], 0
+        batch.append(operation)
+        size += operation.size + OPERATION_BYTES
+    if batch:
+        yield batch
+
+
+class _MultiRead(Transaction):  # type: ignore[misc]  # kazoo has no types
+    """Several GetData in one request."""
+
+    type = int(OpCode.MULTI_READ)
+
+    @classmethod
+    def deserialize(cls, reply: bytes, offset: int) -> list[Any]:
+        results: list[Any] = []
+        while True:
+            header, offset = MultiHeader.deserialize(reply, offset)
+            if header.done:
+                return results
+            if header.type == GetData.type:
+                data, stat = GetData.deserialize(reply, offset)
+                results.append((data, stat))
+                offset += int_struct.size + len(data or b"") + stat_struct.size
+            else:
+                results.append(EXCEPTIONS[header.err]())
+                offset += int_struct.size
+
+
+def _send(client: Client, multi: type[Transaction], batch: list[Operation]) -> Any:
+    result = client.handler.async_result()
+    if len(batch) == 1:  # The largest znodes do not fit into a multi.
+        client._call(batch[0].request, result)
+    else:
+        client._call(multi([operation.request for operation in batch]), result)
+    return result
+
+
+def _run(
+    client: Client, multi: type[Transaction], operations: Iterable[Operation]
+) -> Iterator[tuple[str, Any]]:
+    """Yield the path of each operation, with its reply or its exception."""
+    sent = ((batch, _send(client, multi, batch)) for batch in _batches(operations))
+    for batch, result in ahead(sent, BATCHES_AHEAD):
+        if len(batch) == 1:
+            yield batch[0].path, outcome(result)
+        else:
+            yield from zip([operation.path for operation in batch], result.get(), strict=True)
+
+
+def outcome(result: Any) -> Any:
+    """Wait for a request, and return its reply or its exception."""
+    try:
+        return result.get()
+    except KazooException as why:
+        return why
+
+
+def check(path: str, reply: object) -> None:
+    if isinstance(reply, NoAuthError):
+        raise ConfigError(f"{path}: an ACL forbids this; name an identity with --auth")
+    if isinstance(reply, KazooException):
+        raise ConfigError(explain(reply, path))
+
+
+def write(client: Client, operations: Iterable[Operation]) -> None:
+    for path, reply in _run(client, Transaction, operations):
+        if not isinstance(reply, RolledBackError):  # A later operation has the reason.
+            check(path, reply)
+
+
+def set_acls(client: Client, acls: Iterable[tuple[str, Iterable[ACL]]]) -> None:
+    sent = ((path, client.set_acls_async(path, list(acl))) for path, acl in acls)
+    for path, result in with_progress(ahead(sent, REQUESTS_AHEAD), "ACLs set"):
+        check(path, outcome(result))
+
+
+def read(
+    client: Client, paths: Iterable[str], unreadable: list[str]
+) -> Iterator[tuple[Znode, ZnodeStat]]:
+    """Yield the znodes that exist.  If an ACL hides a znode, add its path to `unreadable`.
+
+    The ACL is read first, because its reply tells the size of the data."""
+    acls: deque[tuple[ACL, ...]] = deque()
+
+    def is_found(path: str, reply: object) -> bool:
+        if isinstance(reply, NoAuthError):
+            unreadable.append(path)
+        if isinstance(reply, NoAuthError | NoNodeError):
+            return False
+        check(path, reply)
+        return True
+
+    def ask_for_data() -> Iterator[Operation]:
+        sent = ((path, client.get_acls_async(path)) for path in paths)
+        for path, result in ahead(sent, REQUESTS_AHEAD):
+            if is_found(path, reply := outcome(result)):
+                acl, stat = reply
+                acls.append(tuple(acl))
+                request = GetData(rooted(client, path), watcher=None)
+                yield Operation(path, request, len(path) + stat.dataLength)
+
+    for path, reply in _run(client, _MultiRead, ask_for_data()):
+        acl = acls.popleft()
+        if is_found(path, reply):
+            data, stat = reply
+            # `cversion` counts creates and deletes, but only creates take a sequence number.
+            sequence = (stat.cversion + stat.numChildren) % (1 << 32) // 2
+            yield Znode(path, data, acl, stat.version, sequence), stat
