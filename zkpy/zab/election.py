@@ -581,7 +581,10 @@ class Election:
         if not member.voters.won(agreeing):
             self._finalize_at = None
             return None
-        if member.voters.unanimous(agreeing):
+        # The only voter is unanimous about the first candidate that it hears. Without the wait, it
+        # would follow that one, see it adopt a better vote, and begin one round after another.
+        is_hasty = candidate != member.me and member.voters.alone(member.me)
+        if member.voters.unanimous(agreeing) and not is_hasty:
             return candidate
         if self._finalize_at is None:
             self._finalize_at = now + member.options.finalize_ms

@@ -173,9 +173,10 @@ class Leading(ActiveRole):
             self.recount(progress)
             if not is_kin(progress, self.cluster_id):
                 self.drop(sid)
-        if alone:
+        if alone and not member.voters.decided:
             # There is one disk, written in order: no member can hear of the epoch before it is
-            # durable.
+            # durable. After a change of voters, the promise waits for the disk all the same. If a
+            # crash lost it, a former voter that still stands could open this epoch again (A7).
             self._promise(member.me)
 
     def maybe_announce(self) -> None:
