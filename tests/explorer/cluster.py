@@ -253,6 +253,8 @@ class Cluster:
 
     def do_cut(self, one, other):
         """The first member knows it at once."""
+        if other not in self.nodes[one].facts.links:
+            return
         self.wires.pop(("deliver", one, other), None)
         self._close(one, other)
         self._give(one, "link_down", other)
@@ -303,6 +305,7 @@ class Cluster:
             self._give(sid, "boot")
 
     def do_wipe(self, sid):
+        self.do_crash(sid)
         self._give(sid, "wipe")
 
     def do_pause(self, sid):

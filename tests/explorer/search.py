@@ -12,7 +12,7 @@ import time
 import attrs
 
 from tests.explorer.cluster import Cluster
-from tests.explorer.scenarios import SCENARIOS
+from tests.explorer.scenarios import find_scenario
 from zkpy.simulator.world import Violation
 
 STATES_MAX = 5_000_000
@@ -47,7 +47,7 @@ def explore(name, bound, until=math.inf):
     result, began = Result(name), time.process_time()
     visited = {}
     try:
-        cluster = Cluster(SCENARIOS[name])
+        cluster = Cluster(find_scenario(name))
     except Violation as violation:
         yield attrs.evolve(result, violation=violation)
         return

@@ -5,11 +5,13 @@ from pathlib import Path
 import pytest
 
 from tests.explorer import search
+from tests.explorer.__main__ import main
 from tests.explorer.scenarios import SCENARIOS
 from tests.explorer.search import deepen, explore
 from tests.explorer.traces import replay, trace_of
 from tests.simulator.script import ScriptError
 from zkpy.simulator.mutants import MUTANTS, planted
+from zkpy.zab.quorum import VoterSet
 
 # The compiled core cannot be pickled, as it cannot be patched.
 pytestmark = [pytest.mark.patches, pytest.mark.slow]
@@ -31,9 +33,17 @@ FOUND = {
     "1675": ("deposed", 0, "C5"),
     "1699": ("voters", 1, "A9"),
 }
+COSTLY = ("joint-election", "joint-hand-over", "joint-one-voter")
+"""With a departure, each takes about half a minute, which is left to `scripts/prove explorer`."""
 
 
-@pytest.mark.parametrize("name", SCENARIOS)
+@pytest.mark.parametrize("name", COSTLY)
+def test_the_calm_schedule_of_a_costly_scenario_breaks_no_rule(name):
+    (result,) = explore(name, 0)
+    assert result.violation is None, trace_of(result)
+
+
+@pytest.mark.parametrize("name", [name for name in SCENARIOS if name not in COSTLY])
 def test_no_schedule_with_one_departure_breaks_a_rule(name):
     *_, result = explore(name, 1)
     print(result)
@@ -51,6 +61,43 @@ def test_a_planted_bug_is_found_and_its_trace_replays(mutant):
         assert (result.bound, result.violation and result.violation.rule) == (departures, rule)
         trace = trace_of(result)
     assert trace.endswith(f"VIOLATION {result.violation}\n")
+
+
+@pytest.mark.parametrize(
+    ("method", "half", "name", "rule"),
+    [
+        ("won", "members", "joint-crash", "A7"),
+        ("won", "members", "joint-election", "A7"),
+        ("agreed", "members", "joint-snap", "A9"),
+        ("agreed", "members", "joint-hand-over", "A9"),
+        ("agreed", "members", "joint-one-voter", "A9"),
+        ("agreed", "joining", "joint-read", "C5"),
+    ],
+)
+def test_a_quorum_of_half_a_joint_set_is_found(method, half, name, rule, monkeypatch):
+    def ask_half(voters, answers):
+        members = getattr(voters, half) or voters.members
+        return getattr(members, method)(answers)
+
+    monkeypatch.setattr(VoterSet, method, ask_half)
+    (result,) = explore(name, 0)
+    assert result.violation.rule == rule
+
+
+def test_a_script_on_the_command_line_is_explored_and_its_trace_replays(capsys):
+    assert main(["--script", "voters 3 4, until equal, write", "--departures", "0"]) == 0
+    assert main(["deposed", "--script", "resume 3, sync", "--mutant", "1675"]) == 1
+    trace = capsys.readouterr().out.partition("\n\n")[2]
+    assert trace.startswith("explore deposed: resume 3, sync\n")
+    with planted("1675"):
+        assert "VIOLATION C5" in replay(trace)
+
+
+@pytest.mark.parametrize("script", ["", "write,", "kil 3", "kill", "kill 0", "until later"])
+def test_a_mistake_in_a_script_is_named(script, capsys):
+    with pytest.raises(SystemExit):
+        main(["--script", script])
+    assert "is no command" in capsys.readouterr().err
 
 
 def test_each_planted_bug_of_zab_has_a_row():

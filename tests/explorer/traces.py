@@ -1,6 +1,6 @@
 """One schedule of the explorer as a script in the form of `tests/simulator/script.py`.
 
-    explore NAME     begin a scenario
+    explore NAME     begin a scenario; a colon and another script may follow
     calm [N]         N steps in the calm order, or all that are left
     any departure    see `cluster.py`
 
@@ -10,7 +10,7 @@ The output has a line for each step, and for each member whose role or log it ha
 import pickle
 
 from tests.explorer.cluster import Cluster, words_of
-from tests.explorer.scenarios import SCENARIOS
+from tests.explorer.scenarios import find_scenario
 from tests.simulator.script import ScriptError, run_script
 from zkpy.simulator.world import Violation
 
@@ -49,8 +49,8 @@ class Replay:
     def _play(self, command, printed):
         cluster = self.cluster
         match command:
-            case "explore", name:
-                self.cluster = Cluster(SCENARIOS[name])
+            case "explore", *words:
+                self.cluster = Cluster(find_scenario(_show(words)))
             case "calm", *steps:
                 self._play_calmly(printed, *steps)
             case _ if command in cluster.find_departures(cluster.find_calm()):
