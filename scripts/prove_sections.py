@@ -219,10 +219,15 @@ def _mutant_row(name: str, times: list[float]) -> Row:
 def mutate_guards(task: Task) -> list[Row]:
     """Every chosen mutant, whatever time that takes."""
     target = f">= {KILLED_MIN:.0%} killed"
-    return [
+    rows = [
         Row(f"mutants of {score.area}", target, str(score), score.share >= KILLED_MIN)
         for score in mutation.mutate(task.mutated)
     ]
+    if not rows:
+        rows.append(Row("mutants", "at least one", mutation.NO_MUTANTS, well=False))
+    for path in mutation.find_uncovered(task.mutated):
+        rows.append(Row(path, target, mutation.UNCOVERED, well=None))
+    return rows
 
 
 # --- determinism

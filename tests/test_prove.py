@@ -15,6 +15,7 @@ from scripts.prove_sections import (
     explore_zab,
     is_well,
     mutants_row,
+    mutate_guards,
     show,
     trace_hashes,
 )
@@ -58,6 +59,14 @@ def test_the_explorer_gives_a_row_for_each_scenario(monkeypatch, capsys):
     assert (good.well, bad.well) == (True, False)
     assert good.value.startswith("departures <= 1: ")
     assert "explore deposed\n----" in capsys.readouterr().out
+
+
+def test_a_change_without_a_mutant_is_no_pass_and_its_files_are_named(monkeypatch):
+    monkeypatch.setattr("tests.mutation.run.mutate", lambda choice: [])
+    monkeypatch.setattr("tests.mutation.run.find_uncovered", lambda choice: ["zkpy/other.py"])
+    nothing, other = mutate_guards(Task(0, 1, 1, None, None))
+    assert nothing.well is False
+    assert other.figure == "zkpy/other.py" and other.is_unchecked
 
 
 def test_one_missed_mutant_fails_the_proof():

@@ -60,8 +60,28 @@ AREAS = (
     ),
     Area(
         "start",
-        "zkpy/start/start_plan.py",
-        "tests/start/test_start_plan.py tests/simulator/test_starts.py",
+        "zkpy/start",
+        """tests/start tests/simulator/test_starts.py tests/offline tests/server/test_boot.py
+        tests/cli/test_etcdutl.py tests/server/etcd/test_runbooks.py""",
+    ),
+    # The code that moves, cuts or deletes data files, apart from that of a start.
+    Area(
+        "files",
+        """
+        zkpy/storage/datadir.py
+        zkpy/storage/disk.py _truncate _purge_before
+        zkpy/storage/fs.py remove_tree write_new unlink
+        zkpy/storage/log_cut.py
+        zkpy/storage/segments.py purge_segments
+        zkpy/storage/snapshots.py begin _put_in_place abandon
+        zkpy/storage/txnlog.py resume _reopen _remove_spare _create_next _name_spare
+        zkpy/offline/restore.py
+        zkpy/offline/spoiled_log.py
+        zkpy/offline/takeover.py
+        zkpy/offline/transfer.py
+        """,
+        """tests/storage tests/start tests/offline tests/cli/test_backup.py
+        tests/cli/test_etcdutl.py""",
     ),
     Area(
         "zookeeper-rights",

@@ -20,10 +20,13 @@ from tests.mutation.mutants import PROBES, instrument
 ROOT = Path(__file__).resolve().parents[2]
 OUT = ROOT / "prove" / "mutation"
 COPIED = ("zkpy", "wire", "recipes", "tests", "scripts", "docs", "README.md", "setup.cfg")
+SOURCES = ("zkpy/*.py", "wire/*.py", "recipes/*.py")
 SECONDS = 20
 """A mutant counts as a survivor when it has passed tests that take this long together."""
 PATIENCE = 15
 """A mutant hangs if a test takes four times as long with it, and this many seconds more."""
+UNCOVERED = "has changes outside the areas of tests/mutation/areas.py"
+NO_MUTANTS = "the chosen lines have no mutant that a test could kill"
 
 
 @dataclass
@@ -34,12 +37,16 @@ class Score:
     survivors: list[str] = field(default_factory=list)
 
     @property
+    def total(self):
+        return self.killed + len(self.survivors)
+
+    @property
     def share(self):
-        return self.killed / (self.killed + len(self.survivors)) if self.survivors else 1
+        return self.killed / self.total
 
     def __str__(self):
-        total = self.killed + len(self.survivors)
-        return f"{self.killed} of {total} killed ({self.share:.1%}); {self.equivalent} equivalent"
+        killed = f"{self.killed} of {self.total} killed ({self.share:.1%})"
+        return f"{killed}; {self.equivalent} equivalent"
 
 
 @dataclass
@@ -72,19 +79,49 @@ def main():
     parser.add_argument("--patience", type=float, help=f"seconds of a hang; default {PATIENCE}")
     parser.add_argument("--jobs", type=int, help="mutants at once")
     parser.add_argument("--out", type=Path, help="directory for results; default prove/mutation")
+    choice = Choice(**vars(parser.parse_args()))
     try:
-        scores = mutate(Choice(**vars(parser.parse_args())))
+        for path in find_uncovered(choice):
+            print(f"not checked: {path} {UNCOVERED}")
+        scores = mutate(choice)
     except ValueError as error:
         parser.error(str(error))
+    if not scores:
+        return f"nothing was checked: {NO_MUTANTS}"
     return any(score.survivors for score in scores)
 
 
 def mutate(choice, areas=AREAS, root=ROOT):
+    """Return the score of each area in which a mutant was tried."""
     for path in choice.paths:
         if not any(list_files(area, [path], root) for area in areas):
             raise ValueError(f"{path} is in no area of tests/mutation/areas.py")
     chosen = [(area, list_files(area, choice.paths, root)) for area in areas]
-    return [judge(area, files, choice, root) for area, files in chosen if files]
+    scores = [judge(area, files, choice, root) for area, files in chosen if files]
+    return [score for score in scores if score.total]
+
+
+def find_uncovered(choice, areas=AREAS, root=ROOT):
+    """The changed source files that lie in no area, or whose changed guards lie in none."""
+    if choice.diff is None:
+        return []
+    covered = {}
+    for area in areas:
+        for path, functions in list_files(area, [], root).items():
+            covered.setdefault((root / path).resolve(), []).extend(functions)
+    changed = ask_git(root, "diff", "--name-only", "--diff-filter=d", choice.diff, "--", *SOURCES)
+    changed += ask_git(root, "ls-files", "--others", "--exclude-standard", "--", *SOURCES)
+    uncovered = []
+    for path in sorted(changed.splitlines()):
+        functions = covered.get((root / path).resolve())
+        if functions is None:
+            uncovered.append(path)
+        elif functions:
+            lines = find_changed_lines(choice.diff, root / path)
+            _, mutants = instrument((root / path).read_text(), path, 0)
+            if any(mutant.line in lines and mutant.function not in functions for mutant in mutants):
+                uncovered.append(path)
+    return uncovered
 
 
 def list_files(area, paths, root):
@@ -98,12 +135,19 @@ def list_files(area, paths, root):
     return found
 
 
-def find_changed_lines(commit, path):
-    command = ["git", "diff", "-U0", commit, "--", path.resolve()]
-    done = subprocess.run(command, cwd=path.parent, capture_output=True, text=True, check=False)
+def ask_git(folder, *arguments):
+    command = ["git", *arguments]
+    done = subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False)
     if done.returncode:
-        raise ValueError(f"git cannot compare with {commit}: {done.stderr.strip()}")
-    hunks = re.findall(r"^@@ \S+ \+(\d+)(?:,(\d+))?", done.stdout, re.MULTILINE)
+        raise ValueError(f"git {arguments[0]} failed: {done.stderr.strip()}")
+    return done.stdout
+
+
+def find_changed_lines(commit, path):
+    if ask_git(path.parent, "ls-files", "--others", "--", path.name):  # git does not know the file
+        return set(range(1, len(path.read_text().splitlines()) + 1))
+    diff = ask_git(path.parent, "diff", "-U0", commit, "--", path.name)
+    hunks = re.findall(r"^@@ \S+ \+(\d+)(?:,(\d+))?", diff, re.MULTILINE)
     return {int(first) + n for first, count in hunks for n in range(int(count or 1))}
 
 
@@ -210,5 +254,6 @@ def report(area, mutants, verdicts, equivalents):
         elif verdict:
             score.survivors.append(mutant.name)
             print(f"line {mutant.line}: {mutant.name}   [{verdict['why']}]")
-    print(f"{area.name}: {score}", flush=True)
+    if score.total:
+        print(f"{area.name}: {score}", flush=True)
     return score

@@ -1,6 +1,7 @@
 """The mutation tests find a guard without a test, also in a server's process."""
 
 import ast
+import re
 import shutil
 import subprocess
 
@@ -8,7 +9,7 @@ import pytest
 
 from tests.mutation.areas import AREAS, Area
 from tests.mutation.mutants import instrument
-from tests.mutation.run import ROOT, Choice, list_files, mutate
+from tests.mutation.run import ROOT, Choice, find_changed_lines, find_uncovered, list_files, mutate
 
 GUARD = """\
 def may_vote(peer, signed, trusts):
@@ -105,6 +106,24 @@ def test_guards_without_a_test_survive_until_they_get_one(project):
 def test_a_path_outside_the_areas_is_refused(project):
     with pytest.raises(ValueError, match=r"zkpy/other\.py is in no area"):
         find_survivors(project, paths=["zkpy/other.py"])
+
+
+def test_changes_outside_the_areas_are_named_and_have_no_score(project):
+    (project / "zkpy/new.py").write_text("first = 1\nsecond = 2\n")
+    assert find_changed_lines("HEAD", project / "zkpy/new.py") == {1, 2}
+    choice = Choice(diff="HEAD", out=project / "results")
+    assert find_uncovered(choice, [AREA], project) == ["zkpy/new.py"]
+    unchanged = Area("guard", "zkpy/guard.py may_vote", "tests/zab")
+    assert find_uncovered(choice, [unchanged], project) == ["zkpy/guard.py", "zkpy/new.py"]
+    assert mutate(choice, [unchanged], project) == []
+
+
+def test_each_module_that_moves_or_deletes_data_files_lies_in_an_area():
+    covered = {ROOT / path for area in AREAS for path in list_files(area, [], ROOT)}
+    call = re.compile(r"(\.(unlink|renames?|rmdir|rmtree)|remove_tree|os\.(remove|replace))\(")
+    for package in ("storage", "start", "offline"):
+        for path in (ROOT / "zkpy" / package).rglob("*.py"):
+            assert path in covered or not call.search(path.read_text(encoding="utf-8")), path
 
 
 def test_a_function_that_is_not_there_is_refused(project):
