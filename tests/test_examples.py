@@ -46,6 +46,7 @@ ONLY_PARSED = {
     "docs/explanations/: tests/bench/": "it measures for minutes",
     "docs/explanations/: scripts/bench": "it measures for minutes",
     "docs/explanations/reliability.md: zkpy simulate": "it simulates for minutes",
+    "docs/development/: python -m tests.": "it searches for minutes",
 }
 """Commands whose programs only check their options here -> why they go no further."""
 NOT_RUN = {
@@ -151,7 +152,8 @@ def test_a_program_that_runs_for_minutes_accepts_its_options(each, monkeypatch):
             zkpy.get_command(click.Context(zkpy), name).make_context(name, options)
             continue
         if name == "-m":
-            name = importlib.util.find_spec(options.pop(0)).origin
+            origin = importlib.util.find_spec(options.pop(0)).origin
+            name = origin.replace("__init__.py", "__main__.py")
         monkeypatch.setattr(sys, "argv", [name, *options])
         with pytest.raises(Parsed):
             runpy.run_path(str(ROOT / name), run_name="__main__")
