@@ -1,6 +1,12 @@
 """When a leader's proposals leave, by numbers and the time alone."""
 
+import pytest
+
+from tests.zab.leaders import of_kind, serving
+from tests.zab.scripted import OPTIONS
+from zkpy.wire.peer import Ping
 from zkpy.zab.batches import NEVER, Batches
+from zkpy.zab.rounds import FAR_ROUNDS
 
 
 def test_a_client_that_writes_alone_never_waits():
@@ -49,3 +55,24 @@ def test_without_patience_no_proposal_waits():
     assert batches.departure(8, committed=True, now=100) == 100
     assert batches.departure(1, committed=False, now=100) == 100
     assert batches.departure(1, committed=True, now=100) == 100
+
+
+@pytest.mark.parametrize(("per_ms", "waits"), [(1, False), (3, True)])
+def test_with_a_far_quorum_proposals_wait_only_while_the_leader_is_busy(per_ms, waits):
+    batches = Batches(4)
+    batches.is_quorum_far = True
+    departures = {now: batches.departure(per_ms, committed=False, now=now) for now in range(500)}
+    assert any(departure > now for now, departure in departures.items()) is waits
+    for now in (1000, 1001):
+        assert batches.departure(1, committed=False, now=now) == now
+
+
+def test_the_quorum_is_far_until_it_answers_a_round_within_a_millisecond():
+    driver, verdicts = serving(), []
+    for delay_ms in [1] * FAR_ROUNDS + [0]:
+        driver.pass_time(OPTIONS.beat_ms - driver.now % OPTIONS.beat_ms)
+        (ping,) = of_kind(Ping, driver.sent(2))
+        driver.pass_time(delay_ms)
+        driver.tell(2, ping)
+        verdicts.append(driver.zab.active.batches.is_quorum_far)
+    assert verdicts == [False] * (FAR_ROUNDS - 1) + [True, False]

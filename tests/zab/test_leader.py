@@ -323,16 +323,14 @@ def test_snap_sends_a_snapshot_and_all_entries_behind_it():
     assert chain is not None
     voters = VOTERS.at(zxids.make(1, 2)).encode()
     assert sent == [SnapBegin(FIRST, chain, zxid, voters)]
-    room = driver.zab.snapshot_room(3)
-    assert room == OPTIONS.snapshot_chunks_inflight
-    for _ in range(room):
-        driver.zab.snapshot_chunk(3, b"chunk")
+    assert driver.zab.snapshot_room(3) == OPTIONS.inflight_bytes_max
+    chunk = bytes(OPTIONS.inflight_bytes_max // 8)
+    for _ in range(9):
+        driver.zab.snapshot_chunk(3, chunk)
     assert driver.zab.snapshot_room(3) == 0
-    assert driver.sent(3) == [SnapChunk(b"chunk")] * room, (
-        "no entries before the end of the snapshot"
-    )
+    assert driver.sent(3) == [SnapChunk(chunk)] * 9, "no entries before the end of the snapshot"
     driver.tell(3, SnapAck(3, FIRST))
-    assert driver.zab.snapshot_room(3) == 3
+    assert driver.zab.snapshot_room(3) == 2 * len(chunk)
     driver.zab.snapshot_end(3, 99)
     end, frame = driver.sent(3)
     assert end == SnapEnd(99) and isinstance(frame, Propose)
@@ -417,6 +415,7 @@ def test_an_ack_of_unsent_entries_or_a_lower_one_ends_the_link(zxid):
 
 def test_a_pass_sends_a_learner_its_share_and_an_ack_brings_the_next():
     driver = serving()
+    write(driver, 2, data=bytes(2 * BYTES_PER_PASS))  # the link proves to be fast
     sent = [driver.zab.propose(EntryKind.TXN, bytes(BYTES_PER_PASS // 2)) for _ in range(4)]
 
     def proposed(messages):
@@ -446,20 +445,20 @@ def test_a_slow_learner_costs_limited_memory():
 
 
 def test_writes_under_way_do_not_make_a_learner_too_slow():
-    """It lacks less than one window of committed entries; nearly two more are not committed."""
+    """It lacks less than one window of committed entries; nearly three more are not committed."""
     options = replace(
         OPTIONS, window_bytes_max=20_000, inflight_bytes_max=2_000, frame_bytes_max=1_000
     )
     driver = serving(options=options)
     join(driver, 3)
     driver.save()
-    sent = [driver.zab.propose(EntryKind.TXN, b"x" * 800) for _ in range(50)]
+    sent = [driver.zab.propose(EntryKind.TXN, b"x" * 800) for _ in range(70)]
     driver.save()
     for zxid in sent[:15]:
         driver.tell(2, Ack(zxid))
     driver.save()
     window = driver.zab.member.window
-    assert window.applied == sent[14] and window.held_bytes > 2 * 20_000
+    assert window.applied == sent[14] and window.held_bytes > 3 * 20_000
     assert driver.closed == []
 
 
@@ -474,14 +473,14 @@ def test_a_learner_that_is_a_little_behind_is_not_dropped_with_a_slow_one():
     driver.save()
     sent = [driver.zab.propose(EntryKind.TXN, b"x" * 800) for _ in range(80)]
     driver.save()
-    for at, zxid in enumerate(sent[:50]):
+    for at, zxid in enumerate(sent[:70]):
         driver.tell(2, Ack(zxid))
         if at >= 5:
             driver.tell(4, Ack(sent[at - 5]))
     assert driver.closed == [3]
 
 
-@pytest.mark.parametrize("windows", [3, 15, 17])
+@pytest.mark.parametrize("windows", [4, 15, 17])
 def test_entries_written_during_a_snapshot_are_kept_for_the_learner(windows):
     """Up to a limit. Otherwise, under steady writes, the next snapshot would be as late as this
     one."""

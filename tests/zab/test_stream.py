@@ -152,6 +152,15 @@ def test_a_snapshot_under_way_extends_the_wait_for_a_quorum_and_never_shortens_i
     assert gave_up(driver) and driver.zab.why_looking == "no quorum within initLimit"
 
 
+def test_a_long_diff_extends_the_wait_for_a_quorum():
+    driver = leading()
+    join(driver, 2, LOG[:2])
+    for entry in LOG[2:]:
+        keep_answering(driver, OPTIONS.sync_ms - 100, 2)
+        driver.tell(2, Ack(entry.zxid))
+    assert driver.now > 2 * OPTIONS.init_ms and driver.zab.role is Role.LEADING
+
+
 SMALL = replace(NARROW, window_bytes_max=20 * ENTRY_BYTES)
 
 
@@ -161,7 +170,7 @@ def test_a_learner_that_has_caught_up_after_a_snapshot_gets_no_more_patience():
     driver.tell(3, WANTS_SNAP)
     driver.zab.snapshot_end(3, 99)
     driver.sent()
-    for _ in range(60):
+    for _ in range(80):
         write(driver, 2)
     assert driver.closed == [3]
 
@@ -171,7 +180,7 @@ def test_a_learner_that_has_not_caught_up_after_a_diff_gets_no_more_patience():
     for _ in range(5):
         write(driver, 2)
     join(driver, 3)
-    for _ in range(60):
+    for _ in range(80):
         write(driver, 2)
     assert driver.closed == [3]
 

@@ -44,7 +44,7 @@ class Limits:
     failover_ms: int = key("failoverTimeout", config_values.failover, "1200")
     """The time, in milliseconds, after which the followers replace a silent leader, if a majority
     of the voters has not heard it.  Raise it for a slow network: it should be at least ten round
-    trips, and longer than the largest write takes to arrive.  The highest value among the members
+    trips.  A leader whose bytes keep arriving is not silent.  The highest value among the members
     applies, unless `syncLimit` is shorter.  With 0 on any member, only `syncLimit` counts, as in
     ZooKeeper."""
     keeps_clients: bool = key("failoverKeepsClients", config_values.flag, "true")

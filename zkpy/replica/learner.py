@@ -4,6 +4,7 @@ from collections.abc import Callable
 from typing import Any, Final, Protocol
 
 from zkpy.replica.backend import SESSION, Backend
+from zkpy.replica.uplink import Uplink
 from zkpy.replica.zookeeper.handshake import Handshakes
 from zkpy.replica.zookeeper.links import ClientLink, LinkTable
 from zkpy.replica.zookeeper.requests import Requests
@@ -19,7 +20,7 @@ LONG_WRITE_BYTES: Final = FORWARD_BYTES_MAX // 4
 
 
 class Carrier(Protocol):
-    """The way to the leader: a `Zab`, or the line from a reader to its main process."""
+    """The way to the leader: an `Uplink`, or the line from a reader to its main process."""
 
     def send(self, sid: int, data: bytes) -> bool: ...
 
@@ -47,6 +48,7 @@ class LearnerBackend(Backend):
         self._leader = leader
         self._incarnation = incarnation
         self._zab = zab
+        self._uplink = zab if isinstance(zab, Uplink) else None
         self._requests = requests
         self._handshakes = handshakes
         self._links = links
@@ -69,6 +71,11 @@ class LearnerBackend(Backend):
         )
 
     def flush(self) -> None:
+        self._send_writes()
+        if self._uplink is not None:
+            self._uplink.flush(self.now)
+
+    def _send_writes(self) -> None:
         """Send all writes of the pass, as one message unless it would be too long."""
         if self._writes:
             writes, self._writes = self._writes, []
@@ -96,11 +103,15 @@ class LearnerBackend(Backend):
             self._send(forwarding.Kept(b"".join(map(SESSION.pack, sessions))))
 
     def sync(self, number: int) -> None:
-        self._send(forwarding.Sync(number))
+        if number < 0 and self._uplink is not None:
+            self.flush()
+            self._uplink.probe(number)
+        else:
+            self._send(forwarding.Sync(number))
 
     def _send(self, message: forwarding.Message) -> None:
         """Send a message after the writes before it, because the leader must see this order."""
-        self.flush()
+        self._send_writes()
         assert self._leader is not None, "no client is served without a leader"
         self._zab.send(self._leader, forwarding.encode(message))
 
@@ -140,6 +151,8 @@ class LearnerBackend(Backend):
         self._handshakes.claimed(message.link, message.session, message.timeout_ms)
 
     def _on_synced(self, message: forwarding.Synced) -> None:
+        if message.number < 0 and self._uplink is not None:
+            self._uplink.confirm(message.number, self.now)
         self._requests.synced(message.number, message.zxid)
 
     def _on_refused(self, message: forwarding.Refused) -> None:

@@ -19,10 +19,11 @@ from zkpy.replica.elapsed import ElapsedTime
 from zkpy.replica.keys.requests import KeyRequests
 from zkpy.replica.keys.roles import LearnerKeys
 from zkpy.replica.leader.backend import LeaderBackend
-from zkpy.replica.learner import LearnerBackend
+from zkpy.replica.learner import Carrier, LearnerBackend
 from zkpy.replica.membership import describe_role
 from zkpy.replica.options import ReplicaOptions
 from zkpy.replica.read_only import ReadOnlyBackend
+from zkpy.replica.uplink import Uplink
 from zkpy.replica.zookeeper.connections import Clients
 from zkpy.replica.zookeeper.keeping import Passage, choose_passage
 from zkpy.state.apply import ReplicatedState
@@ -166,10 +167,13 @@ class PresentRole:
 
     def _pass_on_to(self, leader: int | None, now: int) -> Backend:
         clients, rules = self._clients, self._options.membership
+        carrier: Carrier = self._zab
+        if leader is not None:
+            carrier = Uplink(self._zab, leader)
         backend = LearnerBackend(
             leader,
             self._incarnation,
-            self._zab,
+            carrier,
             clients.requests,
             clients.handshakes,
             clients.links,
@@ -177,7 +181,7 @@ class PresentRole:
             str(rules.static) if rules.follows_files else "",
         )
         if leader is not None:
-            backend.keys = LearnerKeys(self._incarnation, partial(self._zab.send, leader))
+            backend.keys = LearnerKeys(self._incarnation, partial(carrier.send, leader))
         return backend
 
     def tell_role(self) -> None:
@@ -269,7 +273,7 @@ class PresentRole:
         keep_until = self._zab.keep_until
         if keep_until is not None and now >= keep_until:
             return True
-        return self._clients.keeping.is_over(now) or self._is_read_only()
+        return self._clients.keeping.is_over(self._options.zab.sync_ms, now) or self._is_read_only()
 
     def _is_read_only(self) -> bool:
         return self._reads_from is not None and self.backend.now >= self._reads_from

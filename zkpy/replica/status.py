@@ -118,7 +118,7 @@ class Status:
     slow_disk: bool = False
     """The disk lacks entries for a second and more after a quorum of the others has them."""
     why_idle: str | None = None
-    """Why it serves no clients, if only an operator can change that."""
+    """Why it serves no clients, if that may last."""
     silent: tuple[int, ...] = ()
     """Voters from which nothing comes, while this member looks for a leader."""
     local_sessions: int = 0
@@ -355,7 +355,7 @@ def status_of(replica: Replica) -> Status:
         membership=_membership_of(replica),
         low_space=replica.role.low_space,
         slow_disk=facts.has_slow_disk,
-        why_idle=_why_idle(zab, facts),
+        why_idle=_describe_fetching(replica) or _why_idle(zab, facts),
         silent=tuple(facts.silent),
         local_sessions=replica.clients.local_sessions,
         leader=zab.leader,
@@ -392,6 +392,17 @@ def _mode_of(replica: Replica, facts: ZabStatus) -> str:
     if not facts.is_in_touch:
         return ""
     return "standalone" if replica.options.standalone else _MODES[replica.zab.role]
+
+
+def _describe_fetching(replica: Replica) -> str | None:
+    zab, snapshot = replica.zab, replica.transfers.incoming
+    if snapshot is not None:
+        return f"this server is {snapshot.describe(replica.backend.now)} so far"
+    if zab.dial is not None and zab.epoch and not replica.serving:
+        return f"this server is fetching the latest writes from server {zab.leader}"
+    if replica.transfers.outgoing and not replica.serving:
+        return "this server leads, and waits for members that are fetching its data"
+    return None
 
 
 def _why_idle(zab: Zab, facts: ZabStatus) -> str | None:

@@ -4,8 +4,8 @@ docs/explanations/zab.md explains the protocol.  `zab.Zab` is the only door to t
 replica drives it. Each input carries `now` in monotonic milliseconds; all effects are data. One
 pass of the driver is
 
-    inputs    link_up, link_down, receive, receive_vote, saved, handle_timer; before the first one
-              after a standstill of the process, stood_still
+    inputs    link_up, link_down, receive, hear_bytes, receive_vote, saved, handle_timer; before the
+              first one after a standstill of the process, stood_still
     snap      for event in zab.take_snap(): a SNAP coming in, see below
     commits   for entry in zab.take_committed(): apply it (all kinds; TXN enters the tree,
               CONFIG is mirrored, EPOCH only advances the zxid)
@@ -48,7 +48,7 @@ The protocol   leader and learner (the three phases), looker and election, sync 
                SNAP), quorum and standing (which members count), role (what roles have in common)
 Lasting state  member (what outlives a role), window (the log in memory)
 Leader's parts progress (each learner), batches and stream (when and what it sends), rounds (pings),
-               founding, hand_over
+               flow (how much is in flight), founding, hand_over
 First start    bootstrap (who may begin an ensemble), origin (the backup of a restored one)
 Trouble        silence and doubts (when a silent leader is left), retries, stuck_election,
                disk_watch

@@ -6,6 +6,9 @@ that it answered send their next writes at once, and a batch of the few that cam
 up all others. Neither wait is longer than `patience_ms`, since some members may be far away, and
 some clients have nothing more to write. A client that writes alone never waits. A server with a
 quick disk may end the second wait early (`hurry`).
+
+Where the quorum is in another zone, the first wait is mostly for the network, while processors and
+disks are idle.  There, proposals wait only if they come so fast that batches save much work.
 """
 
 from typing import Final
@@ -13,12 +16,13 @@ from typing import Final
 NEVER: Final = 1 << 61  # mypyc keeps a larger number as an object
 RETURNING: Final = 75
 """Per cent of the proposals answered or waiting at a commit that the next batch waits for."""
+BUSY_PROPOSALS: Final = 100
+BUSY_MS: Final = 50
+"""A leader is busy while it makes `BUSY_PROPOSALS` within this time."""
 
 
 class Batches:
     """The batches of one leadership."""
-
-    __slots__ = ("_last", "_patience_ms", "_until", "_wanted")
 
     def __init__(self, patience_ms: int) -> None:
         """`patience_ms` 0: no proposal waits."""
@@ -30,6 +34,10 @@ class Batches:
         committed."""
         self._until = 0
         """When the next batch leaves even with fewer proposals."""
+        self.is_quorum_far = False
+        self._counted = 0
+        self._counted_since = 0
+        self._busy_until = 0
 
     def departure(self, waiting: int, committed: bool, now: int) -> int:
         """When the proposals that wait leave if no more come: `now`, or later.
@@ -41,10 +49,20 @@ class Batches:
             self._until = now + self._patience_ms
         if not waiting:
             return NEVER
-        if waiting < self._wanted and now < self._until:
+        may_wait = not self.is_quorum_far or now < self._busy_until
+        if may_wait and waiting < self._wanted and now < self._until:
             return self._until
+        if self.is_quorum_far:
+            self._count(waiting, now)
         self._last, self._wanted, self._until = waiting, NEVER, now + self._patience_ms
         return now
+
+    def _count(self, proposals: int, now: int) -> None:
+        self._counted += proposals
+        if self._counted >= BUSY_PROPOSALS:
+            if now - self._counted_since <= BUSY_MS:
+                self._busy_until = now + BUSY_MS
+            self._counted, self._counted_since = 0, now
 
     def hurry(self) -> None:
         """The proposals that wait leave with the next call of `departure`."""

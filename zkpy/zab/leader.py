@@ -41,6 +41,7 @@ from zkpy.wire.peer import (
 )
 from zkpy.zab.batches import Batches
 from zkpy.zab.counts import Counts
+from zkpy.zab.flow import Flow
 from zkpy.zab.founding import Founding, is_kin, is_late_copy
 from zkpy.zab.hand_over import HandOver
 from zkpy.zab.leader_counts import LeaderCounts
@@ -114,7 +115,8 @@ class Leading(ActiveRole):
         member = self.member
         member.meet(info.standing, info.cluster_id)
         member.highest_epoch = max(member.highest_epoch, info.accepted_epoch)
-        progress = Progress(info.accepted_epoch, info.standing, info.cluster_id, now)
+        flow = Flow(member.options.inflight_bytes_max)
+        progress = Progress(info.accepted_epoch, info.standing, info.cluster_id, now, flow)
         progress.since = self.window.last
         self.progress[sid] = progress
         if not self.epoch:
@@ -256,12 +258,15 @@ class Leading(ActiveRole):
 
     def on_snap_ack(self, sid: int, ack: SnapAck, now: int) -> None:
         progress = self.progress[sid]
-        if not progress.chunks_acked <= ack.chunks <= progress.chunks:
+        if not progress.chunks_acked <= ack.chunks < len(progress.chunk_ends):
             self.drop(sid)
             return
         progress.chunks_acked = ack.chunks
-        progress.release(ack.zxid)
-        # A member that loads a big snapshot is no reason to resign.
+        progress.flow.acknowledge(ack.zxid, now)
+        self._extend_init_limit(now)
+
+    def _extend_init_limit(self, now: int) -> None:
+        """A member that advances through a big snapshot or a long DIFF is no reason to resign."""
         self._give_up_at = max(self._give_up_at, now + self.member.options.sync_ms)
 
     def _establish(self) -> None:
@@ -287,10 +292,15 @@ class Leading(ActiveRole):
                 self.maybe_tell(sid, progress)
 
     def maybe_tell(self, sid: int, progress: Progress) -> None:
-        """UPTODATE, with the leader's commit level (not the learner's)."""
+        """UPTODATE, with the leader's commit level (not the learner's).
+
+        The entries that were committed during the synchronisation are sent first.  Otherwise the
+        learner would claim to serve while each new session waits for them."""
         if progress.up_to_date or self.phase is not Phase.BROADCAST:
             return
         if self.member.standing is Standing.FOUNDING:
+            return
+        if progress.sent < self.window.committed:
             return
         has_all = progress.stage is Stage.STREAMING and progress.acked >= progress.target
         if has_all and self._is_proven(sid, progress):
@@ -366,6 +376,7 @@ class Leading(ActiveRole):
         """Send new proposals to the disk and the learners, unless they wait to form a batch."""
         window = self.window
         committed = window.committed >= window.due
+        self.batches.is_quorum_far = self.rounds.is_quorum_far
         self._departs_at = self.batches.departure(window.gathered, committed, now)
         if self._departs_at <= now or self.voted_out or self.leaving.resigns:
             window.release()
@@ -373,7 +384,7 @@ class Leading(ActiveRole):
             window.release()
             self.leaving.maybe_step_down(self.leaving.until, now)
 
-    def flush(self, digest_zxid: int, digest: int) -> list[int]:
+    def flush(self, digest_zxid: int, digest: int, now: int) -> list[int]:
         """Send frames to all learners; returns those that need a snapshot, to be begun now."""
         if self.rounds.wanted > self.rounds.round:
             self.rounds.begin()
@@ -381,7 +392,7 @@ class Leading(ActiveRole):
         for sid in snapshots:
             self.stream.begin_snapshot(sid)
         is_last = self.voted_out or self.leaving.resigns is not None
-        for sid in self.stream.send(digest_zxid, digest, is_last):
+        for sid in self.stream.send(digest_zxid, digest, is_last, now):
             self.member.warning = (
                 f"server {sid} is too far behind and needs a snapshot; its clients must connect "
                 "again: check its disk, network and load"
@@ -403,8 +414,10 @@ class Leading(ActiveRole):
         if ack.zxid > progress.sent or ack.zxid < progress.acked:
             self.drop(sid)
             return
+        if self.phase is Phase.SYNC:
+            self._extend_init_limit(now)
         progress.acked = ack.zxid
-        progress.release(ack.zxid)
+        progress.flow.acknowledge(ack.zxid, now)
         if progress.watch is not None:
             progress.watch.arrived(ack.zxid, now)
         self.maybe_commit()
@@ -474,8 +487,13 @@ class Leading(ActiveRole):
             progress.heard = now
         handler(self, sid, message, now)
 
+    def hear_bytes(self, sid: int, now: int) -> None:
+        progress = self.progress.get(sid)
+        if progress is not None:
+            progress.heard = now
+
     def on_ping(self, sid: int, ping: Ping, now: int) -> None:
-        if not self.rounds.take_answer(sid, ping):
+        if not self.rounds.take_answer(sid, ping, now):
             self.drop(sid)
 
     def on_terms(self, sid: int, terms: Terms, now: int) -> None:
@@ -574,7 +592,7 @@ class Leading(ActiveRole):
                 self.fail("too few followers are connected for a quorum")
             return
         self._check_at = now + self.member.options.beat_ms
-        self.rounds.begin()
+        self.rounds.begin_timed(now)
         self.rounds.agree_on_terms(now)
         if not self.serving:  # an operator may have let it go on
             self.maybe_serve()

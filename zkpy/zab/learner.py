@@ -106,6 +106,9 @@ class Learning(ActiveRole):
         self._sync_since = now
         """When DIFF, TRUNC or SNAP came."""
         self._heard = now
+        self._round = 0
+        """The last round of pings that this member has answered."""
+        self._answered_at = now
         self._stalled_at = now
         self._is_stalled = False
         """This process stood still for longer than syncLimit, and waits for its leader's word."""
@@ -316,15 +319,30 @@ class Learning(ActiveRole):
         elif handler is None:
             self.fail(f"unexpected {type(message).__name__} while {self.phase.value}")
         else:
-            self._heard = now
-            if self.hearing.silence is not None and not self.hearing.is_cut_off:
-                self.hearing.silence.hear(now)
-                if self.hearing.doubts:
-                    self._judge_leader()
+            self._hear(now)
             try:
                 handler(self, message)
             except RemoteProtocolError as error:
                 self.fail(str(error))
+
+    def _hear(self, now: int) -> None:
+        self._heard = now
+        if self.hearing.silence is not None and not self.hearing.is_cut_off:
+            self.hearing.silence.hear(now)
+            if self.hearing.doubts:
+                self._judge_leader()
+
+    def hear_bytes(self, sid: int, now: int) -> None:
+        """The leader's pings wait behind a long message, so it would hear nothing from here.  The
+        learner repeats its last answer meanwhile, which confirms no new round."""
+        if sid != self.leader or self.phase in DISCOVERY:
+            return
+        self._hear(now)
+        interval_ms = self.member.options.beat_ms
+        if self.hearing.silence is not None:
+            interval_ms = min(interval_ms, self.hearing.silence.pulse_ms)
+        if now - self._answered_at >= interval_ms:
+            self._answer_ping()
 
     def saved(self, now: int) -> None:
         """Send the messages that waited for the disk."""
@@ -341,9 +359,15 @@ class Learning(ActiveRole):
         member = self.member
         member.watch_disk(self._heard)
         member.pings.append((self.leader, ping))
-        is_synchronised = self.phase is Phase.BROADCAST
-        answer = member.make_ping(ping.round) if is_synchronised else Ping(ping.round)
-        member.send(self.leader, answer)
+        self._round = ping.round
+        self._answer_ping()
+
+    def _answer_ping(self) -> None:
+        self._answered_at = self._heard
+        if self.phase is Phase.BROADCAST:
+            self.member.send(self.leader, self.member.make_ping(self._round))
+        else:
+            self.member.send(self.leader, Ping(self._round))
 
     def on_terms(self, terms: Terms) -> None:
         """A leader that says that it is cut off counts as silent from then on.  It may only be

@@ -83,12 +83,12 @@ class ZabOptions:
     elects: bool = True
     """False: no election; an oracle calls `Zab.decide` (simulation)."""
     window_bytes_max: int = 16 * 1024 * 1024
-    frame_bytes_max: int = 512 * 1024
+    frame_bytes_max: int = 128 * 1024
     """Limit for the entries in one Propose message.  It is below the largest value of a znode, so
-    a message has only one of those: a learner copies it three times in one step."""
+    a message has only one of those: a learner copies it three times in one step.  It is also the
+    step in which a slow link is filled (`flow`)."""
     inflight_bytes_max: int = 8 * 1024 * 1024
-    """Limit for entries that a learner has been sent and has not acknowledged."""
-    snapshot_chunks_inflight: int = 4
+    """Limit for entries, or chunks of a snapshot, that a learner has not acknowledged."""
     batch_ms: int = 0
     """The longest time that a leader's proposal waits for others to form a batch (`Batches`)."""
     epoch_entries_max: int = zxids.COUNTER_MAX

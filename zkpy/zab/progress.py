@@ -1,12 +1,12 @@
 """What a leader knows of each learner.  The leader and its parts share one table of `Progress`."""
 
-from collections import deque
 from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Final
 
 from zkpy.wire.peer import Mark, Terms
 from zkpy.zab.counts import Stopwatch
+from zkpy.zab.flow import Flow
 from zkpy.zab.quorum import VoterSet
 
 
@@ -39,6 +39,10 @@ def _no_terms() -> Terms:
     return Terms(0, False, False)
 
 
+def _no_chunks() -> list[int]:
+    return [0]
+
+
 @dataclass(eq=False, slots=True)
 class Progress:
     """What the leader knows of one learner."""
@@ -47,7 +51,9 @@ class Progress:
     standing: int
     cluster_id: bytes
     heard: int
-    """When its last message came."""
+    """When its last bytes came."""
+    flow: Flow
+    """The frames that it has not acknowledged, by their last zxids."""
     counts: bool = False
     """Whether its promises and acks count, if it is a voter (A13)."""
     member: bool = False
@@ -67,12 +73,10 @@ class Progress:
     """At some time it had been sent all entries."""
     answered: int = 0
     """The last ping round that it answered."""
-    inflight: deque[tuple[int, int]] = field(default_factory=deque)
-    """(last zxid, bytes) of frames not yet acknowledged."""
-    inflight_bytes: int = 0
     snapshot_begun: bool = False
     """SnapBegin is sent."""
-    chunks: int = 0
+    chunk_ends: list[int] = field(default_factory=_no_chunks)
+    """At index n, the size of the first n chunks of its snapshot."""
     chunks_acked: int = 0
     watch: Stopwatch | None = None
     """Times its ACKs, once it is a member that is up to date."""
@@ -81,14 +85,13 @@ class Progress:
     terms: Terms = field(default_factory=_no_terms)
     """The terms that it was told last."""
 
+    @property
+    def snapshot_bytes_acked(self) -> int:
+        return self.chunk_ends[self.chunks_acked]
+
     def enter(self, stage: Stage) -> None:
         assert (self.stage, stage) in STAGES, f"from {self.stage} to {stage}"
         self.stage = stage
-
-    def release(self, zxid: int) -> None:
-        """Frames up to there have arrived, which makes room for more."""
-        while self.inflight and self.inflight[0][0] <= zxid:
-            self.inflight_bytes -= self.inflight.popleft()[1]
 
 
 def counted(learners: dict[int, Progress]) -> list[tuple[int, Progress]]:

@@ -51,6 +51,9 @@ class ActiveRole:
     def receive(self, sid: int, message: object, now: int) -> None:
         raise NotImplementedError
 
+    def hear_bytes(self, sid: int, now: int) -> None:
+        """A part of a message has arrived."""
+
     def link_up(self, sid: int, now: int) -> None:
         """Nothing to do: the other member speaks first."""
 
@@ -84,7 +87,7 @@ class ActiveRole:
     def depart(self, now: int) -> None:
         """Decide which entries are written and sent; without a leadership, all are."""
 
-    def flush(self, digest_zxid: int, digest: int) -> list[int]:
+    def flush(self, digest_zxid: int, digest: int, now: int) -> list[int]:
         """Send the learners what they lack; returns those that need a snapshot."""
         window = self.member.window
         if window.held_bytes > window.bytes_max:

@@ -7,10 +7,15 @@ the failover time answers no client, and tells its learners to answer none.  It 
 until syncLimit, so followers that are merely slow cause no election.
 """
 
+from typing import Final
+
 from zkpy.wire.peer import Ping, Terms
 from zkpy.zab.member import Member
 from zkpy.zab.progress import Progress, counted
 from zkpy.zab.silence import Hearing
+
+FAR_ROUNDS: Final = 8
+"""The quorum is far if it has answered none of this many rounds within the same millisecond."""
 
 
 class Rounds(Hearing):
@@ -26,6 +31,22 @@ class Rounds(Hearing):
         self._resumed_round = 0
         self.pulse_at = now
         """When the learners are pinged next, if there is a failover time."""
+        self._timed_round: int | None = None
+        self._timed_since = 0
+        self._slow_rounds = 0
+        """The timed rounds since the last one that took less than a millisecond."""
+
+    @property
+    def is_quorum_far(self) -> bool:
+        return self._slow_rounds >= FAR_ROUNDS
+
+    def begin_timed(self, now: int) -> None:
+        """Begin a round, and measure it unless an earlier one is still being measured."""
+        self.begin()
+        if self.confirmed == self.round:  # this member is a quorum alone
+            self._timed_round, self._slow_rounds = None, 0
+        elif self._timed_round is None:
+            self._timed_round, self._timed_since = self.round, now
 
     def begin(self) -> None:
         self.round += 1
@@ -35,7 +56,7 @@ class Rounds(Hearing):
                 self._member.send(sid, ping)
         self._confirm()
 
-    def take_answer(self, sid: int, ping: Ping) -> bool:
+    def take_answer(self, sid: int, ping: Ping, now: int) -> bool:
         """Returns False for the answer to a round that cannot be next."""
         progress = self._learners[sid]
         if not progress.answered <= ping.round <= self.round:
@@ -43,6 +64,12 @@ class Rounds(Hearing):
         progress.answered = ping.round
         self._member.pings.append((sid, ping))
         self._confirm()
+        if self._timed_round is not None and self.confirmed >= self._timed_round:
+            self._timed_round = None
+            if now > self._timed_since:
+                self._slow_rounds += 1
+            else:
+                self._slow_rounds = 0
         return True
 
     def _confirm(self) -> None:
@@ -79,7 +106,7 @@ class Rounds(Hearing):
         # After a standstill, the messages that were read first may be old ones.
         stood_still = now - self.pulse_at > silence.limit_ms // 2
         self.pulse_at = now + silence.pulse_ms
-        self.begin()
+        self.begin_timed(now)
         if is_established and (stood_still or silence.is_long):
             self.pause()
         if silence.is_long != self.is_cut_off:

@@ -13,12 +13,12 @@ from zkpy.zab.member import Member
 from zkpy.zab.progress import Progress, Stage
 from zkpy.zab.window import bytes_of
 
-PATIENCE: Final = 2
+PATIENCE: Final = 3
 """Entries that a learner still needs stay in memory up to this many windows."""
 PATIENCE_CATCHING_UP: Final = 16
 """Like `PATIENCE`, while the learner is sent a snapshot and the entries written meanwhile."""
 BYTES_PER_PASS: Final = 768 * 1024
-"""A pass sends a learner no further frame after so many bytes, which take 2 ms: two frames of
+"""A pass sends a learner no further frame after so many bytes, which take 2 ms: six frames of
 small entries, or one with a value of a megabyte.  Its ACK causes the next pass."""
 
 
@@ -48,23 +48,24 @@ class Stream:
         progress = self._learners.get(sid)
         if progress is None or progress.stage is not Stage.SNAPSHOT or not progress.snapshot_begun:
             return None
-        unacked = progress.chunks - progress.chunks_acked
-        return max(0, self._member.options.snapshot_chunks_inflight - unacked)
+        # The learner has no clients yet, so a long queue on its link does no harm.
+        unacked = progress.chunk_ends[-1] - progress.snapshot_bytes_acked
+        return max(0, self._member.options.inflight_bytes_max - unacked)
 
     def snapshot_chunk(self, sid: int, data: bytes) -> None:
-        self._learners[sid].chunks += 1
+        ends = self._learners[sid].chunk_ends
+        ends.append(ends[-1] + len(data))
         self._member.send(sid, SnapChunk(data))
 
     def snapshot_end(self, sid: int, digest: int) -> None:
         self._learners[sid].enter(Stage.STREAMING)
         self._member.send(sid, SnapEnd(digest))
 
-    def send(self, digest_zxid: int, digest: int, is_last: bool) -> list[int]:
+    def send(self, digest_zxid: int, digest: int, is_last: bool, now: int) -> list[int]:
         """Send the learners what they lack.  Returns those that are too slow: they need a SNAP.
 
         `is_last`: the leader is about to give up, so nothing is left for another pass."""
         self._frames.clear()
-        share = self._member.options.inflight_bytes_max if is_last else BYTES_PER_PASS
         slow = []
         for sid, progress in self._learners.items():
             if progress.stage is not Stage.STREAMING:
@@ -72,16 +73,22 @@ class Stream:
             if progress.sent < self._window.base:
                 slow.append(sid)
             else:
-                self._feed(sid, progress, digest_zxid, digest, share)
+                self._feed(sid, progress, digest_zxid, digest, is_last, now)
         return slow
 
     def _feed(
-        self, sid: int, progress: Progress, digest_zxid: int, digest: int, share: int
+        self, sid: int, progress: Progress, digest_zxid: int, digest: int, is_last: bool, now: int
     ) -> None:
-        window, options = self._window, self._member.options
-        most = min(progress.inflight_bytes + share, options.inflight_bytes_max)
-        while progress.sent < window.due and progress.inflight_bytes < most:
-            self._send_entries(sid, progress, digest_zxid, digest)
+        window, flow = self._window, progress.flow
+        most = flow.inflight_bytes + BYTES_PER_PASS
+        if is_last:
+            most = self._member.options.inflight_bytes_max
+        while progress.sent < window.due and flow.inflight_bytes < most:
+            if flow.is_full and not is_last:
+                next_entry = window.after(progress.sent, 1)
+                if not flow.admits(bytes_of(next_entry)):
+                    break
+            self._send_entries(sid, progress, digest_zxid, digest, now)
         progress.caught_up |= progress.sent >= window.due
         committed = min(window.committed, progress.sent)
         if committed > progress.told:
@@ -90,7 +97,9 @@ class Stream:
                 digest_zxid = digest = 0
             self._member.send(sid, Commit(committed, digest_zxid, digest))
 
-    def _send_entries(self, sid: int, progress: Progress, digest_zxid: int, digest: int) -> None:
+    def _send_entries(
+        self, sid: int, progress: Progress, digest_zxid: int, digest: int, now: int
+    ) -> None:
         made = self._frames.get(progress.sent)
         if made is None:
             made = self._make_frame(progress.sent, digest_zxid, digest)
@@ -98,8 +107,7 @@ class Stream:
         frame, size = made
         progress.sent = frame.entries[-1][0]
         progress.told = max(progress.told, frame.committed)
-        progress.inflight.append((progress.sent, size))
-        progress.inflight_bytes += size
+        progress.flow.add(progress.sent, size, now)
         self._member.send(sid, frame)
 
     def _make_frame(self, sent: int, digest_zxid: int, digest: int) -> tuple[Propose, int]:
@@ -120,7 +128,7 @@ class Stream:
         the entries behind the snapshot would be gone each time that it had arrived.
 
         Entries that are not applied here do not count.  Each server may have 8 MiB of writes under
-        way, so with three of them a learner would be dropped 8 MiB behind the commits.
+        way, so with five of them a learner would be dropped 8 MiB behind the commits.
         Only the hindmost learner is given up: the window is not full because of the others.
         """
         window, learners = self._window, self._learners

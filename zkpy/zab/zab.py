@@ -327,8 +327,17 @@ class Zab:
         return self.active.rounds.confirmed if isinstance(self.active, Leading) else 0
 
     def snapshot_room(self, sid: int) -> int | None:
-        """Number of chunks that a learner's snapshot has room for; None: drop that snapshot."""
+        """Number of bytes that a learner's snapshot has room for; None: drop that snapshot."""
         return self.active.stream.snapshot_room(sid) if isinstance(self.active, Leading) else None
+
+    def snapshot_delivered(self, sid: int) -> int | None:
+        """The bytes of its snapshot that a learner has acknowledged; None if it gets none."""
+        progress = self._progress.get(sid)
+        if progress is None or not progress.snapshot_begun:
+            return None
+        if progress.acked:  # an ACK of entries takes the place of the last SnapAck
+            return progress.chunk_ends[-1]
+        return progress.snapshot_bytes_acked
 
     def snapshot_chunk(self, sid: int, data: bytes) -> None:
         self.stirred = True
@@ -350,6 +359,13 @@ class Zab:
         """A message of the link with `sid`."""
         if sid in self.member.links:
             self.active.receive(sid, message, now)
+            self._settle(now)
+
+    def hear_bytes(self, sid: int, now: int) -> None:
+        """A part of a message has arrived from `sid`.  That ends a silence, and so may put off an
+        election.  It confirms nothing: only the answer to a round of pings does."""
+        if sid in self.member.links:
+            self.active.hear_bytes(sid, now)
             self._settle(now)
 
     def link_up(self, sid: int, now: int) -> None:
@@ -634,7 +650,7 @@ class Zab:
         `digest_zxid`."""
         member = self.member
         self.active.depart(now)
-        snapshots = self.active.flush(digest_zxid, digest)
+        snapshots = self.active.flush(digest_zxid, digest, now)
         if member.digests:
             member.digests = {z: d for z, d in member.digests.items() if z > digest_zxid}
         votes, member.votes = member.votes, []

@@ -13,7 +13,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID as Purpose
 
 from tests.server.authority import Authority, Issued, lines_of, read_tls
 from tests.server.fakes import LIMIT_S
-from tests.server.members.test_peers import INFO, Recorder
+from tests.server.members.test_peers import INFO, Recorder, check_parts_are_heard
 from tests.server.test_driver import is_cut
 from zkpy.base.limits import Limits
 from zkpy.config import parse_server
@@ -142,6 +142,13 @@ def member_of(authority, number):
 
 
 # --- admitted members ------------------------------------------------------------------------
+
+
+async def test_the_core_hears_of_a_part_of_a_record_in_both_directions(authority):
+    head_of_record = bytes.fromhex("17 0303 4000")
+    one, two = (Setting(member_of(authority, n)) for n in (1, 2))
+    async with scene(authority, one, two) as it:
+        await check_parts_are_heard(it, lambda link: link._transport._socket.write(head_of_record))
 
 
 async def test_messages_pass_both_ways(authority):

@@ -40,6 +40,7 @@ class Recorder:
         self.calls = []
         self.changed = asyncio.Event()
         self.halted = None
+        self.heard = asyncio.Queue()
         self.metrics = Metrics()
 
     def _note(self, call):
@@ -54,6 +55,9 @@ class Recorder:
 
     def receive_peer(self, sid, messages):
         self._note((sid, messages))
+
+    def hear_peer(self, sid):
+        self.heard.put_nowait(sid)
 
     def halt(self, why):
         self.halted = why
@@ -148,6 +152,22 @@ async def test_link_carries_messages_both_ways_in_one_write_each():
         info = LeaderInfo(4, bytes(16), True)
         leader.peers.send([(1, info)])
         await learner.inputs.until(("up", 2), (2, [info]))
+
+
+async def test_the_core_hears_of_a_part_of_a_message_in_both_directions():
+    async with scene() as it:
+        await check_parts_are_heard(it, lambda link: link.write(encode_message(INFO)[:-1]))
+
+
+async def check_parts_are_heard(it, send_part):
+    it.members[1].dial(2)
+    await it.members[1].inputs.until(("up", 2))
+    await it.members[2].inputs.until(("up", 1))
+    for sender, receiver in (1, 2), (2, 1):
+        heard = it.members[receiver].inputs.heard = asyncio.Queue()
+        it.members[receiver].peers.up[sender]._heard_ms = 0  # the greeting was a moment ago
+        send_part(it.members[sender].peers.up[receiver])
+        assert await heard.get() == sender
 
 
 async def test_link_that_the_core_closes_is_dialled_again():

@@ -13,7 +13,8 @@ again (C12), so the log records each such move (`zkpy.replica.leader.moves`).
 
 A client that gets no answer for a third of its session timeout is disconnected, which leaves it
 time to try another server.  That also holds while zab is paused, and while the member's last
-`contact` with a majority is too old for the client's session.
+`contact` with a majority is too old for the client's session.  The shorter limit `hold_ms` counts
+only from the loss of the leader: after an outage of four seconds, TCP may be silent for three more.
 """
 
 from collections.abc import Callable
@@ -60,10 +61,11 @@ class Keeping:
     """How long the clients of one process have had no answer, and which of them may stay."""
 
     def __init__(self, links: LinkTable, hold_ms: int) -> None:
-        """No client waits longer than `hold_ms`; with 0, clients are not kept for a new leader."""
+        """No client waits longer than `hold_ms` for a new leader; with 0, clients are not kept."""
         self._links = links
         self.hold_ms = hold_ms
         self.is_holding = False
+        self._held_since: int | None = None
         self.withheld_since: int | None = None
         """Since when no client gets output."""
         self.out_of_contact_since: int | None = None
@@ -81,6 +83,7 @@ class Keeping:
     def end(self) -> None:
         """The connections are closed, or served again."""
         self.is_holding = False
+        self._held_since = None
         self.moved.clear()
 
     @property
@@ -96,6 +99,8 @@ class Keeping:
             self.withheld_since = None
         elif self.withheld_since is None and self._links.contact is not None:
             self.withheld_since = now
+        if self.is_holding and self._held_since is None:
+            self._held_since = now
         if not is_out_of_contact:
             self.out_of_contact_since = None
         elif self.out_of_contact_since is None:
@@ -106,10 +111,14 @@ class Keeping:
         contact = self._links.contact
         return SWEEP_MS if contact is None else min(SWEEP_MS, contact.interval_ms)
 
-    def is_over(self, now: int) -> bool:
-        """Whether the clients have been held for as long as any may be."""
-        since = self.withheld_since
-        return self.is_holding and since is not None and now - since >= self.hold_ms
+    def is_over(self, sync_ms: int, now: int) -> bool:
+        """Whether the clients have been held for as long as any may be.  A pause before the loss of
+        the leader extends their wait to syncLimit at most."""
+        if self._held_since is None or self.withheld_since is None:
+            return False
+        if now - self._held_since >= self.hold_ms:
+            return True
+        return now - self.withheld_since >= max(self.hold_ms, sync_ms)
 
     def handle_timer(self, now: int) -> None:
         """Disconnect the clients that have waited long enough."""
@@ -128,7 +137,9 @@ class Keeping:
         patience_ms = link.timeout_ms // PATIENCE_SHARE
         if self.withheld_since is not None:
             waited_ms = now - self.withheld_since
-            if waited_ms >= patience_ms or 0 < self.hold_ms <= waited_ms:
+            if waited_ms >= patience_ms:
+                return True
+            if link.is_own and 0 < self.hold_ms <= waited_ms:  # a request over HTTP waits for it
                 return True
         since, contact = self.out_of_contact_since, self._links.contact
         if since is None or contact is None or link.is_own:

@@ -56,6 +56,8 @@ LARGE_READ_BYTES: Final = 64 * 1024
 SLOW_READ_NS: Final = 1_000_000
 """After a large read that took so long, clients get a turn.  uvloop would go on for up to 8 MB,
 which takes 50 ms on a member that catches up."""
+HEAR_MS: Final = 10
+"""The core is told at most this often that parts of a message arrive, since that costs a pass."""
 
 
 class Inputs(Protocol):
@@ -66,6 +68,7 @@ class Inputs(Protocol):
     def link_up(self, sid: int) -> None: ...
     def link_down(self, sid: int) -> None: ...
     def receive_peer(self, sid: int, messages: list[object]) -> None: ...
+    def hear_peer(self, sid: int) -> None: ...
     def halt(self, why: str) -> None: ...
 
 
@@ -322,6 +325,7 @@ class PeerLink(asyncio.Protocol):
 
     __slots__ = (
         "_deadline",
+        "_heard_ms",
         "_held",
         "_moved_ms",
         "_peers",
@@ -352,6 +356,7 @@ class PeerLink(asyncio.Protocol):
         self._deadline: asyncio.TimerHandle | None = None
         self._settled = asyncio.Event()
         self._waited = self._moved_ms = 0
+        self._heard_ms = 0
         self._held = False
         self.gone = asyncio.Event()
         self.wire = PeerConnection(side)
@@ -441,6 +446,16 @@ class PeerLink(asyncio.Protocol):
             self._peers.driver.receive_peer(self.sid, messages)
             if begun_ns is not None and monotonic_ns() - begun_ns >= SLOW_READ_NS:
                 self._let_others_run()
+        else:
+            self.hear_bytes()
+
+    def hear_bytes(self) -> None:
+        """Bytes have arrived that complete no message, or no record of TLS."""
+        now = monotonic_ms()
+        if self.is_up and not self.carries_votes and now - self._heard_ms >= HEAR_MS:
+            assert self.sid is not None
+            self._heard_ms = now
+            self._peers.driver.hear_peer(self.sid)
 
     def _let_others_run(self) -> None:
         self._set_reading(False)

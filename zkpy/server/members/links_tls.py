@@ -131,6 +131,12 @@ class PeerEntrance(Sealed):
                 self.refused("the other end does not use TLS")
         super().data_received(data)
 
+    def _pass_on(self, above: asyncio.Protocol, said: list[bytes], ended: bool) -> None:
+        """A record has up to 16 KiB, which may take seconds while packets are lost."""
+        if not said:
+            self._own.hear_bytes()
+        super()._pass_on(above, said, ended)
+
     def connection_lost(self, exc: Exception | None) -> None:
         link = self._leave()
         super().connection_lost(exc)
