@@ -202,6 +202,7 @@ def test_writes_go_on_while_a_large_snapshot_is_sent():
     stage, learner = with_a_member_far_behind()
     member = stage.ensemble.members[learner]
     member.slow_disk = 4
+    stage.ensemble.limit_bandwidth(1_000_000, of=learner)
     play(stage, f"boot {learner}")
     staged = 0
     for i in range(300):

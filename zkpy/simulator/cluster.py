@@ -72,7 +72,9 @@ class Watcher:
     def asked(self, member: "Member", ready: Ready) -> None: ...
     def made_durable(self, member: "Member", batch: DiskBatch) -> None: ...
     def stepped(self, member: "Member") -> None: ...
-    def heard(self, member: "Member", sid: int, message: object) -> None: ...
+    def heard(self, member: "Member", sid: int, message: object) -> None:
+        """`message` is None for a part of one."""
+
     def heard_client(self, member: "Member", link: int) -> None: ...
     def wiped(self, member: "Member") -> None: ...
     def rotted(self, member: "Member") -> None: ...
@@ -627,6 +629,9 @@ class Member:
                 ) from error
             self._peer_lost(link)
             return
+        if not messages and self._links.get(link.sid) is link:
+            self.watcher.heard(self, link.sid, None)
+            self.replica.hear_peer(link.sid, self.clock.now_ms())
         for message in messages:
             if isinstance(message, Hello):
                 self._peer_up(link)
@@ -729,6 +734,12 @@ class SimulatedEnsemble:
         if not member.alive:
             self.network.switch(member.sid, on=True)
             member.boot()
+
+    def limit_bandwidth(self, bytes_per_second: int, of: int | None = None) -> None:
+        """Slow down the links between all members, or only the links `of` one member."""
+        for direction in itertools.permutations(self.members, 2):
+            if of is None or of in direction:
+                self.network.bandwidths[direction] = bytes_per_second
 
     def count_boundary(self, cut: PowerCut) -> None:
         name = cut.path.rpartition("/")[2].partition(".")[0].partition("-")[0]

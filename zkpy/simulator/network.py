@@ -1,8 +1,9 @@
 """The simulated network: byte streams and datagrams between hosts, and their faults.
 
 A *host* is a number: positive for members, negative for clients. A `Socket` is one end of a
-connection; sent data arrives whole, in order, after a delay, or not at all:
+connection; sent data arrives in order, after a delay, or not at all:
 
+    limited bandwidth   data arrives in parts, and holds up the data behind it
     blocked direction   data waits, as with TCP's retransmissions, and arrives after healing
     cut                 a prefix of the data on its way arrives, down to the byte, then a reset
     half-open           one end learns of the cut, the other one does not
@@ -28,6 +29,8 @@ Port = str
 PEER: Final = "peer"
 CLIENT: Final = "client"
 CONNECT_TIMEOUT: Final = 1 * SECOND
+PART_TIME: Final = 10 * MS
+"""With a limited bandwidth, a part of the data arrives this often."""
 
 
 @attrs.define(frozen=True)
@@ -58,6 +61,7 @@ class Socket:
     """
 
     __slots__ = (
+        "_busy_until",
         "_held",
         "_last_at",
         "_network",
@@ -88,6 +92,8 @@ class Socket:
         self._network = network
         self._order = order
         self._last_at = 0
+        self._busy_until = 0
+        """When the last byte that was sent has left, if the bandwidth is limited."""
         self._held: deque[bytes | None] = deque()
         """Data that has come to this end while its direction was blocked; None: end of stream."""
 
@@ -112,6 +118,8 @@ class Network:
     def __init__(self, world: World, conditions: Conditions) -> None:
         self.world = world
         self.conditions = conditions
+        self.bandwidths: dict[Direction, int] = {}
+        """Bytes per second of each connection.  Other directions have no limit."""
         self._rng = world.stream("network")
         self._blocked: dict[Direction, int] = {}
         self._off: dict[int, None] = {}
@@ -211,17 +219,26 @@ class Network:
 
     def carry(self, source: Socket, data: bytes | None) -> None:
         """Send to the other end, in order."""
-        target = source.other
-        if target is None or source.black:
+        if source.other is None or source.black:
             return
         world = self.world
         if data is not None:
             world.mix(data)
-        at = world.now + self._delay()
-        if at <= source._last_at:
-            at = source._last_at
-        source._last_at = at
-        world.at(at, self._arrive, target, data)
+        delay = self._delay()
+        bandwidth = self.bandwidths.get((source.host, source.remote))
+        if data is None or bandwidth is None:
+            self._arrive_at(world.now + delay, source, data)
+            return
+        part_bytes = max(1, bandwidth * PART_TIME // SECOND)
+        for start in range(0, len(data), part_bytes):
+            part = data[start : start + part_bytes]
+            begins = max(source._busy_until, world.now)
+            source._busy_until = begins + len(part) * SECOND // bandwidth
+            self._arrive_at(source._busy_until + delay, source, part)
+
+    def _arrive_at(self, at: int, source: Socket, data: bytes | None) -> None:
+        source._last_at = max(source._last_at, at)
+        self.world.at(source._last_at, self._arrive, source.other, data)
 
     def _arrive(self, target: Socket, data: bytes | None) -> None:
         if target._held or self.is_blocked(target.remote, target.host):

@@ -58,6 +58,10 @@ RULES: Final = {
         "not hold if an operator lets a seed serve alone, or empty servers found an ensemble after "
         "a majority has lost its disks."
     ),
+    "A16": (
+        "While a quorum can exchange bytes, a write commits within a time that follows from its "
+        "size and the bandwidth, and without an election."
+    ),
     "D1": "A member acknowledges an entry only when that entry and all before it are durable.",
     "D2": "A promise to a leader is durable before it is sent.",
     "D3": (

@@ -3,7 +3,8 @@
 There are two phases. *Safety*: clients work, the seed's faults happen, and `Invariants` checks
 every step. *Liveness*: all faults are repaired; within a limit there must be a leader, every member
 must serve and hold the same log and tree, and a new write must commit. Then the clients leave, and
-their sessions, ephemerals and watches must go with them. Last, the histories are checked against
+their sessions, ephemerals and watches must go with them. A seed with slow links then makes one
+write that takes longer to cross a link than syncLimit.  Last, the histories are checked against
 the log.
 
 The same `Plan` gives the same run, event for event, as `Result.trace_hash` shows.
@@ -55,6 +56,8 @@ BATCHES_CHANCE: Final = 0.7
 KEYS_CHANCE: Final = 0.3
 FAILOVER_CHANCE: Final = 0.6
 OPTED_OUT_CHANCE: Final = 0.25
+SLOW_LINKS_CHANCE: Final = 0.15
+LARGE_VALUE_BYTES: Final = 50_000
 SMALL_WINDOW_BYTES: Final = 100_000
 LEADER_TICKS: Final = 40
 """Ticks from the last repair to a leader. One failed attempt, up to its initLimit, is included."""
@@ -78,6 +81,8 @@ class Plan:
     """Mean interval of changes of membership, in microseconds; 0: there are none."""
     keys_clients: int = 0
     """How many clients of keyspaces there are."""
+    bandwidth: int | None = None
+    """Bytes per second between members during the faults, if the seed has slow links."""
 
 
 @attrs.define(frozen=True)
@@ -156,7 +161,17 @@ def draw_plan(seed: int, choice: Choice = DRAWN) -> Plan:
         faults.intervals.update(draw_failover_faults(rng, duration) if choice.faults else {})
     if choice.faults and len(setup.voters) > 2:
         faults = draw_two_leaders(random.Random(f"{seed} two leaders"), faults, duration)
-    return Plan(seed, setup, conditions, faults, tuple(mixes), duration, interval, keys_clients)
+    plan = Plan(seed, setup, conditions, faults, tuple(mixes), duration, interval, keys_clients)
+    return _draw_slow_links(random.Random(f"{seed} slow links"), plan)
+
+
+def _draw_slow_links(rng: random.Random, plan: Plan) -> Plan:
+    """In some seeds the links are slow, and the first client writes large values."""
+    if len(plan.setup.ids) == 1 or rng.random() >= SLOW_LINKS_CHANCE:
+        return plan
+    first = attrs.evolve(plan.mixes[0], data_bytes=LARGE_VALUE_BYTES, think=100 * MS)
+    bandwidth = rng.choice((200_000, 1_000_000))
+    return attrs.evolve(plan, mixes=(first, *plan.mixes[1:]), bandwidth=bandwidth)
 
 
 def _draw_failover(rng: random.Random, setup: Setup) -> Setup:
@@ -280,6 +295,8 @@ class Simulation:
         self._break()
         self._heal()
         self._leave()
+        if self.plan.bandwidth is not None:
+            self._write_over_slow_links()
         self.check()
 
     # --- phases
@@ -317,6 +334,8 @@ class Simulation:
         self._probe.request(OpCode.CREATE, body)
 
     def _break(self) -> None:
+        if self.plan.bandwidth is not None:
+            self.ensemble.limit_bandwidth(self.plan.bandwidth)
         self.nemesis.start()
         if self.reconfigurer is not None:
             self.reconfigurer.start()
@@ -370,6 +389,36 @@ class Simulation:
         self._await("connections end", self._no_links, ticks=patience)
         for member in self.ensemble.members.values():
             self._check_left(member)
+
+    def _write_over_slow_links(self) -> None:
+        setup = self.plan.setup
+        for member in self.ensemble.members.values():
+            member.slow_disk = 0  # a leader may resign because of its disk
+        writer = self._client(len(self.clients) + 3, self._probe.mix)
+        writer.asks = False
+        writer.start()
+        self._await("a session", lambda: writer.server is not None)
+        self._await("everyone holds the same", self._all_equal)
+        self._check_progress(writer, crossing=(setup.sync_ticks + 3) * setup.tick_ms * MS)
+        writer.stop()
+        self._await("sessions end", self._no_sessions, ticks=400)
+        self._await("everyone holds the same", self._all_equal)
+
+    def _check_progress(self, writer: Client, crossing: int) -> None:
+        """A16, for a value that takes the time `crossing` on each link.  It goes to the leader and
+        from there to the learners.  A third crossing allows for all other messages."""
+        leader = self.ensemble.leader()
+        assert leader is not None
+        epoch, value = leader.replica.zab.epoch, writer.value().ljust(LARGE_VALUE_BYTES)
+        self.ensemble.note("fault", "slow links")
+        self.ensemble.limit_bandwidth(LARGE_VALUE_BYTES * SECOND // crossing)
+        writer.request(OpCode.SET_DATA, records.SetDataRequest(REGISTER, value, -1))
+        self.world.run_until(self.world.now + 3 * crossing)
+        self.ensemble.network.bandwidths.clear()
+        if leader.replica.zab.epoch != epoch:
+            raise Violation("A16", f"a large write has caused an election; {self._describe()}")
+        if zn.data_of(leader.replica.state.tree.nodes[REGISTER]) != value:
+            raise Violation("A16", f"a large write is not committed in time; {self._describe()}")
 
     def _await(self, what: str, holds: Callable[[], bool], ticks: int = LIVENESS_TICKS) -> None:
         """Let time pass until the condition holds: A14 if it does not in time."""

@@ -124,6 +124,7 @@ class Nemesis:
         ensemble.boot_crash_chance = 0.0
         ensemble.restart_mean = 100 * MS
         self._network.conditions = Conditions()
+        self._network.bandwidths.clear()
         mends: list[Callable[[], None]] = [
             partial(self._end_partition, number) for number in self._partitions
         ]
