@@ -7,7 +7,14 @@ import math
 import pytest
 
 from zkpy.recipes.shared.trust import State, Trust
-from zkpy.recipes.shared.window import BYTES_PER_S, FIRST_READS, MOST_IN_FLIGHT, NEAR_READS, Window
+from zkpy.recipes.shared.window import (
+    BYTES_PER_S,
+    FIRST_READS,
+    MOST_IN_FLIGHT,
+    NEAR_READS,
+    ROUND_TRIPS,
+    Window,
+)
 
 TIMEOUT_S, SMALL = 10, 100
 MBIT = 125_000
@@ -78,6 +85,34 @@ def test_answers_that_keep_coming_confirm_nothing():
 def test_small_requests_fill_a_long_link(kind):
     _, took = play(kind(20 * MOST_IN_FLIGHT, SMALL), 1000 * MBIT, round_trip=0.05)
     assert took < (20 + 7) * 0.05
+
+
+@pytest.mark.parametrize("kind", [reads, writes])
+@pytest.mark.parametrize(("size", "count"), [(100_000, 1000), (1_000_000, 100)])
+def test_large_requests_fill_a_fast_link(kind, size, count):
+    is_confirmed, took = play(kind(count, size), 1000 * MBIT, round_trip=0.02)
+    assert is_confirmed and count * size / took > 0.8 * 1000 * MBIT
+
+
+@pytest.mark.parametrize("mbit", [1, 2, 16])
+@pytest.mark.parametrize("round_trip", [0.02, 0.2])
+@pytest.mark.parametrize("part", [1, 0.1])
+@pytest.mark.parametrize("kind", [reads, writes])
+def test_window_does_not_outgrow_a_link_that_is_long_and_slow(kind, part, round_trip, mbit):
+    size = int(part * mbit * MBIT * TIMEOUT_S / 20)
+    assert play(kind(int(100 / part), size), mbit * MBIT, round_trip)[0]
+
+
+def test_fast_answers_say_nothing_about_the_way_to_the_server():
+    window = after([(0.02, 1_000_000, True)])
+    window.send(51, 2, BYTES_PER_S * TIMEOUT_S, is_read=False)
+    assert not window.has_room(TIMEOUT_S, is_read=False)
+
+
+def test_measured_rate_lasts_until_the_next_answer():
+    fast, heartbeat = (0.02, 1_000_000, True), (0.02, SMALL, False)
+    assert room_for_reads(after([fast])) == ROUND_TRIPS
+    assert room_for_reads(after([fast, heartbeat])) == 1
 
 
 def test_a_later_burst_begins_small_again():
