@@ -32,13 +32,14 @@ class SharedWatch:
             each.fire()
 
 
-_SHARED: Final = weakref.WeakValueDictionary[tuple[KazooClient, str], SharedWatch]()
+_SHARED: Final = weakref.WeakValueDictionary[tuple[int, str], SharedWatch]()
+"""By the client's id and the path.  A client holds its watches, so as a key it would never go."""
 _MUTEX: Final = module_lock()
 
 
 def shared_watch(client: KazooClient, path: str) -> SharedWatch:
     with _MUTEX:
-        return _SHARED.setdefault((client, path), SharedWatch())
+        return _SHARED.setdefault((id(client), path), SharedWatch())
 
 
 class Watch:

@@ -15,6 +15,7 @@ import random
 import threading
 import traceback
 import types
+import weakref
 from concurrent.futures import Future
 
 import pytest
@@ -188,6 +189,19 @@ def test_a_child_that_stops_everything_does_not_harm_its_parent(kind, hosts):
         in_fork(stack.close)
         program.life.check(2)
         assert changes == []
+
+
+@pytest.mark.parametrize("kind", KINDS, ids=name_of)
+def test_a_closed_client_is_freed(kind, hosts):
+    def is_freed():
+        gc.collect()
+        return client() is None
+
+    program = Program(kind, hosts, has_tasks=False)
+    program.live(1)
+    client = weakref.ref(program.client)
+    del program
+    until(is_freed)
 
 
 def test_a_child_may_start_what_its_parent_left_running_on_a_stopped_client(hosts, caplog):
