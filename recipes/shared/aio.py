@@ -19,6 +19,8 @@ from typing import Any, Concatenate, Final, ParamSpec, TypeVar
 
 from greenlet import getcurrent, greenlet
 
+from zkpy.recipes.shared.interrupts import Latch
+
 log = logging.getLogger(__name__)
 P = ParamSpec("P")
 S = TypeVar("S")
@@ -89,7 +91,7 @@ def running_loop() -> asyncio.AbstractEventLoop | None:
 class Signal:
     """Like `threading.Event`, for threads and tasks alike."""
 
-    def __init__(self, make_event: Callable[[], threading.Event] = threading.Event) -> None:
+    def __init__(self, make_event: Callable[[], Latch | threading.Event] = Latch) -> None:
         self._make_event, self._is_set = make_event, False
         self._sleepers: dict[Callable[[], object], None] = {}
 

@@ -3,6 +3,7 @@
 import asyncio
 import collections
 import threading
+from functools import partial
 
 from zkpy.recipes.shared.aio import in_task, running_loop
 from zkpy.recipes.shared.wait import Wait
@@ -17,12 +18,17 @@ class ThreadGate:
 
     def __init__(self, reentrant: bool) -> None:
         self.reentrant = reentrant
-        self.depth = 0
-        """How often the caller inside has to leave."""
+        self.entries: list[Wait | None] = []
+        """The wait of each call by which the caller inside has entered."""
         self._owner: object = None
         self._mutex = threading.Lock()
         self._waits = collections.OrderedDict[Wait, object]()
         """The waits, each with its caller."""
+
+    @property
+    def depth(self) -> int:
+        """How often the caller inside has to leave."""
+        return len(self.entries)
 
     @property
     def is_mine(self) -> bool:
@@ -34,10 +40,16 @@ class ThreadGate:
             is_free = not self.depth and next(iter(self._waits), wait) is wait
             if not is_free and not (self.reentrant and self.is_mine):
                 return False
-            self._owner, self.depth = caller(), self.depth + 1
+            self._owner = caller()
+            self.entries.append(wait)
             return True
 
     def wait(self, wait: Wait) -> None:
+        """Like `line_up`.  If a signal's exception skips `leave`, the end of `wait` leaves."""
+        wait.endings[self] = partial(self.dismiss, wait)
+        self.line_up(wait)
+
+    def line_up(self, wait: Wait) -> None:
         """Enter as soon as possible, within the timeout of `wait`.  Raises RuntimeError where
         that would never be."""
         with self._mutex:
@@ -64,10 +76,21 @@ class ThreadGate:
 
     def leave(self) -> None:
         with self._mutex:
-            self.depth -= 1
-            if not self.depth:
-                self._owner = None
+            self._remove(self.entries[-1])
         self._wake_next()
+
+    def dismiss(self, wait: Wait) -> None:
+        """Take `wait` out of the gate and its line, wherever it is."""
+        with self._mutex:
+            self._waits.pop(wait, None)
+            if wait in self.entries:
+                self._remove(wait)
+        self._wake_next()
+
+    def _remove(self, wait: Wait | None) -> None:
+        if self.depth == 1:
+            self._owner = None
+        self.entries.remove(wait)
 
     def _wake_next(self) -> None:
         with self._mutex:

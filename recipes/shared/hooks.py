@@ -2,7 +2,7 @@
 
 kazoo tells neither when a server last answered nor which timeout it granted.  It also writes one
 byte for each request to a socket that wakes its connection's thread.  That socket takes about 270,
-and then blocks every sender, that thread included.  `Hooks` wraps seven methods of one client, and
+and then blocks every sender, that thread included.  `Hooks` wraps some methods of one client, and
 replaces the writing end of that socket.  Requests stay in kazoo's own queue until the `Window` has
 room, so their order and their errors are kazoo's.  `poll` and `wake_when_ready` only save processor
 time.
@@ -23,12 +23,14 @@ import time
 import weakref
 from abc import ABC, abstractmethod
 from collections.abc import Callable
+from functools import partial
 from typing import Any, Final, NoReturn
 
 import kazoo.version
-from kazoo.client import KazooClient
+from kazoo.client import CLOSED_STATES, KazooClient
 from kazoo.exceptions import ConnectionClosedError, ConnectionDropped
 from kazoo.handlers.threading import AsyncResult, SequentialThreadingHandler
+from kazoo.protocol.connection import ConnectionHandler
 from kazoo.protocol.paths import _prefix_root
 from kazoo.protocol.serialization import (
     Auth,
@@ -42,6 +44,7 @@ from kazoo.protocol.serialization import (
 from kazoo.protocol.states import KeeperState
 from kazoo.security import OPEN_ACL_UNSAFE
 
+from zkpy.recipes.shared.interrupts import Latch, make_safe
 from zkpy.recipes.shared.window import Window
 
 CHECKED: Final = "2.11"
@@ -74,11 +77,17 @@ class Bell:
         self._writer, self.is_rung = writer, False
 
     def send(self, byte: bytes) -> None:
-        if not self.is_rung:
+        if self.is_rung:
+            return
+        try:
             self.is_rung = True
-            # A socket that was full before the hooks came wakes the thread as well.
-            with contextlib.suppress(BlockingIOError):
-                self._writer.send(byte)
+            self._writer.send(byte)
+        except BlockingIOError:
+            return  # A socket that was full before the hooks came wakes the thread as well.
+        except BaseException:
+            # After a signal's exception, no request would be sent before the next heartbeat.
+            self.is_rung = False
+            raise
 
     def close(self) -> None:
         self._writer.close()
@@ -95,6 +104,18 @@ class Hooks(ABC):
         self._written = 0
         """The size of the last request."""
         connection = self._connection = client._connection
+        connection._zkpy_is_forked = is_forked(client)
+        if has_plain_threads(client):
+            client.handler.async_result = partial(safe_result, client.handler)
+            make_queue_safe(client)
+            if hasattr(select, "poll"):
+                connection.handler = copy.copy(client.handler)
+                connection.handler.select = poll
+        _HOOKED.add(self)
+        self._kazoos_call = client._call
+        if getattr(client._call, "__module__", None) == "kazoo.client":  # not a program's own
+            client._call = self._call
+        # No call lies between these lines, so no signal's exception leaves half of the hooks.
         # The connection's thread is running, so the hook that sends heartbeats comes last.
         self._kazoos_change, client._session_callback = client._session_callback, self._change
         self._kazoos_start, connection.start = connection.start, self._start
@@ -103,10 +124,7 @@ class Hooks(ABC):
         self._kazoos_answer, connection._read_response = connection._read_response, self._answer
         self._kazoos_write, connection._write = connection._write, self._write
         self._kazoos_send, connection._send_request = connection._send_request, self._send
-        if type(client.handler) is SequentialThreadingHandler and hasattr(select, "poll"):
-            connection.handler = copy.copy(client.handler)
-            connection.handler.select = poll
-        _HOOKED.add(self)
+        client._zkpy_session = self
         self.ring()
 
     @abstractmethod
@@ -129,12 +147,25 @@ class Hooks(ABC):
     def ring(self, *, anew: bool = False) -> None:
         """Have the connection's thread call `on_turn`.  Any thread may call this method.  `anew`
         also sends a byte if the bell counts as rung: KeyboardInterrupt may have hit its sender."""
-        # The program may close the client at any time.
-        with contextlib.suppress(OSError):
+        try:
             if bell := self._bell():
                 if anew:
                     bell.is_rung = False
                 bell.send(b"\0")
+        except OSError as why:
+            # The program may close the client at any time.  A handler's TimeoutError has no number.
+            if why.errno is None:
+                raise
+
+    def _call(self, request: object, answer: Any) -> object:
+        """Queue a request.  kazoo's own method takes a signal's exception for a closed client."""
+        if self.client._state in CLOSED_STATES:
+            return self._kazoos_call(request, answer)
+        self.client._queue.append((request, answer))
+        self.ring()
+        if self._connection._write_sock is None:
+            answer.set_exception(ConnectionClosedError("Connection has been closed"))
+        return None
 
     def _bell(self) -> Bell | None:
         """None while the client is closed.  Each new start has a new socket."""
@@ -156,7 +187,17 @@ class Hooks(ABC):
         """On a read-only connection, kazoo also looks for a better server with each ping."""
         self._connection._send_ping(timeout)
 
+    @property
+    def awaits_pong(self) -> bool:
+        return bool(self._connection.ping_outstanding.is_set())
+
+    @property
+    def has_requests(self) -> bool:
+        return bool(self.client._queue or self.client._pending)
+
     def _start(self) -> None:
+        if has_plain_threads(self.client):
+            make_queue_safe(self.client)
         # kazoo's thread clears this event only when it begins, which is too late for `is_closed`.
         self._connection.connection_stopped.clear()
         try:
@@ -234,6 +275,7 @@ class Hooks(ABC):
             # The next start makes a wake-up socket that the parent does not read.
             connection.connection_closed = happened(client)
             return
+        connection._zkpy_is_forked = True
         connection._zkpy_never = client.handler.event_object()
         # A greenlet of the connection gets no further than its next use of a socket.
         connection.handler = copy.copy(connection.handler)
@@ -254,6 +296,30 @@ class Hooks(ABC):
     def _drop(self, *ignored: object) -> NoReturn:
         halt_if_forked(self.client)
         raise ConnectionDropped(FORKED)
+
+
+def has_plain_threads(client: KazooClient) -> bool:
+    return type(client.handler) is SequentialThreadingHandler
+
+
+def latch_of(client: KazooClient) -> Callable[[], Latch | threading.Event]:
+    """What a `Signal` waits with in the threads, or the greenlets, of this client."""
+    return Latch if has_plain_threads(client) else client.handler.event_object
+
+
+def safe_result(handler: SequentialThreadingHandler) -> Any:
+    result = AsyncResult(handler)
+    make_safe(result._condition)
+    return result
+
+
+def make_queue_safe(client: KazooClient) -> None:
+    """A caller puts its callback into this queue if the answer is there already."""
+    completions = client.handler.completion_queue
+    make_safe(completions.not_full)
+    make_safe(completions.not_empty)
+    # After an interrupted `put`, this count would end kazoo's thread.  kazoo never reads it.
+    completions.task_done = lambda: None
 
 
 def happened(client: KazooClient) -> Any:
@@ -333,10 +399,12 @@ def let_thread_begin(client: KazooClient) -> None:
     a listener that waits for the caller."""
     connection = client._connection
     for pause_ms in range(50):
+        if not connection.connection_stopped.is_set():
+            return
         thread = connection._connection_routine
         # gevent's greenlets have no `is_alive`, and are false once they have ended.
         is_alive = thread.is_alive() if hasattr(thread, "is_alive") else bool(thread)
-        if not is_alive or not connection.connection_stopped.is_set():
+        if not is_alive:
             return
         client.handler.sleep_func(pause_ms / 1000)
 
@@ -352,13 +420,18 @@ def is_closed(client: KazooClient) -> bool:
 def is_forked(client: KazooClient) -> bool:
     """Whether the client was started before this process was forked.  Its threads are not in this
     process, so no request would ever be answered."""
-    if hasattr(client._connection, "_zkpy_never"):
-        return True
-    # A client that had no recipe at the fork can be known only by its thread.
+    if hasattr(client._connection, "_zkpy_is_forked"):
+        return bool(client._connection._zkpy_is_forked)
+    # A client that had no recipe at the fork can be known only by its thread.  Not by `is_alive`:
+    # up to Python 3.12, a signal's exception in that method marks a running thread as ended.
     thread = client._connection._connection_routine
-    has_gone = isinstance(thread, threading.Thread) and not thread.is_alive()
+    has_gone = isinstance(thread, threading.Thread) and thread not in threading.enumerate()
     # A thread that ends in its own process sets this event first.
     return has_gone and not client._connection.connection_stopped.is_set()
+
+
+def is_mock(client: KazooClient) -> bool:
+    return not isinstance(client._connection, ConnectionHandler)
 
 
 def is_patched() -> bool:

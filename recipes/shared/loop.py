@@ -79,7 +79,7 @@ class Loop:
         """Whether this client has no last zxid: at the start, and after the end of a session.  A
         member that lags behind may then show it an older state than it has seen."""
         self._step, self._broken, self._begin = step, broken, begin
-        self._event = threading.Event()
+        self._event = Signal()
         self._mutex = threading.RLock()
         self._readers: dict[Wait, None] = {}
         """The calls of `wait` in progress."""
@@ -123,6 +123,7 @@ class Loop:
             self._thread = threading.Thread(target=run_once, name=self.name, daemon=True)
             self._thread.start()
         except BaseException:
+            self._thread = None  # It may never begin, so no call can wait for its end.
             self.stop()
             raise
 
@@ -146,8 +147,10 @@ class Loop:
 
     def _await_end(self, timeout: float | None) -> bool:
         thread, ended = self._thread, self._ended
+        if thread is None or self._process != os.getpid():
+            return True
         deadline = time.monotonic() + (math.inf if timeout is None else timeout)
-        while thread is not None and thread.is_alive() and not waits_for_caller(thread):
+        while not waits_for_caller(thread):
             left = deadline - time.monotonic()
             if ended.wait(max(0, min(left, POLL_S))):
                 if not in_task():
@@ -257,9 +260,9 @@ class Loop:
 
     @property
     def is_running(self) -> bool:
-        thread = self._thread
-        is_alive = thread is not None and thread.is_alive() and not is_forked(self.client)
-        return is_alive and not self._ended.is_set()
+        # Not `Thread.is_alive`: see `is_forked`.
+        has_begun = self._thread is not None and self._process == os.getpid()
+        return has_begun and not self._ended.is_set()
 
     @property
     def follows(self) -> bool:

@@ -39,7 +39,7 @@ class SequentialNode:
         parent: str,
         prefix: Callable[[uuid.UUID], str],
         data: bytes,
-        ensure: Callable[[Wait, str], None] = Wait.ensure,
+        ensure: Callable[[Wait, str], None] = Wait.create_missing,
     ) -> None:
         check_size(data)
         self._ensure = ensure
@@ -77,13 +77,18 @@ class SequentialNode:
             raise ConnectionLoss
         while True:
             try:
-                return name_of(wait.result(self._ask()))
+                return name_of(self._send(wait))
             except NoNodeError:
                 self._ensure(wait, self.parent)
 
-    def _ask(self) -> Any:
+    def _send(self, wait: Wait) -> str:
+        """Send the create, and return the new path."""
+        return str(wait.result(self._ask(include_data=False)))
+
+    def _ask(self, *, include_data: bool) -> Any:
+        path = f"{self.parent}/{self.prefix}"
         return self.client.create_async(
-            f"{self.parent}/{self.prefix}", self.data, ephemeral=True, sequence=True
+            path, self.data, ephemeral=True, sequence=True, include_data=include_data
         )
 
     def _find(self, wait: Wait) -> str:

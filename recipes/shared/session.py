@@ -3,6 +3,8 @@
 From `Session.of(client)` on, the client sends heartbeats, and drops a connection that is silent.
 No request blocks its sender, in any thread.  `trust.py` has the rules, and `hooks.py` ties them to
 kazoo.  One thread keeps the time, since kazoo's own may be stuck in an attempt to connect.
+
+The trust is kept up only while the Session has a listener, so code that relies on it must add one.
 """
 
 import contextlib
@@ -60,9 +62,7 @@ class Session(Hooks):
             let_thread_begin(client)
             with _MUTEX:
                 if not hasattr(client, "_zkpy_session"):
-                    client._zkpy_session = cls(client)
-            # Outside the lock: with gevent, other greenlets run while a thread starts.
-            client._zkpy_session._start_timer()
+                    return cls(client)
         session: Session = client._zkpy_session
         return session
 
@@ -71,9 +71,15 @@ class Session(Hooks):
         """The state that the listeners were last told."""
         self.waits: dict[Callable[[], object], None] = {}
         """Functions that are called after each change of the state or of the connection."""
+        self.has_create2 = True
+        """Whether the server can answer a create with the Stat.  ZooKeeper 3.4 cannot."""
         self._listeners: dict[Callable[[State], object], bool] = {}
         self._trust = Trust()
         self._heartbeat: Any = None
+        self._is_pinging = False
+        """Whether a ping is on its way as the heartbeat of an idle client."""
+        self._proof: tuple[Any, float] | None = None
+        """The sync that ends an idle time, and the end of the trust that its answer proves."""
         self._mutex = client.handler.rlock_object()
         self._alarm = client.handler.event_object()
         self._timer: Any = None
@@ -107,6 +113,8 @@ class Session(Hooks):
     def add_listener(self, told: Callable[[State], object]) -> None:
         """Call `told` with each new state, in order.  It may send requests, but must not wait."""
         self._listeners[told] = True
+        if self._trust.unproven is not None:
+            self.ring()
 
     def remove_listener(self, told: Callable[[State], object]) -> bool:
         """Whether it was a listener."""
@@ -127,6 +135,8 @@ class Session(Hooks):
         self._start_timer()
 
     def on_turn(self, timeout: float) -> None:
+        if self._timer is None:
+            self._start_timer()  # The client was connected before its first recipe.
         trust, moment = self._trust, now()
         if trust.is_silent(moment):
             raise ConnectionDropped("the server has not answered a heartbeat")
@@ -139,8 +149,19 @@ class Session(Hooks):
                 return
             if self.is_read_only:
                 self.ping(timeout)
+            elif trust.may_ping and not (self._listeners or self.has_requests or self.awaits_pong):
+                trust.ping(moment)
+                self._is_pinging = True
+                self.ping(timeout)
             else:
                 self._heartbeat = self.sync_first(HEARTBEAT)
+        if trust.unproven is not None and self._needs_trust() and not is_stopping(self.client):
+            self._proof = self.sync_first(HEARTBEAT), trust.unproven
+            trust.unproven = None
+
+    def _needs_trust(self) -> bool:
+        """A call that sends may be about to listen, so a sync goes along with its request."""
+        return bool(self._listeners or (self.waits and self.has_requests))
 
     def on_read(self) -> None:
         heartbeat, moment = self._heartbeat, now()
@@ -155,13 +176,28 @@ class Session(Hooks):
             self._tell()
         elif self.is_read_only:
             self._trust.answer(moment, confirms=False)
+        elif self._is_pinging and not self.awaits_pong:
+            self._is_pinging = False
+            self._trust.pong(moment)
+            self._alarm.set()
+        elif self._proof is not None:
+            self._read_proof(*self._proof)
         self._trust.read(moment)
+
+    def _read_proof(self, sync: Any, until: float) -> None:
+        if sync.successful():
+            self._tell()
+            self._proof = None
+            self._trust.prove(until)
+            self._alarm.set()
+            self._tell()
 
     @contextlib.contextmanager
     def on_change(self, state: str) -> Iterator[None]:
         # Before kazoo calls the program's listeners, which may ask whether a lock is held.
         self._trust.disconnect(has_ended=state in ENDS)
         self._heartbeat, timer = None, self._timer
+        self._proof, self._is_pinging = None, False
         yield
         self._tell(again=state in ENDS)
         self._wake_waits()

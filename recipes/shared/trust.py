@@ -9,6 +9,10 @@ its answer proves that the leader has heard of *the one before*.  The session th
 the moment when that earlier heartbeat was *sent*, however long any answer or this process was
 delayed.  For the first heartbeat of a connection, the handshake is the earlier one.
 
+A sync costs all servers, so a client that relies on nothing sends pings in the same rhythm, and
+lets its trust run out.  When it needs the trust again, one sync at any moment proves what the last
+ping would have proved as a sync.  From then on, all times are as if the client had never been idle.
+
 If the network goes silent after a heartbeat at time 0:
 
     0.25 T   the next heartbeat is sent
@@ -53,6 +57,8 @@ class Trust:
     """The connection's thread changes it, and any thread reads it.  Times are in seconds."""
 
     timeout: float = math.inf
+    unproven: float | None = None
+    """If the last heartbeat was a ping, the end of the trust that a sync can `prove`."""
     _until: float | None = None
     """The end of the trust; None without a confirmed session."""
     _is_confirmed: bool = False
@@ -75,7 +81,23 @@ class Trust:
         self._earlier = now
 
     def beat(self, now: float) -> None:
-        self._sent = now
+        self._sent, self.unproven = now, None
+
+    @property
+    def may_ping(self) -> bool:
+        return self._is_confirmed
+
+    def ping(self, now: float) -> None:
+        assert self._earlier is not None
+        self._sent, self.unproven = now, self._earlier + TRUSTED * self.timeout
+
+    def pong(self, now: float) -> None:
+        self._earlier = self._sent
+        self.answer(now, confirms=False)
+
+    def prove(self, until: float) -> None:
+        """A sync was answered.  `until` was `unproven` when that sync was sent."""
+        self._until = until
 
     def read(self, now: float) -> None:
         self._read = now
@@ -97,6 +119,7 @@ class Trust:
 
     def disconnect(self, *, has_ended: bool) -> None:
         self._is_confirmed, self._sent, self._due = False, None, -math.inf
+        self.unproven = None
         if has_ended:
             self._until = None
 

@@ -17,6 +17,7 @@ after the client was started.
 import logging
 import time
 from collections.abc import Callable, Iterable
+from functools import partial
 from typing import Any, Final, Protocol, TypeVar
 
 from kazoo.client import KazooClient, TransactionRequest
@@ -36,7 +37,14 @@ from kazoo.protocol.serialization import Transaction
 
 from zkpy.recipes.shared.aio import Signal
 from zkpy.recipes.shared.callbacks import POLL_S
-from zkpy.recipes.shared.hooks import FORKED, create_container, is_forked, wake_when_ready
+from zkpy.recipes.shared.hooks import (
+    FORKED,
+    create_container,
+    is_forked,
+    is_mock,
+    latch_of,
+    wake_when_ready,
+)
 from zkpy.recipes.shared.hooks import is_closed as is_closed
 from zkpy.recipes.shared.session import Session
 
@@ -52,6 +60,7 @@ ANSWER_S: Final = 2.0
 LARGEST: Final = 1_048_000
 """The largest request, in bytes.  By default, servers accept requests of up to 1,048,575."""
 CLOSED: Final = "the client is stopped, or was never started"
+MOCKED: Final = "the recipes need a real KazooClient: in tests, use the fixtures of zkpy.testing"
 
 Watch = Callable[..., None] | None
 """A function for kazoo to call once, when the znode changes."""
@@ -87,7 +96,7 @@ class Wait:
         self.is_try = timeout is not None and timeout <= 0
         self._timeout = timeout
         self._deadline = None if timeout is None or self.is_try else time.monotonic() + timeout
-        self._event = Signal(client.handler.event_object)
+        self._event = Signal(latch_of(client))
         self._cancelled = False
         self.was_away = False
         """Whether `persist` has repeated a step: other clients may have done much meanwhile."""
@@ -113,6 +122,7 @@ class Wait:
         self.session.waits.pop(self.wake, None)
         for ending in list(self.endings.values()):
             ending()
+        self.endings.clear()
 
     def wake(self, *ignored: object) -> None:
         """Check the condition again.  Serves as a listener, a watch, or a result's callback."""
@@ -254,15 +264,22 @@ class Wait:
         """Create a persistent znode and its parents, unless they exist."""
         self.result(self.client.ensure_path_async(path))
 
+    def create_missing(self, path: str) -> None:
+        """Like `ensure`, without a look first: a request has just found the znode missing."""
+        self._create_path(path, self.client.create_async)
+
     def ensure_containers(self, path: str) -> None:
-        """Like `ensure`, with znodes that the server deletes after their last child."""
+        """Like `create_missing`, with znodes that the server deletes after their last child."""
+        self._create_path(path, partial(create_container, self.client))
+
+    def _create_path(self, path: str, create: Callable[[str], Any]) -> None:
         if not path:
             return self.ensure("/")
         while True:
             try:
-                self.result(create_container(self.client, path))
+                self.result(create(path))
             except NoNodeError:
-                self.ensure_containers(path.rpartition("/")[0])
+                self._create_path(path.rpartition("/")[0], create)
             except NodeExistsError:
                 return None
             else:
@@ -307,7 +324,7 @@ def is_connected(client: KazooClient) -> bool:
 
 def refuse_forked(client: KazooClient) -> None:
     if is_forked(client):
-        raise ConnectionClosedError(FORKED)
+        raise ConnectionClosedError(MOCKED if is_mock(client) else FORKED)
 
 
 def session_of(client: KazooClient) -> int | None:

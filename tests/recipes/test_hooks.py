@@ -3,6 +3,7 @@
 import contextlib
 import socket
 import threading
+from unittest.mock import MagicMock
 
 import pytest
 from kazoo.client import KazooClient
@@ -112,6 +113,11 @@ def test_threads_that_ask_at_once_get_one_session(monkeypatch):
     first = []
     monkeypatch.setattr("zkpy.recipes.shared.session.hookable", overtaken)
     assert [Session.of(KazooClient())] == first
+
+
+def test_mock_of_a_client_is_pointed_to_the_fixtures():
+    with pytest.raises(ConnectionClosedError, match=r"real KazooClient.*fixtures"):
+        Lock(MagicMock(), "/lock").acquire()
 
 
 # --- forks -------------------------------------------------------------------------------------

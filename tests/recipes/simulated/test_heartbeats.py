@@ -6,7 +6,9 @@ import types
 import pytest
 from kazoo.exceptions import ConnectionClosedError, UnimplementedError
 
+from tests.recipes.simulated.clock import START
 from tests.recipes.simulated.network import T
+from zkpy.recipes.shared.aio import nothing
 from zkpy.recipes.shared.session import Session, State, now
 from zkpy.recipes.shared.wait import Wait, is_closed
 from zkpy.recipes.shared.window import BYTES_PER_S, FIRST_READS, MOST_IN_FLIGHT, NEAR_READS
@@ -238,10 +240,61 @@ def test_failing_listener_does_not_keep_the_others_from_hearing(clock, net, sess
     assert session.remove_listener(told.append) and not session.remove_listener(told.append)
 
 
+# --- an idle client ------------------------------------------------------------------------------
+
+
 def test_idle_client_does_next_to_nothing(clock, net, session):
     before = clock.steps
     clock.sleep_until(10 * T)
-    assert clock.steps - before < 10 * len(net.times_of(OpCode.SYNC))
+    assert clock.steps - before < 10 * len(net.times_of(OpCode.PING))
+
+
+def test_client_sends_syncs_only_while_it_has_a_listener(clock, net, session):
+    clock.at(7, session.add_listener, nothing)
+    clock.at(13, session.remove_listener, nothing)
+    with Wait(net.client):
+        clock.sleep_until(19)
+    assert net.times_of(OpCode.SYNC) == [0, 7, 9, 12]
+    assert net.times_of(OpCode.PING) == [3, 6, 15, 18]
+
+
+@pytest.mark.parametrize("time", [1, 4, 11.3, 30, 32.9])
+def test_trust_after_an_idle_time_is_that_of_a_client_without_one(time, clock, session, other):
+    Session.of(other).add_listener(nothing)
+    clock.sleep_until(time)
+    session.add_listener(nothing)
+    for seconds in (0, 1, 2, 3):
+        clock.sleep(seconds)
+        assert session.state is State.CONFIRMED
+        assert session.trusted_until == Session.of(other).trusted_until
+
+
+def test_pings_prove_nothing_without_a_sync(clock, net, session):
+    clock.sleep_until(2 * T + 1)
+    net.errors[OpCode.SYNC] = UnimplementedError
+    session.add_listener(nothing)
+    clock.sleep(1)
+    assert not session.confirms
+
+
+def test_idle_time_may_end_while_a_ping_is_on_its_way(clock, net, session):
+    clock.sleep_until(29)
+    net.is_silent = True
+    clock.sleep_until(31)
+    session.add_listener(nothing)
+    clock.sleep()
+    net.pass_one()
+    clock.sleep()
+    assert not session.confirms
+    net.flow()
+    clock.sleep()
+    assert session.trusted_until - START == pytest.approx(27 + 0.95 * T)
+
+
+def test_idle_client_drops_a_silent_connection(clock, net, session):
+    net.is_silent = True
+    clock.until(lambda: not net.client.connected)
+    assert clock.time <= T / 4 + T / 3
 
 
 # --- a read-only server ------------------------------------------------------------------------
@@ -424,7 +477,7 @@ def test_stop_returns_only_after_the_timer_has_ended(clock, net, session):
 
 def test_client_that_was_connected_before_its_first_recipe_goes_on_with_heartbeats(clock, net):
     net.client.start()
-    Session.of(net.client)
+    Session.of(net.client).add_listener(nothing)
     clock.sleep_until(7)
     assert net.times_of(OpCode.SYNC) == [0, 3, 6]
 
