@@ -28,9 +28,10 @@ from zkpy.recipes.locks.guard import Guard
 from zkpy.recipes.locks.hold import HoldState
 from zkpy.recipes.locks.lock import Lock
 from zkpy.recipes.locks.names import MUTEX_FAMILIES, Format, LockError, contenders_of
+from zkpy.recipes.locks.node import decode_identifier
 from zkpy.recipes.shared.aio import NOTHING, Signal, awaitable, nothing, run
 from zkpy.recipes.shared.callbacks import awaited, is_async
-from zkpy.recipes.shared.hooks import is_closed, is_forked
+from zkpy.recipes.shared.hooks import is_closed, is_forked, latch_of
 from zkpy.recipes.shared.listeners import tell
 from zkpy.recipes.shared.loop import Loop
 from zkpy.recipes.shared.running import Running
@@ -95,6 +96,17 @@ class Candidacy:
         self.over.set()
 
 
+class _ElectionLock(Lock):
+    """The lock whose loss ends a term."""
+
+    _subject = "the leadership of"
+    leading: Candidacy | None = None
+
+    def _on_change(self, state: HoldState) -> None:
+        if state is HoldState.LOST and self.leading is not None:
+            self.leading.resign()
+
+
 class Election:
     """A candidate for the leadership at one path.
 
@@ -102,15 +114,18 @@ class Election:
     the leadership is lost, the block is cancelled, and raises LockLostError."""
 
     def __init__(
-        self, client: KazooClient, path: str, identifier: str = "", *, format: Format = "kazoo"
+        self,
+        client: KazooClient,
+        path: str,
+        identifier: str | None = "",
+        *,
+        format: Format = "kazoo",
     ) -> None:
         """`identifier` is the name that other clients see.  `format` has the same meaning as for a
         Lock."""
-        self._lock = Lock(client, path, identifier, format=format)
-        self._lock.add_listener(self._on_change)
+        self._lock = _ElectionLock(client, path, identifier, format=format)
         self._mutex = threading.RLock()
         self._runs: dict[Candidacy, None] = {}
-        self._leading: Candidacy | None = None
         self._early: set[Callable[[Candidacy], None]] | None = set()
         """What was asked before the first candidacy; None once that has begun."""
         self._is_closed = False
@@ -125,8 +140,13 @@ class Election:
         if is_async(lead):
             name = getattr(lead, "__name__", lead)
             raise TypeError(f"{name} is a coroutine function: use `async with` the election")
-        with contextlib.ExitStack() as exits:
-            return awaited(lead)(self._stand(exits))
+        wait = Wait(self._lock.client)
+        try:
+            with contextlib.ExitStack() as exits:
+                return awaited(lead)(self._stand(exits, wait))
+        except BaseException:
+            self._lock._withdraw(wait)  # A signal's exception may have come inside `exits`.
+            raise
 
     async def __aenter__(self) -> Leadership:
         async with contextlib.AsyncExitStack() as exits:
@@ -141,10 +161,10 @@ class Election:
     async def __aexit__(self, *failure: Any) -> None:
         await self._exits.__aexit__(*failure)
 
-    def _stand(self, exits: contextlib.ExitStack) -> Leadership:
+    def _stand(self, exits: contextlib.ExitStack, wait: Wait | None = None) -> Leadership:
         """Wait to be elected.  `exits` ends the candidacy."""
         client = self._lock.client
-        mine = Candidacy(Wait(client), Signal(client.handler.event_object))
+        mine = Candidacy(wait or Wait(client), Signal(latch_of(client)))
         with self._mutex:
             for ask in self._early or ():
                 ask(mine)
@@ -154,11 +174,13 @@ class Election:
             raise CancelledError
         self._lock._acquire(mine.wait, blocking=True)
         exits.push(self._lock)
-        guard, self._leading = self._lock.guard(), mine
+        guard, self._lock.leading = self._lock.guard(), mine
         guard._hold.give_up_early()
         if guard.state is HoldState.LOST:
-            # Lost before `_leading` was set, so `_on_change` could not end the term.
+            # Lost before `leading` was set, so the lock could not end the term.
             mine.resign()
+        log.info("%s: the term with epoch %d begins", self._lock.path, guard.token)
+        exits.callback(log.info, "%s: the term with epoch %d ends", self._lock.path, guard.token)
         return Leadership(guard, mine.over)
 
     def resign(self) -> None:
@@ -197,8 +219,9 @@ class Election:
     def leader(self) -> Leader | None:
         """Return the candidate that leads or is about to lead.  The answer can be out of date at
         once."""
-        candidates = self.candidates()
-        return Leader(candidates[0].identifier, candidates[0].token) if candidates else None
+        with Wait(self._lock.client) as wait:
+            first = wait.persist(lambda: self._lock._read_first(wait))
+        return None if first is None else Leader(first.identifier, first.token)
 
     def candidates(self) -> list[Queued]:
         """Return all candidates, in the order in which they will lead."""
@@ -206,10 +229,6 @@ class Election:
 
     leader_async = awaitable(leader)
     candidates_async = awaitable(candidates)
-
-    def _on_change(self, state: HoldState) -> None:
-        if state is HoldState.LOST and self._leading is not None:
-            self._leading.resign()
 
 
 class LeaderWatch(Running):
@@ -312,7 +331,7 @@ class LeaderWatch(Running):
             if found is None:
                 self._loop.wake()
                 return
-            leader = Leader(found[0].decode(errors="replace"), int(found[1].czxid))
+            leader = Leader(decode_identifier(found[0]), int(found[1].czxid))
         self._read_after = breaks
         if not self._is_known or leader != self.leader:
             with self._loop.change():

@@ -418,7 +418,7 @@ class Item(Running):
         is_own = self._ending and state is HoldState.LOST and session_of(self._client) is not None
         if not is_own and state is not self._told:
             self._told = state
-            self._on_change(state)
+            tell(self._on_change, state, self.claim.path)
 
     def _give_back(self) -> GiveBack:
         """Delete the claim, if it may exist."""

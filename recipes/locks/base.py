@@ -4,6 +4,9 @@ Each creates a node, waits for its turn, holds, and releases.  This is the loop 
 decision of `turn.py`.  A lost connection or session, a timeout or `cancel` may interrupt each step;
 the loop then starts again at the first step that is not certain.  A node that is given up is
 deleted, in the background if necessary.
+
+A signal's exception may come between any two calls.  So each call ends with `_withdraw` after any
+exception, also one in `_withdraw` itself.
 """
 
 import asyncio
@@ -20,11 +23,12 @@ from zkpy.formats.contenders import Contender, Family, Role, in_order
 from zkpy.recipes.locks.guard import Guard, LockLostError, NotHeldError
 from zkpy.recipes.locks.hold import Event, Hold, HoldState, OnChange
 from zkpy.recipes.locks.names import contenders_of
+from zkpy.recipes.locks.node import ContenderNode, decode_identifier, encode_identifier
 from zkpy.recipes.shared.aio import awaitable, in_task, run, warn_of_standstill
 from zkpy.recipes.shared.callbacks import Callbacks
 from zkpy.recipes.shared.gate import ThreadGate
 from zkpy.recipes.shared.listeners import tell
-from zkpy.recipes.shared.nodes import Removal, SequentialNode
+from zkpy.recipes.shared.nodes import Removal
 from zkpy.recipes.shared.wait import TimeUp, Wait
 from zkpy.recipes.shared.watches import Change
 
@@ -41,22 +45,26 @@ class Queued:
 class BaseLock:
     """One client's use of one path.  Do not call a lock from kazoo's own threads."""
 
+    _subject = "the lock"
+    """What the warning of a loss puts before the path; empty for no warning."""
+
     def __init__(
         self,
         client: KazooClient,
         path: str,
-        identifier: str,
+        identifier: str | None,
         family: Family,
         role: Role = Role.WRITE,
         reentrant: bool = False,
         cleanup: bool = False,
     ) -> None:
         self._cleanup = cleanup
-        self.client, self.path, self.identifier = client, path.rstrip("/"), identifier
+        self.client, self.path, self.identifier = client, path.rstrip("/"), identifier or ""
         self._family, self._marker = family, family.marker_of(role)
         self._gate = ThreadGate(reentrant)
         self._waits: dict[Wait, None] = {}
         self._hold: Hold | None = None
+        self._has_node = False
         self._listeners: list[OnChange] = []
         self._callbacks = Callbacks()
 
@@ -114,44 +122,47 @@ class BaseLock:
     def _acquire(self, wait: Wait, blocking: bool) -> bool:
         if self._gate.reentrant and in_task():
             raise RuntimeError(f"{self.path}: tasks cannot hold a reentrant lock")
-        with wait:
-            self._waits[wait] = None
-            try:
-                return self._enter(wait, blocking) and self._take(wait, blocking)
-            except TimeUp:
-                return False
-            finally:
-                del self._waits[wait]
+        try:
+            with wait, contextlib.suppress(TimeUp):
+                self._waits[wait] = None
+                if self._enter(wait, blocking) and self._take(wait, blocking):
+                    del self._waits[wait]
+                    return True
+            self._withdraw(wait)
+        except BaseException:
+            self._withdraw(wait)
+            raise
+        return False
 
     def _enter(self, wait: Wait, blocking: bool) -> bool:
-        if self._gate.enter():
+        if self._gate.enter(wait):
             return True
         if blocking:
             warn_of_standstill(self.path)
-            self._gate.wait(wait)
+            self._gate.line_up(wait)
         return blocking
 
     def _take(self, wait: Wait, blocking: bool) -> bool:
-        """Contend, inside the gate.  Leaves the gate again unless it is then held."""
-        try:
-            if self._gate.depth > 1:
-                # The same thread acquires it once more.
-                self.guard().check()
-                return True
-            self._callbacks.start()
-            self._hold = self._contend(wait, blocking)
-        except BaseException:
-            self._leave()
-            raise
-        if self._hold is None:
-            self._leave()
-            return False
-        return True
+        """Contend, inside the gate."""
+        if self._gate.depth > 1:
+            # The same thread acquires it once more.
+            self.guard().check()
+            return True
+        self._callbacks.start()
+        self._hold = self._contend(wait, blocking)
+        return self._hold is not None
 
-    def _leave(self) -> None:
-        if self._gate.depth == 1:
+    def _withdraw(self, wait: Wait) -> Removal | None:
+        """Undo the `acquire` of that wait, however far it has come.  This may be repeated."""
+        removal = None
+        if self._gate.entries == [wait]:
+            self._hold = None
+            removal = self._delete_node()
             self._callbacks.stop()
-        self._gate.leave()
+        # The next caller need not wait for the answer: the server keeps the order of requests.
+        self._gate.dismiss(wait)
+        self._waits.pop(wait, None)
+        return removal
 
     def release(self) -> None:
         """Release the lock, and wait until its znode is deleted.  Raises NotHeldError if the lock
@@ -166,13 +177,13 @@ class BaseLock:
             raise NotHeldError(f"{self.path} is not held")
         if self._gate.reentrant and not self._gate.is_mine:
             raise NotHeldError(f"{self.path} is held by another thread")
-        removal: Removal | None = None
-        if self._gate.depth == 1:
-            hold, self._hold = self._hold, None
-            hold.release()
-            removal = self._node.delete()
-        # The next caller need not wait for the answer: the server keeps the order of requests.
-        self._leave()
+        entry = self._gate.entries[-1]
+        assert entry is not None
+        try:
+            removal = self._withdraw(entry)
+        except BaseException:
+            self._withdraw(entry)
+            raise
         if removal is not None and waits:
             with Wait(self.client) as wait:
                 wait.done(removal)
@@ -197,7 +208,11 @@ class BaseLock:
 
     def __enter__(self) -> Guard:
         self.acquire()
-        return self.guard()
+        try:
+            return self.guard()
+        except BaseException:
+            self._release(waits=False)
+            raise
 
     def __exit__(self, kind: type[BaseException] | None, *failure: object) -> None:
         lost = self._hold is not None and self._hold.state is HoldState.LOST
@@ -218,13 +233,15 @@ class BaseLock:
     def holding(self, wait: Wait, blocking: bool = True) -> Iterator[Hold | None]:
         """Hold it in a block, for another recipe and within its Wait.  None if it would have to
         wait.  Only one thread at a time may use this."""
-        hold = self._contend(wait, blocking)
+        self._subject = ""  # A place in a line is no loss that operators have to know of.
+        wait.endings[self] = self._delete_node
         try:
-            yield hold
+            yield self._contend(wait, blocking)
         finally:
-            if hold is not None:
-                hold.release()
-                self._node.delete()
+            # After a signal's exception, this generator may end later than its wait.
+            if self in wait.endings:
+                self._delete_node()
+                del wait.endings[self]
 
     # --- the loop ---------------------------------------------------------------------------
 
@@ -244,21 +261,26 @@ class BaseLock:
         def prefix(unique: uuid.UUID) -> str:
             return self._family.prefix(unique) + self._marker
 
-        data = self.identifier.encode()
-        self._node = SequentialNode(self.client, self._directory(), prefix, data, self._ensure)
+        data = encode_identifier(self.identifier)
+        self._node = ContenderNode(self.client, self._directory(), prefix, data, self._ensure)
         self._begun: Hold | None = None
+        self._has_node = True
 
     def _ensure(self, wait: Wait, directory: str) -> None:
         if self._cleanup:
             wait.ensure_containers(directory)
         else:
-            wait.ensure(directory)
+            wait.create_missing(directory)
 
-    def _delete_node(self) -> None:
-        """Give up the present node, and delete it if it still exists."""
+    def _delete_node(self) -> Removal | None:
+        """Give up the present node, if there is one, and delete it if it still exists."""
+        if not self._has_node:
+            return None
         if self._begun is not None:
             self._begun.release()
-        self._node.delete()
+        removal = self._node.delete()
+        self._has_node = False
+        return removal
 
     def _attempt(self, wait: Wait, blocking: bool) -> Hold | None:
         """Go on from the first step that is not certain to a hold; None if it would have to
@@ -267,7 +289,9 @@ class BaseLock:
             if not self._node.session_has_ended and self._node.create(wait):
                 if self._begun is None:
                     self._begun = Hold(self.client, self._node.path, wait.wake, self._node.delete)
-                    self._begun.begin()
+                    if self._subject:
+                        self._begun.title = f"{self._subject} {self.path}"
+                    self._begun.begin(self._node.stat)
                 hold = self._begun
                 if not self._await_turn(wait, hold, blocking):
                     return None
@@ -295,11 +319,6 @@ class BaseLock:
                 wait.until(lambda: change.has_come() or hold.is_final())  # noqa: B023
         return True
 
-    def _children(self, wait: Wait, change: Change | None = None) -> list[str]:
-        directory = self._directory()
-        watch = None if change is None else change.of(directory)
-        return wait.children(directory, watch) or []
-
     # --- what differs -------------------------------------------------------------------------
 
     def _directory(self) -> str:
@@ -326,8 +345,14 @@ class BaseLock:
         found = [(each, wait.found(answer)) for each, answer in asked]
         return [queued(each, *node) for each, node in found if node is not None]
 
+    def _read_first(self, wait: Wait) -> Queued | None:
+        for contender in self._read_names(wait):
+            if found := wait.found(self._read(contender)):
+                return queued(contender, *found)
+        return None
+
     def _read_names(self, wait: Wait) -> list[Contender]:
-        return in_order(contenders_of(self._children(wait), self._family))
+        return in_order(contenders_of(wait.children(self._directory()) or [], self._family))
 
     def _read(self, contender: Contender) -> Any:
         return self.client.get_async(f"{self._directory()}/{contender.name}")
@@ -349,7 +374,11 @@ class Block:
         if not self._lock.acquire(self._blocking, self._timeout):
             link = "" if self._lock.client.connected else ", and there is no connection"
             raise TimeUp(f"{self._lock.path} was not acquired within {self._timeout or 0} s{link}")
-        return self._lock.guard()
+        try:
+            return self._lock.guard()
+        except BaseException:
+            self._lock._release(waits=False)
+            raise
 
     def __exit__(self, kind: type[BaseException] | None, *failure: object) -> None:
         self._lock.__exit__(kind)
@@ -368,4 +397,4 @@ class Block:
 
 
 def queued(contender: Contender, data: bytes, stat: Any) -> Queued:
-    return Queued(contender.name, data.decode(errors="replace"), int(stat.czxid))
+    return Queued(contender.name, decode_identifier(data), int(stat.czxid))

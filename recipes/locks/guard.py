@@ -23,7 +23,7 @@ from kazoo.exceptions import (
     SessionExpiredError,
 )
 
-from zkpy.recipes.locks.hold import Event, Hold, HoldState
+from zkpy.recipes.locks.hold import REASONS, Event, Hold, HoldState
 from zkpy.recipes.locks.names import LockError
 from zkpy.recipes.shared.aio import awaitable
 from zkpy.recipes.shared.session import State
@@ -172,6 +172,7 @@ class GuardedTransaction(Transaction):
         except ConnectionClosedError:
             raise
         except SessionExpiredError as why:
+            self._hold.lose(REASONS[State.ENDED])
             raise self._lost() from why
         if isinstance(held, NoNodeError):
             raise self._lost() from held

@@ -16,6 +16,7 @@ alive.  A contender that still waits keeps its place.
 """
 
 import enum
+import logging
 import threading
 from collections.abc import Callable
 from typing import Any, Final
@@ -26,9 +27,11 @@ from kazoo.exceptions import NoNodeError, SessionExpiredError
 from kazoo.protocol.states import EventType, WatchedEvent
 
 from zkpy.recipes.shared.aio import Signal, nothing
-from zkpy.recipes.shared.listeners import tell
+from zkpy.recipes.shared.hooks import is_stopping
 from zkpy.recipes.shared.session import Session, State
 from zkpy.recipes.shared.wait import session_of
+
+log = logging.getLogger(__name__)
 
 
 class HoldState(enum.Enum):
@@ -64,6 +67,12 @@ NEXT: Final = {
 }
 """All other events leave the state as it is."""
 
+REASONS: Final = {
+    State.AT_RISK: "no server has confirmed the session in time, so it may expire",
+    State.TIMED_OUT: "no server has answered for the whole session timeout",
+    State.ENDED: "the session has ended",
+}
+
 OnChange = Callable[[HoldState], object]
 
 
@@ -71,7 +80,7 @@ OnChange = Callable[[HoldState], object]
 class Hold:
     """The state of the lock whose node is at `path`.
 
-    `on_change` gets each new state, in order and in kazoo's threads: it must not block."""
+    `on_change` gets each new state, in order and in kazoo's threads: it must not block or fail."""
 
     client: KazooClient
     path: str
@@ -84,6 +93,10 @@ class Hold:
     parent the nodes' numbers grow with their zxids, so each later holder has a larger token."""
     over: Signal = attrs.field(factory=Signal)
     """Set in a final state."""
+    title: str = ""
+    """What the log calls the hold if it is lost after its turn has come; empty for no warning."""
+    reason: str = ""
+    """Why the hold is lost."""
     _gives_up_at: tuple[State, ...] = ()
     _breaks: int = 0
     _mutex: threading.RLock = attrs.field(factory=threading.RLock)
@@ -92,9 +105,12 @@ class Hold:
     def _session(self) -> Session:
         return Session.of(self.client)
 
-    def begin(self) -> None:
-        """Listen first, then read the node, so that a break in between is seen."""
+    def begin(self, stat: Any = None) -> None:
+        """Listen first, then read the node, so that a break in between is seen.  With the `stat`
+        from the answer to the node's create, the hold does not wait for that read."""
         self._session.add_listener(self._on_session)
+        if stat is not None and self._session.confirms:
+            self._on_stat(stat, breaks=0)
         self._confirm()
 
     def announce(self, told: OnChange) -> bool:
@@ -104,7 +120,7 @@ class Hold:
             if self.state is not HoldState.HELD:
                 return False
             self.on_change, self._gives_up_at = told, (State.TIMED_OUT,)
-            tell(self.on_change, self.state, self.path)
+            told(self.state)
             return True
 
     def give_up_early(self) -> None:
@@ -119,6 +135,9 @@ class Hold:
     def release(self) -> None:
         self.handle(Event.RELEASED)
 
+    def lose(self, reason: str) -> None:
+        self.handle(Event.NODE_GONE, reason)
+
     def is_final(self) -> bool:
         return self.state in (HoldState.LOST, HoldState.RELEASED)
 
@@ -128,18 +147,21 @@ class Hold:
         is_told = self.state is not HoldState.HELD or self._session.confirms
         return self.state if is_told else HoldState.SUSPENDED
 
-    def handle(self, event: Event) -> None:
+    def handle(self, event: Event, reason: str = "its znode was deleted") -> None:
         with self._mutex:
             state = NEXT.get((self.state, event))
-            if state is None:
-                return
-            self.state = state
-            if self.is_final():
+            if state is HoldState.LOST:
+                self.reason = reason
+            if state is not None:
+                self.state = state
+                # Inside the mutex, so that states are reported in order.
+                self.on_change(state)
+            # A second release completes one that a signal's exception has interrupted.
+            if self.is_final() and not self.over.is_set():
                 self._session.remove_listener(self._on_session)
-            # Inside the mutex, so that states are reported in order.
-            tell(self.on_change, state, self.path)
-            if self.is_final():
                 self.over.set()
+        if state is HoldState.LOST and self.title and self._gives_up_at:
+            log.warning("lost %s with token %d: %s", self.title, self.token, reason)
 
     def _on_session(self, state: State) -> None:
         with self._mutex:
@@ -147,7 +169,7 @@ class Hold:
         if state is State.CONFIRMED:
             self._confirm()
         elif state is State.ENDED:
-            self.handle(Event.NODE_GONE)
+            self.lose("the client was stopped" if is_stopping(self.client) else REASONS[state])
         else:
             self.handle(Event.DISCONNECTED)
             self._consider(state)
@@ -155,7 +177,7 @@ class Hold:
     def _consider(self, state: State) -> None:
         if state in self._gives_up_at and not self.is_final():
             # In this order: the next holder must not begin before this one has ended.
-            self.handle(Event.NODE_GONE)
+            self.lose(REASONS[state])
             self.remove()
 
     def _confirm(self) -> None:
@@ -166,8 +188,10 @@ class Hold:
 
     def _on_read(self, answer: Any, breaks: int) -> None:
         why = answer.exception
-        if isinstance(why, NoNodeError | SessionExpiredError):
+        if isinstance(why, NoNodeError):
             self.handle(Event.NODE_GONE)
+        elif isinstance(why, SessionExpiredError):
+            self.lose(REASONS[State.ENDED])
         elif why is None:
             self._on_stat(answer.value[1], breaks)
         # Otherwise the connection broke again: the next one confirms.
@@ -180,8 +204,11 @@ class Hold:
             if session is None or self._session.state is not State.CONFIRMED:
                 return
             self.token = stat.czxid
-            # A member may still show the node of a session that has ended.
-            self.handle(Event.CONFIRMED if stat.ephemeralOwner == session else Event.NODE_GONE)
+            if stat.ephemeralOwner == session:
+                self.handle(Event.CONFIRMED)
+            else:
+                # A member may still show the node of a session that has ended.
+                self.lose(REASONS[State.ENDED])
 
     def _on_node_event(self, event: WatchedEvent) -> None:
         if event.type == EventType.DELETED:

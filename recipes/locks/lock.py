@@ -39,13 +39,14 @@ class QueuedLock(BaseLock):
         self,
         client: KazooClient,
         path: str,
-        identifier: str = "",
+        identifier: str | None = "",
         *,
         reentrant: bool = False,
         format: Format = "kazoo",
         cleanup: bool = False,
     ) -> None:
-        """`identifier` is a label for people, which `contenders` shows.
+        """`identifier` is a label for people, which `contenders` shows.  Without one, the console
+        shows the process and its host.
 
         With `reentrant`, the thread that holds the lock may acquire it again, and must release it
         as often.  `format` is "kazoo" or "curator", and decides how the znodes are named.  A path
@@ -57,7 +58,7 @@ class QueuedLock(BaseLock):
         super().__init__(client, path, identifier, family, self.role, reentrant, cleanup)
 
     def _is_my_turn(self, wait: Wait, change: Change | None) -> bool | None:
-        children = self._children(wait)
+        children = self._node.siblings(wait)
         before = names_before(children, self._node.name, self._family)
         if before is None:
             return None

@@ -31,11 +31,13 @@ class Semaphore(BaseLock):
     """A semaphore that up to `leases` clients hold at the same time.  Each object holds at most one
     lease, so create one object for each lease that you need."""
 
+    _subject = "a lease of"
+
     def __init__(
         self,
         client: KazooClient,
         path: str,
-        identifier: str = "",
+        identifier: str | None = "",
         *,
         leases: int,
         cleanup: bool = False,
@@ -77,5 +79,5 @@ class Semaphore(BaseLock):
     def _is_my_turn(self, wait: Wait, change: Change | None) -> bool | None:
         """Decide on the list of the request that sets the watch, so that no later change is
         missed."""
-        before = names_before(self._children(wait, change), self._node.name, self._family)
+        before = names_before(self._node.siblings(wait, change), self._node.name, self._family)
         return None if before is None else len(before) < self.leases

@@ -31,7 +31,8 @@ RECIPES = """tests/recipes/test_trust.py tests/recipes/simulated tests/recipes/t
     tests/recipes/test_misuse.py tests/recipes/test_barriers.py tests/recipes/test_life_cycle.py
     tests/recipes/config/test_subscriber.py tests/recipes/membership/test_cluster.py
     tests/recipes/writes tests/recipes/test_tasks.py tests/recipes/registry/test_discovery.py
-    tests/recipes/test_patterns_in_tasks.py tests/recipes/test_patterns_in_outages.py"""
+    tests/recipes/test_patterns_in_tasks.py tests/recipes/test_patterns_in_outages.py
+    tests/recipes/test_interrupts.py"""
 
 AREAS = (
     Area(
@@ -51,7 +52,8 @@ AREAS = (
         "zkpy/recipes/locks",
         """tests/recipes/simulated/test_locks.py tests/recipes/locks tests/recipes/test_aio.py
         tests/recipes/test_session.py tests/recipes/test_election.py tests/recipes/test_counter.py
-        tests/recipes/test_misuse.py tests/recipes/writes/test_timeouts.py""",
+        tests/recipes/test_misuse.py tests/recipes/writes/test_timeouts.py
+        tests/recipes/test_interrupts.py""",
     ),
     Area(
         "members",

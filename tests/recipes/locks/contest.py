@@ -80,7 +80,7 @@ class Reader(Ours):
 class Leaseholder(Ours):
     """A semaphore with a single lease."""
 
-    waits_at = 7
+    waits_at = 8
     kind = partial(Semaphore, leases=1)
 
     def __init__(self, client, path):

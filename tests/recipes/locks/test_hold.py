@@ -73,6 +73,7 @@ class FakeClient:
 @pytest.fixture
 def client(monkeypatch):
     monkeypatch.setattr("zkpy.recipes.locks.hold.Session.of", lambda client: client)
+    monkeypatch.setattr("zkpy.recipes.locks.hold.is_stopping", lambda client: False)
     return FakeClient()
 
 
@@ -172,13 +173,3 @@ def test_own_znode_is_watched(client, hold):
     assert (hold.state, len(client.asked)) == (HoldState.HELD, 2)
     client.fire(EventType.DELETED)
     assert state_of(hold) is HoldState.LOST
-
-
-def test_failing_listener_changes_nothing(client):
-    def fail(state):
-        raise ValueError(state)
-
-    hold = Hold(client, "/lock/node", fail)
-    hold.begin()
-    client.asked[0].come()
-    assert state_of(hold) is HoldState.HELD

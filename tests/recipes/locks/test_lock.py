@@ -274,7 +274,7 @@ def test_uncontended_lock_needs_few_requests(connect, proxy, root):
     del proxy.seen[:]
     with Lock(client, root):
         pass
-    assert [each.operation for each in proxy.seen] == ["create", "get", "get_children", "delete"]
+    assert [each.operation for each in proxy.seen] == ["create2", "get_children", "get", "delete"]
 
 
 # --- the holder's states -----------------------------------------------------------------------
@@ -316,7 +316,7 @@ def test_expired_session_loses_its_lock(connect, proxy, root):
 
 @pytest.mark.parametrize(
     ("make", "directory", "at"),
-    [(Lock, "", 3), (partial(Semaphore, leases=1), "/leases", 7)],
+    [(Lock, "", 2), (partial(Semaphore, leases=1), "/leases", 6)],
     ids=["lock", "semaphore"],
 )
 def test_contender_without_a_znode_does_not_hold(make, directory, at, client, connect, proxy, root):
@@ -327,8 +327,12 @@ def test_contender_without_a_znode_does_not_hold(make, directory, at, client, co
     lock, watches = make(victim, root), threading.Event()
     told = Told(lock)
 
+    def contenders():
+        return set(client.get_children(path)) - {"locks", "leases"}
+
     def delete(link):
-        (node,) = (each for each in client.get_children(path) if each not in ("locks", "leases"))
+        until(contenders)
+        (node,) = contenders()
         client.delete(f"{path}/{node}")
 
     victim.handler.callback_queue.put(partial(watches.wait, LIMIT_S))
@@ -512,7 +516,7 @@ def test_cleanup_creates_the_path_as_containers(make, connect, proxy, root):
     with make(connect(proxy.hosts), f"{root}/order", cleanup=True):
         pass
     assert {root, f"{root}/order"} <= {each.path for each in proxy.seen if each.operation == "19"}
-    assert all("_" in each.path[len(root) :] for each in proxy.seen if each.operation == "create")
+    assert "create" not in [request.operation for request in proxy.seen]
 
 
 # --- readers and writers ---------------------------------------------------------------------

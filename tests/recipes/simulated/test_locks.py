@@ -1,6 +1,8 @@
 """Locks and semaphores, with a fault or another client between any two of their requests."""
 
 import asyncio
+import os
+import socket
 from functools import partial
 
 import pytest
@@ -11,9 +13,11 @@ from kazoo.exceptions import (
     ConnectionLoss,
     NoAuthError,
     NotReadOnlyCallError,
+    UnimplementedError,
 )
 
 from tests.recipes.simulated.network import T
+from zkpy.recipes.election import Election
 from zkpy.recipes.locks import (
     HoldState,
     Lock,
@@ -89,6 +93,7 @@ def test_contender_gives_up_on_time_and_leaves_nothing(
 @pytest.mark.parametrize("options", [{"blocking": False}, {"timeout": 0}])
 def test_try_sets_no_watch_on_other_contenders(options, make, directory, client, other, net):
     assert make(other, PATH).acquire() and not make(client, PATH).acquire(**options)
+    net.clock.sleep()
     reads = [each for each in net.seen if each.type in (OpCode.GET_DATA, OpCode.GET_CHILDREN)]
     (watched,) = (each.frame for each in reads if each.frame[-1])
     assert watched.endswith(b"0000000001\1")
@@ -159,7 +164,7 @@ def test_waiter_whose_znode_is_deleted_goes_to_the_end_at_once(lock, told, rival
 
 
 @pytest.mark.parametrize("loses", ["request", "answer"])
-@pytest.mark.parametrize("kind", [OpCode.CREATE, OpCode.GET_DATA, OpCode.GET_CHILDREN])
+@pytest.mark.parametrize("kind", [OpCode.CREATE2, OpCode.GET_CHILDREN])
 @pytest.mark.parametrize("expires", [False, True])
 def test_contender_has_one_znode_despite_a_fault(expires, kind, loses, lock, told, net, other):
     net.before(kind, net.expire if expires else nothing, loses=loses)
@@ -171,14 +176,56 @@ def test_contender_has_one_znode_despite_a_fault(expires, kind, loses, lock, tol
 
 @pytest.mark.parametrize("expires", [False, True])
 def test_lost_create_is_sent_again_and_only_its_znode_is_read(expires, lock, net):
-    net.before(OpCode.CREATE, net.expire if expires else nothing, loses="request")
+    net.before(OpCode.CREATE2, net.expire if expires else nothing, loses="request")
     assert lock.acquire()
-    assert (len(net.times_of(OpCode.CREATE)), len(net.times_of(OpCode.GET_DATA))) == (2, 1)
+    net.clock.sleep()
+    assert (len(net.times_of(OpCode.CREATE2)), len(net.times_of(OpCode.GET_DATA))) == (2, 1)
+
+
+@pytest.mark.parametrize("loses", ["request", "answer"])
+@pytest.mark.parametrize(("expires", "state"), [(False, HELD), (True, LOST)])
+def test_holder_survives_a_fault_at_its_watch_unless_the_session_ends(
+    expires, state, loses, lock, clock, net, other
+):
+    net.before(OpCode.GET_DATA, net.expire if expires else nothing, loses=loses)
+    assert lock.acquire()
+    clock.sleep(3)
+    assert lock.guard().state is state
+    other.delete(PATH, recursive=True)
+    clock.sleep()
+    assert lock.guard().state is LOST
+
+
+def test_holder_notices_a_deletion_before_its_watch(lock, told, clock, net, other):
+    net.before(OpCode.GET_DATA, partial(delete_last, other))
+    assert lock.acquire()
+    clock.sleep()
+    assert told == [(0, HELD), (0, LOST)]
+
+
+@pytest.mark.parametrize("idle", [0, 3.5, 3 * T + 1])
+def test_free_lock_is_held_after_one_round_trip(idle, lock, clock, net):
+    clock.sleep(idle)
+    net.is_silent = True
+    clock.spawn(lock.acquire)
+    clock.sleep()
+    for _ in range(len(net.held)):
+        net.pass_one()
+    clock.sleep()
+    assert lock.held
+
+
+def test_server_without_create2_is_asked_for_it_once(lock, net):
+    net.errors[OpCode.CREATE2] = UnimplementedError
+    for _ in range(2):
+        with lock as guard:
+            assert [guard.token] == [contender.token for contender in lock.contenders()]
+    assert len(net.times_of(OpCode.CREATE2)) == 1
 
 
 def test_contender_does_not_wait_behind_its_znode_of_an_earlier_session(lock, client, net):
     """The client has forgotten that session, but the server has not ended it yet."""
-    net.before(OpCode.CREATE, client._reset_session, loses="answer")
+    net.before(OpCode.CREATE2, client._reset_session, loses="answer")
     assert lock.acquire(timeout=5) and len(lock.contenders()) == 1
 
 
@@ -197,7 +244,7 @@ def test_waiter_keeps_its_place_over_a_long_outage(lock, told, rival, clock, net
     clock.at(2, rival.release)
     clock.at(2 * T + 0.5, net.flow)
     assert lock.acquire() and told == [(2 * T + 1, HELD)]
-    assert len(net.times_of(OpCode.CREATE)) == 1
+    assert len(net.times_of(OpCode.CREATE2)) == 1
 
 
 def test_turn_does_not_begin_before_the_session_is_confirmed(lock, told, clock, net):
@@ -220,7 +267,7 @@ def test_contender_keeps_its_place_if_the_connection_breaks_as_its_turn_comes(
 
     announce = Hold.announce
     monkeypatch.setattr(Hold, "announce", announce_late)
-    assert lock.acquire() and told == [(1, HELD)] and len(net.times_of(OpCode.CREATE)) == 1
+    assert lock.acquire() and told == [(1, HELD)] and len(net.times_of(OpCode.CREATE2)) == 1
 
 
 def test_lock_can_be_acquired_after_an_error_and_after_a_cancel(lock, rival, other, clock, net):
@@ -413,6 +460,83 @@ def test_block_for_another_recipe_gives_its_hold_back(lock, rival, client, other
         with lock.holding(wait) as hold:
             assert hold.state is HELD
     assert hold.state is RELEASED and leaves_nothing(lock, other)
+
+
+def test_failing_listener_changes_nothing(lock, other, caplog):
+    lock.add_listener(lambda state: 1 / 0)
+    with lock:
+        assert lock.held
+    assert leaves_nothing(lock, other) and caplog.text.count("a listener of /lock failed") == 2
+
+
+# --- what operators see ------------------------------------------------------------------------
+
+LOSSES = {
+    "its znode was deleted": lambda net, other: other.delete(PATH, recursive=True),
+    "the session has ended": lambda net, other: net.expire(),
+    "the client was stopped": lambda net, other: net.client.stop(),
+    "no server has answered for the whole session timeout": lambda net, _: net.cut(refuses=True),
+}
+
+
+def logged(caplog):
+    ours = [record for record in caplog.records if record.name.startswith("zkpy.recipes")]
+    return [f"{record.levelname} {record.getMessage()}" for record in ours]
+
+
+@pytest.mark.parametrize("reason", LOSSES)
+@pytest.mark.parametrize(("kind", "subject"), [("lock", "the lock"), ("semaphore", "a lease of")])
+def test_loss_is_one_warning_with_its_reason(kind, subject, reason, client, other, net, caplog):
+    make, _ = KINDS[kind]
+    holder = make(client, PATH)
+    holder.acquire()
+    LOSSES[reason](net, other)
+    net.clock.sleep(2 * T)
+    assert logged(caplog) == [f"WARNING lost {subject} {PATH} with token {holder.token}: {reason}"]
+
+
+@either
+def test_waiter_and_release_cause_no_warning(make, directory, client, other, clock, net, caplog):
+    with make(other, PATH):
+        clock.at(1, net.expire)
+        assert not make(client, PATH).acquire(timeout=5)
+    clock.sleep()
+    assert logged(caplog) == []
+
+
+def test_log_tells_the_story_of_a_term(client, net, caplog):
+    def lead(leadership):
+        epochs.append(leadership.epoch)
+        net.cut(refuses=True)
+        leadership.wait()
+
+    epochs = []
+    with caplog.at_level("INFO"), pytest.raises(LockLostError):
+        Election(client, PATH).run(lead)
+    assert logged(caplog) == [
+        f"INFO /lock: the term with epoch {epochs[0]} begins",
+        f"WARNING lost the leadership of /lock with token {epochs[0]}: "
+        "no server has confirmed the session in time, so it may expire",
+        f"INFO /lock: the term with epoch {epochs[0]} ends",
+    ]
+
+
+@pytest.mark.parametrize("identifier", ["", None])
+def test_znode_of_an_unnamed_holder_names_its_process(identifier, client):
+    lock = Lock(client, PATH, identifier)
+    lock.acquire()
+    (holder,) = lock.contenders()
+    data, _ = client.get(f"{PATH}/{holder.node}")
+    assert data.decode() == f"an unnamed client (process {os.getpid()} on {socket.gethostname()})"
+    assert lock.identifier == holder.identifier == Election(client, PATH).leader().identifier == ""
+
+
+def test_question_for_the_leader_reads_only_the_first_that_exists(client, rival, other, clock, net):
+    for name in "abc":
+        other.create(f"{PATH}/__lock__", name.encode(), sequence=True)
+    net.before(OpCode.GET_DATA, rival.release)
+    assert Election(client, PATH).leader().identifier == "a"
+    assert len(net.times_of(OpCode.GET_DATA)) == 2
 
 
 # --- guarded writes ----------------------------------------------------------------------------
