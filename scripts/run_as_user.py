@@ -27,6 +27,7 @@ def main(command: list[str]) -> int:
         checkout = home / "my checkout"
         copy_checkout(checkout)
         variables = os.environ | {"PYTHON": str(PYTHON)}
+        variables.pop("TOX_ENV_DIR", None)  # pytest would keep its cache there.
         if os.geteuid() != 0:
             return subprocess.call(command, cwd=checkout, env=variables)
         variables |= {"HOME": folder, "TMPDIR": folder, "PATH": os.defpath}
