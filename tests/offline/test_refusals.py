@@ -35,7 +35,7 @@ from zkpy.cli.serve import build_config
 from zkpy.offline import migrate
 from zkpy.server.members import joining
 from zkpy.server.resources import acquire
-from zkpy.start.start_plan import Answer
+from zkpy.start.facts import Answer
 from zkpy.storage import OsFileSystem, Storage, StorageOptions
 from zkpy.storage.fs import OsFile
 from zkpy.testing.realserver import free_ports

@@ -29,7 +29,9 @@ from zkpy.simulator.memfs import PowerCut
 from zkpy.simulator.setup import WALL_START_MS, line_of
 from zkpy.simulator.world import SECOND
 from zkpy.start import markers, procedure, start_plan
-from zkpy.start.start_plan import Answer, Ask, EtcdStart, Facts, Plan, Prepare
+from zkpy.start.facts import Answer, Autocreate, EtcdStart, Facts, stored_members
+from zkpy.start.marker_changes import markers_when_serving
+from zkpy.start.outcomes import Ask, Plan, Prepare
 from zkpy.state.apply import ReplicatedState
 from zkpy.state.snapshot import SnapshotWriter
 from zkpy.storage import Storage, StorageOptions
@@ -71,14 +73,14 @@ class Machine(Member):
             directory,
             self.sid,
             lines_of(settings.listed),
-            settings.autocreate,
+            Autocreate(settings.autocreate),
             WALL_START_MS,
             etcd=etcd if settings.style == ETCD else None,
         )
         if settings.style != ETCD:
             super().boot()
             return
-        self._take_list(start_plan.stored_members(directory))
+        self._take_list(stored_members(directory))
         while isinstance(outcome := start_plan.plan_start(self._facts), Ask | MemberList):
             if isinstance(outcome, Ask):
                 etcd = attrs.evolve(etcd, answers={at: self._ask(at) for at in outcome.addresses})
@@ -99,7 +101,7 @@ class Machine(Member):
         if listed is not None:
             servers = {**listed.members.servers, self.sid: line_of(self.sid)}
             members = Configuration.of(servers.values(), {}, listed.members.weights)
-            self._facts = attrs.evolve(self._facts, members=members, autocreate=False)
+            self._facts = attrs.evolve(self._facts, members=members, autocreate=Autocreate.NO)
 
     def _ask(self, address):
         other = self.ensemble.members[int(address.host.rpartition(".")[2])]
@@ -153,7 +155,7 @@ class Machine(Member):
         if self.replica.serving and not self._has_served and self._facts.members.servers:
             self._has_served = True
             voters = self.replica.voter_sets[1]
-            self.mark(start_plan.markers_when_serving(self.sid, self._facts.members, voters))
+            self.mark(markers_when_serving(self.sid, self._facts.members, voters))
 
     # --- commands for a stopped server
 

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.simulator.starts import KINDS, StartsRun, run_starts
-from zkpy.start import start_plan
+from zkpy.start import markers, restored, start_plan
 from zkpy.zab.founding import Founding
 
 
@@ -34,8 +34,7 @@ def finds_two_histories(seeds):
 @pytest.mark.patches
 def test_restored_members_that_each_serve_alone_are_noticed(monkeypatch):
     """Earlier releases made a seed of each restored directory."""
-    honest = start_plan._plan_restored
-    monkeypatch.setattr(start_plan, "_plan_restored", lambda *facts: honest(*facts[:2], True))
+    monkeypatch.setattr(restored, "_is_seed", lambda directory: True)
     assert finds_two_histories(seeds_of("restored", 2))
 
 
@@ -50,12 +49,12 @@ def test_seeds_that_serve_before_a_majority_has_joined_are_noticed(monkeypatch):
 @pytest.mark.patches
 @pytest.mark.slow
 def test_a_flag_that_forces_a_new_cluster_at_each_start_is_noticed(monkeypatch):
-    honest = start_plan._tidy
+    honest = start_plan.add_marker_changes
 
-    def tidy(facts, plan):
+    def forget_the_force(facts, plan):
         plan = honest(facts, plan)
-        plan.markers[start_plan.FORCED] = None
+        plan.markers[markers.FORCED] = None
         return plan
 
-    monkeypatch.setattr(start_plan, "_tidy", tidy)
+    monkeypatch.setattr(start_plan, "add_marker_changes", forget_the_force)
     assert finds_two_histories(seeds_of("recovered"))

@@ -9,6 +9,16 @@ from zkpy.base.effects import Identity
 from zkpy.base.membership import Configuration, parse_configuration
 from zkpy.config.etcd_members import MemberList
 from zkpy.replica.membership import alone_in, founding_set
+from zkpy.start.facts import (
+    Answer,
+    Autocreate,
+    Directory,
+    EtcdData,
+    EtcdStart,
+    Facts,
+    stored_members,
+)
+from zkpy.start.marker_changes import markers_when_serving
 from zkpy.start.markers import (
     BEGAN_NEW,
     FORCED,
@@ -21,22 +31,8 @@ from zkpy.start.markers import (
     TOKEN,
     UNNUMBERED,
 )
-from zkpy.start.start_plan import (
-    Answer,
-    Ask,
-    Directory,
-    EtcdData,
-    EtcdStart,
-    Facts,
-    Plan,
-    Prepare,
-    Refusal,
-    Wait,
-    judge_removal,
-    markers_when_serving,
-    plan_start,
-    stored_members,
-)
+from zkpy.start.outcomes import Ask, Plan, Prepare, Refusal, Wait
+from zkpy.start.start_plan import check_removal, plan_start
 from zkpy.wire.peer import NO_CLUSTER
 from zkpy.zab.bootstrap import Permit
 from zkpy.zab.origin import id_with, origin_of
@@ -67,7 +63,9 @@ def plan(identity=None, markers=(), members=THREE, autocreate=None, now_ms=0, to
     """With any of the fields of `EtcdStart`, the server runs with etcd's flags."""
     directory = Directory("DIR", identity, dict(markers))
     flags = EtcdStart("b", **etcd) if etcd else None
-    return plan_start(Facts(directory, 2, members, autocreate, now_ms, etcd=flags, token=token))
+    return plan_start(
+        Facts(directory, 2, members, Autocreate(autocreate), now_ms, etcd=flags, token=token)
+    )
 
 
 def says(outcome, kind, words):
@@ -373,7 +371,7 @@ def test_a_founding_goes_on_with_existing_until_a_server_has_data():
 def plan_damaged(markers=(), members=THREE, autocreate=None, **etcd):
     directory = Directory("DIR", None, dict(markers), is_damaged=True)
     flags = EtcdStart("b", **etcd) if etcd else None
-    return plan_start(Facts(directory, 2, members, autocreate, 0, etcd=flags))
+    return plan_start(Facts(directory, 2, members, Autocreate(autocreate), 0, etcd=flags))
 
 
 def test_data_without_a_sound_identity_is_not_taken_for_an_empty_directory():
@@ -387,7 +385,7 @@ def test_data_without_a_sound_identity_is_not_taken_for_an_empty_directory():
 
 
 def test_a_marker_alone_makes_no_data_and_spoils_none():
-    assert plan(None, {RESTORED: ""}) == Plan() and judge_removal(Directory("DIR")) is None
+    assert plan(None, {RESTORED: ""}) == Plan() and check_removal(Directory("DIR")) is None
     assert plan(record(ALL), {IMPORTING: ""}) == Plan(False)
     assert says(plan(markers={IMPORTING: ""}, answers={}), Refusal, "did not finish")
 

@@ -23,7 +23,7 @@ from zkpy.server.startup_retry import retry_start
 from zkpy.start.memory_limit import find_memory, warn_of_bound
 
 if TYPE_CHECKING:
-    from zkpy.start.start_plan import EtcdStart
+    from zkpy.start.facts import EtcdStart
 
 
 def list_flags() -> str:
@@ -87,8 +87,8 @@ def find_start(arguments: tuple[str, ...]) -> "tuple[Config, EtcdStart]":
 
 def load_config(arguments: tuple[str, ...]) -> Config:
     """The settings with the members in the data, or else with those in the flags."""
+    from zkpy.start.facts import stored_members
     from zkpy.start.procedure import peek
-    from zkpy.start.start_plan import stored_members
 
     flags = read_arguments(arguments)
     return load_members(flags, stored_members(peek(find_data(find_data_dir(flags)))))

@@ -22,7 +22,7 @@ from zkpy.server.startup_retry import retry_start
 
 if TYPE_CHECKING:
     from zkpy.server.app import Companion
-    from zkpy.start.start_plan import EtcdStart
+    from zkpy.start.facts import EtcdStart
 
 DATA_DIR: Final = "zkpy-data"
 EXIT_REFUSED: Final = 1

@@ -66,7 +66,7 @@ def is_half_converted(root: str) -> bool:
 
 def named_directory(config: Config) -> str:
     """The directory that `dataDir` or `--data-dir` names."""
-    return os.path.abspath(config.given.value("dataDir"))
+    return os.path.abspath(str(config.given.value("dataDir")))
 
 
 def with_data_in(config: Config, place: str) -> Config:

@@ -27,10 +27,10 @@ from zkpy.offline.restore import (
     restore,
 )
 from zkpy.start.data import SERVER_ID
+from zkpy.start.facts import Directory
 from zkpy.start.flat_layout import drop_unfinished
 from zkpy.start.member_directory import ETCD_FILES, move, set_etcd_files_aside
 from zkpy.start.procedure import peek
-from zkpy.start.start_plan import Directory
 from zkpy.zab.origin import id_with, origin_of
 from zkpy.zab.quorum import VoterSet
 

@@ -62,7 +62,8 @@ from zkpy.server.zookeeper.connection_view import reset_connections, show_connec
 from zkpy.server.zookeeper.tcp import TcpClients
 from zkpy.start import markers
 from zkpy.start.data import OpenData, open_storage
-from zkpy.start.start_plan import EtcdStart, markers_when_serving
+from zkpy.start.facts import EtcdStart
+from zkpy.start.marker_changes import markers_when_serving
 from zkpy.storage.uring import KernelSync
 from zkpy.wire.other_protocols import HTTP
 from zkpy.zab.quorum import VoterSet

@@ -36,7 +36,7 @@ from zkpy.server.clock import monotonic_ms, monotonic_ns, wall_ms
 from zkpy.server.sockets import bind, refusal_of, wait_to_bind
 from zkpy.start.data import find_server_id, fit_volume, propose_voters
 from zkpy.start.memory_limit import find_memory, fit_memory, warn_of_bound
-from zkpy.start.start_plan import Plan
+from zkpy.start.outcomes import Plan
 from zkpy.wire.peer import NO_TOKEN
 from zkpy.zab.member import ZabOptions
 

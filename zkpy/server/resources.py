@@ -28,7 +28,9 @@ from zkpy.server.members.ports import Ports, bind_ports
 from zkpy.server.startup_retry import retry_start
 from zkpy.start import member_directory, procedure
 from zkpy.start.data import OpenData, fit_volume, open_storage
-from zkpy.start.start_plan import EtcdStart, Plan, plan_start
+from zkpy.start.facts import EtcdStart
+from zkpy.start.outcomes import Plan
+from zkpy.start.start_plan import plan_start
 from zkpy.start.startup_checks import check_data, refuse_unmounted
 from zkpy.storage import Storage
 
@@ -113,7 +115,9 @@ def _acquire(
         storage, recovered = open_data(config, space.on_full, space.wait_for_room)
         try:
             directory = procedure.describe_directory(config.data_dir, recovered)
-            plan = procedure.insist(plan_start(procedure.gather_facts(config, directory, etcd)))
+            plan = procedure.require_plan(
+                plan_start(procedure.gather_facts(config, directory, etcd))
+            )
             check_data(config, recovered, measure_free((config.log_dir,)))
             recovered.identity = plan.identity or recovered.identity
             replica = build_replica(config, recovered, plan)

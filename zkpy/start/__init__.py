@@ -1,7 +1,18 @@
 """What every start of a server does with its data directory, before any event loop runs.
 
+The decision does no I/O:
+
 start_plan.py        decides how a server starts: the table of all cases
-procedure.py         reads the facts for that, and carries the plan out
+facts.py             what the decision knows
+outcomes.py          what it can decide
+restored.py          the cases with a restored backup
+peers.py             what the answers of other servers mean
+tokens.py            the token that keeps two clusters apart
+marker_changes.py    the marker files that a plan writes and removes
+
+The other modules use the disk:
+
+procedure.py         reads the facts, and carries the plan out
 data.py              opens the directory
 markers.py           files that commands leave for the next start
 member_directory.py  what `zkpy etcd` finds in the directory `member`

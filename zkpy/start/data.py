@@ -74,25 +74,25 @@ def fit_volume(wanted: int, directory: str) -> int:
 
 def find_server_id(config: Config, recovered: Recovered) -> int:
     """The id in `myid`; without it, the one in the data directory."""
-    known = recovered.identity.server_id if recovered.identity is not None else None
-    if config.server_id is None:
-        return SERVER_ID if known is None else known
-    named = config.given.lines.get("serverId")
-    if known not in (None, config.server_id) and named is not None:
+    if recovered.identity is None:
+        return SERVER_ID if config.server_id is None else config.server_id
+    known = recovered.identity.server_id
+    if config.server_id in (None, known):
+        return known
+    setting = config.given.lines.get("serverId")
+    if setting is not None:
         raise ConfigError(
-            f"{named.where} makes this server {config.server_id}, but the data in "
+            f"{setting.where} makes this server {config.server_id}, but the data in "
             f"{config.data_dir} belongs to server {known}: set the value with which this data was "
             "made. Empty the directory only if it was copied from another member"
         )
-    if known not in (None, config.server_id):
-        raise ConfigError(
-            f"{named_directory(config)}/myid: it says {config.server_id}, but the data belongs to "
-            f"server {known}: {_way_out(config, known)}"
-        )
-    return config.server_id
+    raise ConfigError(
+        f"{named_directory(config)}/myid: it says {config.server_id}, but the data belongs to "
+        f"server {known}: {_advise_on_myid(config, known)}"
+    )
 
 
-def _way_out(config: Config, known: int | None) -> str:
+def _advise_on_myid(config: Config, known: int) -> str:
     if not config.is_ensemble:
         return f"write {known} into myid, or name another dataDir"
     return (

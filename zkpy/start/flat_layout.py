@@ -25,7 +25,7 @@ from zkpy.start import markers
 from zkpy.start.data import find_server_id, open_storage
 from zkpy.start.markers import DISK
 from zkpy.start.member_directory import move, set_etcd_files_aside
-from zkpy.start.startup_checks import refuse_hopeless
+from zkpy.start.startup_checks import refuse_unrepairable
 from zkpy.storage.datadir import LOCK_NAME, DataDir, list_server_files
 from zkpy.storage.fs import join, make_dirs, parent, write_new
 
@@ -76,7 +76,7 @@ def move_into_member(config: Config) -> None:
         if holds_data(database):
             return  # Another process has moved the data before this one had the lock.
         find_server_id(config, recovered)
-        refuse_hopeless(config, recovered)
+        refuse_unrepairable(config, recovered)
         _remove(join(root, _HAS_MEMBER))
         for name in _NOTES:
             if is_note(Path(root, name)):

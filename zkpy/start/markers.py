@@ -1,7 +1,7 @@
 """Marker files: what a command has left in a data directory for the next start.
 
 They lie in the data directory, so they are lost with the disk.  `start_plan` says what each of
-them does to a start, and when it is removed.
+them does to a start, and `marker_changes` says when it is removed.
 """
 
 import os
@@ -42,12 +42,16 @@ READ_ONLY: Final = OsFileSystem(read_only=True)
 
 def read(data_dir: str, fs: FileSystem = READ_ONLY) -> dict[str, str]:
     """The marker files that are there, and their contents."""
-    paths = {name: join(data_dir, name) for name in ALL}
-    return {
-        name: read_whole(fs, path).decode(errors="replace") if name in _WITH_TEXT else ""
-        for name, path in paths.items()
-        if fs.exists(path) and not fs.is_dir(path)
-    }
+    found: dict[str, str] = {}
+    for name in ALL:
+        path = join(data_dir, name)
+        if not fs.exists(path) or fs.is_dir(path):
+            continue
+        if name in _WITH_TEXT:
+            found[name] = read_whole(fs, path).decode(errors="replace")
+        else:
+            found[name] = ""
+    return found
 
 
 def exists(data_dir: str, name: str) -> bool:

@@ -29,9 +29,13 @@ def find_unmounted(directory: str, fstab: str = FSTAB) -> str | None:
 def _mount_points(lines: Iterable[str]) -> Iterator[str]:
     """The mount points in the lines of an fstab, except those marked `noauto`."""
     for line in lines:
-        _, point, _, options, *_ = [*line.partition("#")[0].split(), "", "", "", ""]
-        if point.startswith("/") and "noauto" not in options.split(","):
-            yield _ESCAPE.sub(lambda found: chr(int(found[1], 8)), point).rstrip("/") or "/"
+        fields = line.partition("#")[0].split()  # device, mount point, type, options
+        if len(fields) < 2 or not fields[1].startswith("/"):
+            continue
+        if len(fields) > 3 and "noauto" in fields[3].split(","):
+            continue
+        point = _ESCAPE.sub(lambda octal: chr(int(octal[1], 8)), fields[1])
+        yield point.rstrip("/") or "/"
 
 
 def _holds(point: str, place: str) -> bool:

@@ -8,7 +8,8 @@ from zkpy.base.membership import Configuration
 from zkpy.config import Config
 from zkpy.start import markers
 from zkpy.start.data import SERVER_ID
-from zkpy.start.start_plan import Directory, EtcdStart, Facts, Outcome, Plan, Refusal, Wait
+from zkpy.start.facts import Autocreate, Directory, EtcdStart, Facts
+from zkpy.start.outcomes import Outcome, Plan, Refusal, Wait
 from zkpy.storage import Storage
 from zkpy.storage.fs import FileSystem
 from zkpy.storage.identity import read_identity
@@ -37,26 +38,40 @@ def describe_directory(
 
 
 def gather_facts(config: Config, directory: Directory, etcd: EtcdStart | None = None) -> Facts:
-    stored = SERVER_ID if directory.identity is None else directory.identity.server_id
-    is_set = "db.autocreate" in config.given.in_effect or not config.ensemble_autocreate
+    if config.server_id is not None:
+        server_id = config.server_id
+    elif directory.identity is not None:
+        server_id = directory.identity.server_id
+    else:
+        server_id = SERVER_ID
     return Facts(
-        directory,
-        stored if config.server_id is None else config.server_id,
-        config.membership if config.is_ensemble else Configuration({}),
-        config.ensemble_autocreate if is_set else None,
-        time.time_ns() // 1_000_000,
-        config.source,
-        etcd,
-        config.etcd.cluster_token,
+        directory=directory,
+        server_id=server_id,
+        members=config.membership if config.is_ensemble else Configuration({}),
+        autocreate=_read_autocreate(config),
+        now_ms=time.time_ns() // 1_000_000,
+        source=config.source,
+        etcd=etcd,
+        token=config.etcd.cluster_token,
     )
 
 
-def insist(outcome: Outcome) -> Plan:
+def _read_autocreate(config: Config) -> Autocreate:
+    if not config.ensemble_autocreate:
+        return Autocreate.NO
+    if "db.autocreate" in config.given.in_effect:
+        return Autocreate.YES
+    return Autocreate.UNSET
+
+
+def require_plan(outcome: Outcome) -> Plan:
     """Raises ConfigError unless the outcome is a plan."""
     if isinstance(outcome, Plan):
         return outcome
     if isinstance(outcome, Refusal):
-        raise (MissingError if outcome.may_pass else ConfigError)(outcome.why)
+        if outcome.may_pass:
+            raise MissingError(outcome.why)
+        raise ConfigError(outcome.why)
     if isinstance(outcome, Wait):
         raise NotYetError(outcome.why)
     raise MissingError("the data directory has changed during the start: start the server again")

@@ -44,7 +44,7 @@ def find_spoiled_end(config: Config) -> SpoiledEnd | None:
     fs = OsFileSystem()
     try:
         segment = open_segment(fs, find_segments(fs, config.log_dir)[-1])
-        last = max((each.header.last for each in segment.batches()), default=segment.header.base)
+        last = max((batch.header.last for batch in segment.batches()), default=segment.header.base)
     except StorageError:
         return None
     if not segment.has_spoiled_end:

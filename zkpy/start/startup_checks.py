@@ -23,14 +23,16 @@ def check_data(config: Config, recovered: Recovered, free: int | None) -> None:
     """`free` are the bytes that the volume of the log has left, if that is known.
 
     Raises ConfigError or StorageError."""
-    refuse_hopeless(config, recovered)
+    refuse_unrepairable(config, recovered)
     refuse_without_room(config, recovered, free)
 
 
 def refuse_unmounted(config: Config) -> None:
     """Refuse to begin anew below the disk that has the data, or is to have it."""
     for directory in dict.fromkeys((config.data_dir, config.log_dir)):
-        point = None if has_data(OsFileSystem(), directory) else find_unmounted(directory)
+        if has_data(OsFileSystem(), directory):
+            continue
+        point = find_unmounted(directory)
         if point is not None:
             raise NotYetError(
                 f"{directory} has no data, and the disk that belongs at {point} is not mounted "
@@ -38,32 +40,32 @@ def refuse_unmounted(config: Config) -> None:
             )
 
 
-def refuse_hopeless(config: Config, recovered: Recovered) -> None:
+def refuse_unrepairable(config: Config, recovered: Recovered) -> None:
     """Refuse data that a standalone server can never serve, since no leader can send it again."""
-    if config.is_ensemble and not decides_alone(recovered):
-        if recovered.suspect is not None:
-            log.warning("%s; the data will be fetched again from a leader", recovered.suspect)
+    damage = recovered.suspect
+    if damage is None:
         return
-    if recovered.suspect is not None and recovered.identity is None:
-        raise StorageError(
-            f"{recovered.suspect}; `{recover_command(config)}` rebuilds it if the log is whole"
-        )
-    if recovered.suspect is not None:
-        refuse_lost_log(config, recovered.identity)
-        cut = f", or go on without the end of the log by `{recover_command(config)}`"
-        raise StorageError(
-            f"{config.data_dir}: {recovered.suspect}; acknowledged writes may be missing, and "
-            "there is no other server to fetch them from: restore the directory from a backup"
-            + (cut if find_spoiled_end(config) else "")
-        )
+    if config.is_ensemble and not decides_alone(recovered):
+        log.warning("%s; the data will be fetched again from a leader", damage)
+        return
+    if recovered.identity is None:
+        raise StorageError(f"{damage}; `{recover_command(config)}` rebuilds it if the log is whole")
+    refuse_lost_log(config, recovered.identity)
+    message = (
+        f"{config.data_dir}: {damage}; acknowledged writes may be missing, and there is no other "
+        "server to fetch them from: restore the directory from a backup"
+    )
+    if find_spoiled_end(config) is not None:
+        message += f", or go on without the end of the log by `{recover_command(config)}`"
+    raise StorageError(message)
 
 
-def refuse_lost_log(config: Config, identity: Identity | None) -> None:
+def refuse_lost_log(config: Config, identity: Identity) -> None:
     """Tell where the log is, or may be, if it is not in its directory: the setting was changed, or
     a disk is missing."""
-    name = generation_name(identity.generation) if identity is not None else ""
+    name = generation_name(identity.generation)
     fs, home = OsFileSystem(), join(config.log_dir, name)
-    if not name or has_log(fs, home):
+    if has_log(fs, home):
         return
     beside = join(config.data_dir, name)
     if has_log(fs, beside):
@@ -79,8 +81,9 @@ def refuse_lost_log(config: Config, identity: Identity | None) -> None:
 
 
 def recover_command(config: Config) -> str:
-    named = config.source if os.path.isfile(config.source) else f"--data-dir {config.data_dir}"
-    return f"zkpy recover {named}"
+    if os.path.isfile(config.source):
+        return f"zkpy recover {config.source}"
+    return f"zkpy recover --data-dir {config.data_dir}"
 
 
 def refuse_without_room(config: Config, recovered: Recovered, free: int | None) -> None:

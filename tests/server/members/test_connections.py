@@ -17,7 +17,7 @@ from zkpy.base.membership import parse_configuration
 from zkpy.server.members import addresses, connections, ports
 from zkpy.server.members.links import PeerLink
 from zkpy.server.members.ports import NO_PORTS, Ports
-from zkpy.start.start_plan import Answer
+from zkpy.start.facts import Answer
 from zkpy.testing.realserver import free_ports
 from zkpy.wire.link import Side
 from zkpy.wire.peer import NO_CLUSTER, LeaderInfo, Role

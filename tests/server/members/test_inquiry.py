@@ -13,7 +13,7 @@ from zkpy.base.membership import PeerAddress, parse_configuration
 from zkpy.server.members import inquiry
 from zkpy.server.members.inquiry import NO_GREETING, NO_LIST, ask_for_members, write_answer
 from zkpy.server.members.links import QUESTION
-from zkpy.start.start_plan import Answer
+from zkpy.start.facts import Answer
 from zkpy.wire.peer import (
     FRAME,
     NO_CLUSTER,

@@ -13,8 +13,8 @@ from zkpy.base.errors import ConfigError, NotYetError
 from zkpy.base.membership import parse_configuration
 from zkpy.cli import etcd
 from zkpy.server.members import joining
+from zkpy.start.facts import Answer
 from zkpy.start.procedure import peek
-from zkpy.start.start_plan import Answer
 from zkpy.testing.realserver import free_ports
 from zkpy.zab.quorum import VoterSet
 

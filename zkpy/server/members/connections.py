@@ -39,7 +39,7 @@ from zkpy.server.members.ports import (
 from zkpy.server.members.reconfig import MembershipWatch
 from zkpy.server.members.vote_links import VoteLinks
 from zkpy.server.members.votes import Votes
-from zkpy.start.start_plan import Answer
+from zkpy.start.facts import Answer
 from zkpy.wire.peer import NO_CLUSTER, Hello, Notification, Role
 from zkpy.zab.quorum import VoterSet
 

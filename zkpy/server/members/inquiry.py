@@ -20,7 +20,7 @@ from zkpy.config import Config
 from zkpy.replica.zookeeper.digest_md5 import SaslError
 from zkpy.server.members.links import GREETING_S, QUESTION
 from zkpy.server.members.logins import NO_ID, Mechanism
-from zkpy.start.start_plan import Answer
+from zkpy.start.facts import Answer
 from zkpy.wire.errors import RemoteProtocolError
 from zkpy.wire.peer import DECODERS, FRAME, TYPES, Hello, Login, Step, encode_message
 

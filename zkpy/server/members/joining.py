@@ -25,17 +25,9 @@ from zkpy.server.clock import wall_ms
 from zkpy.server.members.inquiry import ask_for_members
 from zkpy.server.resources import rehearse
 from zkpy.start import flat_layout, member_directory, procedure
-from zkpy.start.start_plan import (
-    Answers,
-    Ask,
-    Directory,
-    EtcdData,
-    EtcdStart,
-    Prepare,
-    judge_removal,
-    plan_start,
-    stored_members,
-)
+from zkpy.start.facts import Answers, Directory, EtcdData, EtcdStart, stored_members
+from zkpy.start.outcomes import Ask, Prepare
+from zkpy.start.start_plan import check_removal, plan_start
 from zkpy.storage.disk import describe
 
 Load = Callable[[MemberList | None], Config]
@@ -96,7 +88,7 @@ def _find_start(
             force_new_cluster(config)
             return _find_start(root, load, is_forced, wants_snapshot)
         else:
-            procedure.insist(outcome)
+            procedure.require_plan(outcome)
             break
     if conversion is not None:
         rehearse(config)
@@ -111,7 +103,7 @@ def _load(directory: Directory, is_forced: bool, load: Load) -> tuple[Config, Et
     try:
         config = load(stored_members(directory))
     except ConfigError:  # the list of a removed member may have its successor at the same address
-        refusal = judge_removal(directory)
+        refusal = check_removal(directory)
         if refusal is None:
             raise
         raise ConfigError(refusal.why) from None
