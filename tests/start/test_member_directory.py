@@ -283,7 +283,7 @@ def test_a_log_whose_member_was_moved_away_is_kept():
     leave_0_3_0("home/wal")
     start_etcd("--wal-dir=home/wal")
     MEMBER.rename("member.bak")
-    assert_refused("empty --wal-dir too", "--wal-dir=home/wal")
+    assert_refused("move that log away too", "--wal-dir=home/wal")
 
 
 def test_the_log_of_etcd_without_its_database_is_refused():

@@ -50,8 +50,8 @@ def refuse_parted(root: str, identity: Identity | None) -> None:
     if is_note(note) and not holds_data(root):
         raise ConfigError(
             f"{root} has a directory `member` of zkpy 0.3.0, but not the data that lies beside it. "
-            "Bring that data back; 0.3.0 may have moved it to `member.deleted`. Or remove `member` "
-            "to start without data"
+            "Bring that data back; 0.3.0 may have moved it to `member.deleted`. Or move `member` "
+            "away to start without data"
         )
     if not holds_data(root) or not has_member.exists():
         return

@@ -62,7 +62,7 @@ def refuse_stray_data(config: Config) -> None:
     if any(map(directories.was_in_force, directories.generations())):
         raise ConfigError(
             f"{config.log_dir} holds the log of a member whose other data is not in {root}. Bring "
-            "its directory `member` back, or empty --wal-dir too"
+            "its directory `member` back, or move that log away too"
         )
 
 
