@@ -95,3 +95,7 @@ def test_an_administrator_sees_the_hashes_in_a_long_list_after_a_stranger_has_as
 def test_an_entry_that_is_no_network_names_no_client():
     acl = unpack(pack([*long_list(), ACL(1, "ip", "none")]))
     assert not allowed(acl, 1, [("ip", "none")])
+
+
+def test_a_user_whose_name_looks_like_an_address_is_in_no_network():
+    assert not allowed((ACL(1, "ip", "10.0.0.0/8"),), 1, [("sasl", "10.0.0.7")])
