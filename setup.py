@@ -2,7 +2,7 @@
 
 The sources stay in the wheel, beside the extension modules that Python imports in their place.
 If the compilation fails, or with ZKPY_NO_EXTENSIONS=1, a wheel has the sources alone.  An editable
-installation always runs the sources.  CONTRIBUTING.md lists what mypyc demands of a module.
+installation always runs the sources.  docs/development/compiled-core.md has mypyc's rules.
 """
 
 import os
