@@ -61,6 +61,7 @@ IMPORTS = """
 zkpy:
 .recipes: .formats .old_names kazoo
 .recipes.shared.aio: .recipes greenlet
+.recipes.config.pydantic_types: .recipes pydantic
 .old_names:
 .recipes.registry.dubbo.rules: .recipes kazoo yaml
 .recipes.calls.httpx: .recipes anyio httpx

@@ -1,5 +1,6 @@
 """Typed configurations that are published atomically, with a history and a copy on disk."""
 
+from zkpy.formats.configurations import Report
 from zkpy.recipes.config.document import MAX_BYTES, Published
 from zkpy.recipes.config.errors import (
     ConfigError,
@@ -28,6 +29,7 @@ __all__ = [
     "OutcomeUnknownError",
     "Published",
     "Refused",
+    "Report",
     "Schema",
     "TimeUp",
     "TooLargeError",

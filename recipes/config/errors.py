@@ -5,6 +5,23 @@ from collections.abc import Iterable
 
 from zkpy.recipes.shared.wait import UnknownOutcomeError
 
+Steps = tuple[str | int, ...]
+"""The keys and indexes that lead to a value."""
+
+
+def join(place: str, name: str) -> str:
+    return f"{place}.{name}" if place else name
+
+
+def join_steps(place: str, steps: Steps) -> str:
+    for step in steps:
+        place = f"{place}[{step}]" if isinstance(step, int) else join(place, step)
+    return place
+
+
+def describe_problem(place: str, problem: str) -> str:
+    return f"{place}: {problem}" if place else problem
+
 
 class ConfigError(Exception):
     """The base class of the errors of publishers and subscribers."""

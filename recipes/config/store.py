@@ -11,7 +11,9 @@ import hashlib
 import json
 import logging
 import os
+import stat
 import sys
+from functools import partial
 from pathlib import Path
 from typing import Final, TypeVar
 
@@ -47,9 +49,20 @@ def save(file: Path, path: str, node: Node, data: bytes) -> None:
     """Raises OSError. Each subscriber needs its own file."""
     digest = hashlib.sha256(data).hexdigest()
     saved = Saved(path, node.born, node.version, digest, data.decode())
+    replace_file(file, json.dumps(_SAVED.write(saved)).encode())
+
+
+def replace_file(file: Path, data: bytes, like: os.stat_result | None = None) -> None:
+    """Replace a file atomically.  Only its owner can read it, unless `like` gives it the owner,
+    group and mode of another file.  Raises OSError."""
     fresh = file.with_name(file.name + NEW_SUFFIX)
-    with fresh.open("wb") as out:
-        out.write(json.dumps(_SAVED.write(saved)).encode())
+    fresh.unlink(missing_ok=True)
+    with open(fresh, "xb", opener=partial(os.open, mode=0o600)) as out:
+        if sys.platform != "win32" and like is not None:
+            owner = like.st_uid if os.geteuid() == 0 else -1  # Only root can give a file away.
+            os.fchown(out.fileno(), owner, like.st_gid)
+            os.fchmod(out.fileno(), stat.S_IMODE(like.st_mode))
+        out.write(data)
         out.flush()
         os.fsync(out.fileno())
     fresh.replace(file)

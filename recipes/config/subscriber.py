@@ -7,9 +7,11 @@
 
 Each new revision is read whole, checked, and written to the file before programs see it. A revision
 that is refused changes nothing: the last good one stays. It also stays while the servers cannot be
-reached, even after a restart; `Freshness.STALE` then marks it.
+reached, even after a restart; `Freshness.STALE` then marks it.  A subscriber that has no value
+yet looks for the last good revision in the history.
 """
 
+import contextlib
 import enum
 import logging
 import math
@@ -20,7 +22,15 @@ from typing import Any, Generic, Self, TypeVar
 
 import attrs
 from kazoo.client import KazooClient
+from kazoo.exceptions import NoAuthError
 
+from zkpy.formats.configurations import (
+    HISTORY,
+    Document,
+    Report,
+    history_name,
+    kept_revisions,
+)
 from zkpy.recipes.config.document import (
     Good,
     Node,
@@ -30,15 +40,23 @@ from zkpy.recipes.config.document import (
     encode,
     published,
 )
-from zkpy.recipes.config.errors import ConfigError, InvalidConfigError, NotPublishedError
+from zkpy.recipes.config.errors import (
+    ConfigError,
+    FormatError,
+    InvalidConfigError,
+    NotPublishedError,
+)
 from zkpy.recipes.config.publisher import check_value
+from zkpy.recipes.config.reports import Reporter
 from zkpy.recipes.config.schema import Schema
 from zkpy.recipes.config.store import load, save
+from zkpy.recipes.config.unknown_keys import find_unknown_keys
 from zkpy.recipes.shared.aio import NOTHING, awaitable
+from zkpy.recipes.shared.hooks import is_forked
 from zkpy.recipes.shared.listeners import tell
 from zkpy.recipes.shared.loop import Loop
 from zkpy.recipes.shared.running import Running
-from zkpy.recipes.shared.wait import Found, Wait
+from zkpy.recipes.shared.wait import TRY_S, Found, TimeUp, Wait
 from zkpy.recipes.shared.watches import Watch
 
 log = logging.getLogger(__name__)
@@ -83,6 +101,7 @@ class ConfigSubscriber(Running, Generic[T]):
         file: Path | str | None = None,
         accept: Callable[[T], object] | None = None,
         plain: bool = False,
+        name: str | None = None,
     ) -> None:
         """`file` holds the last good copy; each subscriber needs its own.  Without a file, a
         program that restarts has no value until a server answers.  `accept` is called with each new
@@ -90,9 +109,14 @@ class ConfigSubscriber(Running, Generic[T]):
         connection pool.
 
         With `plain`, the znode holds the values as a JSON object, which another tool writes.  The
-        revision is then the znode's version plus 1."""
+        revision is then the znode's version plus 1.
+
+        A subscriber with a `name` reports its revision, or why it has refused one, in an ephemeral
+        znode.  Publishers, `zkpy config status` and the console show the reports."""
         self.client, self.path, self.schema = client, path.rstrip("/"), Schema(kind)
         self._file = None if file is None else Path(file)
+        self._reporter = None if name is None else Reporter(client, self.path, name)
+        self._logged_keys: set[str] = set()
         self._loop = Loop(client, f"config {self.path}", self._step, begin=self._begin)
         self._accept = None if accept is None else self._loop.callbacks.awaited(accept)
         self._plain = plain
@@ -110,6 +134,8 @@ class ConfigSubscriber(Running, Generic[T]):
         self.refused: Refused | None = None
         """The revision in force, if it was refused."""
         self._refused_data = b""
+        self._problem = ""
+        """The reason in `refused`, for the report.  `reconsider` does not clear it."""
         self.store_problem: OSError | ConfigError | None = None
         """The error, if the file could not be written."""
         self._watch = Watch(client, self._loop.wake)
@@ -189,7 +215,7 @@ class ConfigSubscriber(Running, Generic[T]):
         self._loop.start()
 
     def _begin(self) -> None:
-        self.was_read = False
+        self.was_read, self.refused = False, None
         if self._good is not None:
             self._is_left_over = self._file is None
         elif self._file is not None:
@@ -199,6 +225,10 @@ class ConfigSubscriber(Running, Generic[T]):
         """Stop following the server. The value stays available, as stale."""
         self._loop.stop()
         self._watch.close()
+        if self._reporter is not None and not is_forked(self.client):
+            # If this thread cannot wait for the deletion, it continues in the background.
+            with contextlib.suppress(TimeUp, RuntimeError), Wait(self.client, TRY_S) as wait:
+                wait.done(self._reporter.withdraw())
 
     wait_async = awaitable(wait)
     wait_read_async = awaitable(wait_read)
@@ -221,7 +251,7 @@ class ConfigSubscriber(Running, Generic[T]):
         if good is None:
             return
         try:
-            self._try_out(good.published.value)
+            self._try_out(good.document, good.published.value)
         except InvalidConfigError as why:
             log.warning("%s: the copy in %s is refused: %s", self.path, self._file, why)
             return
@@ -233,13 +263,24 @@ class ConfigSubscriber(Running, Generic[T]):
         breaks = self._loop.breaks
         self._loop.sync(wait, self.path)
         found = wait.follow(wait.read, self.path, self._watch.of(self.path))
-        is_current = found is not None and self._on_read(found)
+        is_current = found is not None and self._on_read(wait, found)
         with self._loop.change():
             self.was_read = True
             self._read_after = breaks if is_current else -1
             self._is_left_over &= not is_current
+        if self._reporter is not None and found is not None and not self._loop.stopping:
+            self._report(wait, self._reporter, found)
 
-    def _on_read(self, found: Found) -> bool:
+    def _report(self, wait: Wait, reporter: Reporter, found: Found) -> None:
+        version = found[1].version
+        seen = version + 1 if self._plain else version
+        values = None
+        if self._problem:
+            with contextlib.suppress(FormatError):  # The problem then quotes no value.
+                values = self._decode(found).values
+        reporter.send(wait, Report(reporter.name, self.revision, seen, self._problem), values)
+
+    def _on_read(self, wait: Wait, found: Found) -> bool:
         """Whether our revision is now the one in force.
 
         What was read is in force, even if its revision is smaller than ours, as after a restore:
@@ -248,35 +289,68 @@ class ConfigSubscriber(Running, Generic[T]):
         if self.refused is not None and (self.refused.node, self._refused_data) == (node, data):
             return False
         if not data and node.version == 0:
+            self._problem = ""
             return self._good is None
         try:
-            good = self._examine(found, node)
+            good = self._examine(self._decode(found), node)
         except ConfigError as why:
             log.error("%s: version %s is refused: %s", self.path, node.version, why)
+            good = self._search_history(wait, node, data)
+            self._problem = str(why) or repr(why)
             with self._loop.change():
                 self.refused, self._refused_data = Refused(node, str(why)), data
-            return False
-        self.refused = None
+        else:
+            self.refused, self._problem = None, ""
         if good is not None:
             self._keep(good)
             self._show(good)
-        return True
+        return not self._problem
 
-    def _examine(self, found: Found, node: Node) -> Good[T] | None:
-        """The revision in the znode; None if it is the one that we have.  Raises ConfigError."""
+    def _decode(self, found: Found) -> Document:
+        data, stat = found
         if self._plain:
-            document = decode_plain(found[0], node.version, found[1].mtime)
-        else:
-            document = decode_version(found[0], node.version)
+            return decode_plain(data, stat.version, stat.mtime)
+        return decode_version(data, stat.version)
+
+    def _examine(self, document: Document, node: Node) -> Good[T] | None:
+        """Check a revision; None if it is the one that we have.  Raises ConfigError."""
         if self._good is not None and self._good.document == document:
             return None
         new = published(document, self.schema)
-        self._try_out(new.value)
+        self._try_out(document, new.value)
         return Good(Node(node.born, document.revision), document, new)
 
-    def _try_out(self, value: T) -> None:
+    def _search_history(self, wait: Wait, node: Node, refused_data: bytes) -> Good[T] | None:
+        """Return the newest usable revision, if this subscriber has no value."""
+        if self._plain or (self._good is not None and not self._is_left_over):
+            return None
+        folder = f"{self.path}/{HISTORY}"
+        try:
+            revisions = kept_revisions(wait.children(folder) or [])
+        except NoAuthError:
+            log.warning("%s: this client may not look for an earlier revision", folder)
+            return None
+        for revision in reversed(revisions):
+            try:
+                found = wait.read(f"{folder}/{history_name(revision)}")
+                if found is not None and found[0] != refused_data:
+                    good = self._examine(decode_version(found[0], revision), node)
+                    if good is None:
+                        self._is_left_over = False
+                    return good
+            except (ConfigError, NoAuthError) as why:
+                log.warning("%s: revision %s cannot be used either: %r", self.path, revision, why)
+        return None
+
+    def _try_out(self, document: Document, value: T) -> None:
+        for key in find_unknown_keys(self.schema, document.values, value):
+            if key not in self._logged_keys:
+                self._logged_keys.add(key)
+                log.warning(
+                    "%s: the schema does not know the key %r, and ignores it", self.path, key
+                )
         if self._accept is not None:
-            check_value(self._accept, value)
+            check_value(self._accept, value, document.values)
 
     def _keep(self, good: Good[T]) -> None:
         """Write the file. An error is logged and does not hold back the revision; the next revision
@@ -292,6 +366,7 @@ class ConfigSubscriber(Running, Generic[T]):
             self.store_problem = None
 
     def _show(self, good: Good[T]) -> None:
+        log.info("%s: using revision %s", self.path, good.published.revision)
         with self._telling:
             with self._loop.change():
                 self._good, self._is_left_over = good, False

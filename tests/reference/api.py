@@ -220,7 +220,9 @@ def describe_class(described, page, shown):
 
 
 def describe_constant(module, name, page):
-    homes = (each for key, each in sorted(sys.modules.items()) if key.startswith(module.__name__))
+    loaded = sorted(sys.modules.items())
+    packages = (module.__name__, "zkpy.formats")
+    homes = (home for package in packages for key, home in loaded if key.startswith(package))
     found = (find_assignments(parse_module(each).body).get(name) for each in homes)
     statement, docstring = next(filter(None, found))
     yield fence(f"{name} = {ast.unparse(statement.value)}")

@@ -38,7 +38,15 @@ def find_breaks(old, new):
         for found in griffe.find_breaking_changes(old, new)
         # griffe compares the source text of values, which is no part of the promise.
         if found.kind is not griffe.BreakageKind.ATTRIBUTE_CHANGED_VALUE
+        and not is_moved_base(found)
     ]
+
+
+def is_moved_base(found):
+    """griffe takes a base class that has moved to another module for a removed one."""
+    if found.kind is not griffe.BreakageKind.CLASS_REMOVED_BASE:
+        return False
+    return set(map(str, found.old_value)) <= set(map(str, found.obj.bases))
 
 
 @pytest.mark.parametrize(

@@ -122,6 +122,13 @@ def test_znode_of_another_program_is_reported(publisher, client, root):
     assert json.loads(client.get(root)[0])["revision"] == 3
 
 
+def test_change_repairs_a_document_that_was_edited_by_hand(publisher, client, root):
+    publisher.publish(Settings(left=1))
+    client.set(root, client.get(root)[0].replace(b'"left":1', b'"left":2'))
+    assert publisher.change(lambda now: attrs.evolve(now, right=3)) == 3
+    assert publisher.current().value == Settings(left=2, right=3)
+
+
 def test_missing_permission_is_raised(client, root, connect):
     client.create(root, acl=[make_digest_acl("u", "p", all=True)])
     with pytest.raises(NoAuthError):

@@ -92,12 +92,10 @@ class Pairs(enum.Enum):
     BOTH = (1, 2)
 
 
-@pytest.mark.parametrize(
-    "kind", [bytes, set[int], dict[int, str], tuple[int, str], int | str, Pairs, object]
-)
+@pytest.mark.parametrize("kind", [complex, list[complex], type[int], Pairs])
 def test_unsupported_type_is_refused_at_once(kind):
     holder = attrs.make_class("Holder", {"it": attrs.field(type=kind)})
-    with pytest.raises(TypeError, match="cannot hold"):
+    with pytest.raises(TypeError, match=r"Holder\.it: a schema cannot hold"):
         Schema(holder)
 
 
@@ -128,7 +126,6 @@ class Chain(pydantic.BaseModel):
     name: str
     depots: list[Depot] = []
     rate: float = 1.0
-    password: pydantic.SecretStr | None = None
 
     @pydantic.field_validator("name")
     @classmethod
@@ -182,7 +179,6 @@ def test_errors_of_dataclasses_and_models_name_their_place(shop, chain, problems
         {"rate": "x"},
         {"rate": float("inf")},
         {"rate": object()},
-        {"password": pydantic.SecretStr("a")},
     ],
 )
 def test_model_that_would_be_read_as_another_is_not_written(changes):

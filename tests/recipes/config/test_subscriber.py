@@ -196,6 +196,17 @@ def test_data_of_another_program_change_nothing(client, root, publisher, data):
         assert current(subscriber, 3) == Settings.pair(2)
 
 
+def test_a_restarted_subscriber_finds_its_value_in_the_history(client, root, publisher):
+    publisher.publish(Settings.pair(2))
+    with subscribed(client, root) as subscriber:
+        current(subscriber, 1)
+        client.set(root, b"by hand")
+        until(lambda: subscriber.refused)
+    with subscriber:
+        assert subscriber.wait(timeout=LIMIT_S).value == Settings.pair(2)
+        assert subscriber.refused and subscriber.freshness is Freshness.STALE
+
+
 def test_reconsider_checks_a_refused_revision_again(client, root, publisher):
     doors = threading.Event()
 

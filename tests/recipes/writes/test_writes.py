@@ -19,7 +19,7 @@ NO_WRITES = """
     *Lock.cancel Semaphore.cancel Queue.cancel Queue.size Counter.value Guard.lost
     AsyncClient.start AsyncClient.stop AsyncClient.get* AsyncClient.exists AsyncClient.sync
     AsyncClient.add_auth AsyncClient.watch* run
-    ConfigPublisher.current ConfigPublisher.at ConfigPublisher.history
+    ConfigPublisher.current ConfigPublisher.at ConfigPublisher.history ConfigPublisher.subscribers
     ConfigSubscriber.* ClusterObserver.* ClusterView.* ServiceView.* ServiceConsumer.* LeaderWatch.*
     Election.leader Election.candidates Broker.at BrokerRegistration.note_session Consumer.offset
     choose list_brokers find list_services Balancer.choose *.forget

@@ -1,0 +1,119 @@
+"""`Protection`: gives the znodes below a configuration ACLs that follow from its own.
+
+    a copy in the history   the same ACL
+    PATH/history            the same, and clients that may write PATH may create and delete
+    PATH/subscribers        the same, and clients that may read PATH may create and delete
+
+A server shows the digests in an ACL only to a client that may change the ACL.  Other clients see
+`user:x`, which matches no login.  They fill in the digests that they know, so their copies may be
+harder to read than the configuration, but never easier.
+"""
+
+import contextlib
+import logging
+from typing import Any, Final
+
+from kazoo.client import KazooClient
+from kazoo.exceptions import NoAuthError, NodeExistsError, NoNodeError
+from kazoo.security import ACL, ANYONE_ID_UNSAFE, Id, Permissions, make_digest_acl_credential
+
+from zkpy.formats.configurations import HISTORY, SUBSCRIBERS
+from zkpy.recipes.shared.wait import Wait
+
+log = logging.getLogger(__name__)
+
+_NEEDED_TO_CREATE: Final = {HISTORY: Permissions.WRITE, SUBSCRIBERS: Permissions.READ}
+
+
+class Protection:
+    """The ACL of a configuration's znode, as one client has read it."""
+
+    def __init__(self, client: KazooClient, path: str, acl: list[ACL]) -> None:
+        self._client, self._path = client, path
+        self.acl = self._fill_in_digests(acl)
+        self._hidden_users = [entry.id.id[:-2] for entry in self.acl if _is_hidden(entry)]
+
+    def allows_anyone(self, perms: int) -> bool:
+        return _covers(self.acl, [ACL(perms, ANYONE_ID_UNSAFE)])
+
+    def create_folder(self, wait: Wait, name: str) -> None:
+        # An incomplete ACL would lock the other users out for good, and a folder holds no values.
+        acl = None if self._hidden_users else self._acl_of_folder(name)
+        with contextlib.suppress(NodeExistsError):
+            wait.result(self._client.create_async(f"{self._path}/{name}", acl=acl))
+
+    def extend(self, wait: Wait, copies: list[str]) -> None:
+        """Close the folders, and the named copies in the history, if they are more open than the
+        configuration: its ACL may be newer than they are."""
+        if self.allows_anyone(Permissions.ALL):
+            return
+        wanted = {f"{HISTORY}/{name}": self.acl for name in copies}
+        wanted |= {name: self._acl_of_folder(name) for name in _NEEDED_TO_CREATE}
+        reads = {name: self._client.get_acls_async(f"{self._path}/{name}") for name in wanted}
+        writes = {}
+        for name, acl in wanted.items():
+            if self._needs_change(wait, name, reads[name], acl):
+                writes[name] = self._client.set_acls_async(f"{self._path}/{name}", acl)
+        if isinstance(reads[SUBSCRIBERS].exception, NoNodeError):
+            # A subscriber may lack the right to create the folder, and warns if it is missing.
+            with contextlib.suppress(NoAuthError):
+                self.create_folder(wait, SUBSCRIBERS)
+        for name, write in writes.items():
+            try:
+                with contextlib.suppress(NoNodeError):
+                    wait.result(write)
+            except NoAuthError:
+                log.warning("%s: this client may not correct the ACL of %s", self._path, name)
+        if self._hidden_users:
+            log.warning(
+                "%s: the history cannot get the rights of %s, because this client lacks the"
+                " permission ADMIN, which it needs to copy the whole ACL",
+                self._path,
+                ", ".join(self._hidden_users),
+            )
+
+    def _needs_change(self, wait: Wait, name: str, read: Any, wanted: list[ACL]) -> bool:
+        try:
+            found = self._fill_in_digests(wait.result(read)[0])
+        except (NoAuthError, NoNodeError):
+            return False
+        if name in _NEEDED_TO_CREATE and self._hidden_users:
+            return False
+        if name == SUBSCRIBERS and not _covers(found, wanted):
+            return True  # A new reader of the configuration must be able to report.
+        return not _covers(wanted, found)
+
+    def _acl_of_folder(self, name: str) -> list[ACL]:
+        acl = []
+        for perms, identity in self.acl:
+            if perms & _NEEDED_TO_CREATE[name]:
+                perms |= Permissions.CREATE | Permissions.DELETE
+            acl.append(ACL(perms, identity))
+        return acl
+
+    def _fill_in_digests(self, acl: list[ACL]) -> list[ACL]:
+        known = [entry.id for entry in self._client.default_acl or ()]
+        for login in digest_logins(self._client):
+            user, _, password = login.partition(":")
+            known.append(Id("digest", make_digest_acl_credential(user, password)))
+        by_mask = {Id(scheme, f"{id.partition(':')[0]}:x"): Id(scheme, id) for scheme, id in known}
+        return [ACL(perms, by_mask.get(identity, identity)) for perms, identity in acl]
+
+
+def digest_logins(client: KazooClient) -> list[str]:
+    return [login for scheme, login in list(client.auth_data) if scheme == "digest"]
+
+
+def _is_hidden(entry: ACL) -> bool:
+    return bool(entry.id.scheme == "digest" and entry.id.id.endswith(":x"))
+
+
+def _covers(acl: list[ACL], other: list[ACL]) -> bool:
+    """Whether `acl` allows all that `other` allows."""
+    for missing, identity in other:
+        for entry in acl:
+            if entry.id in (identity, ANYONE_ID_UNSAFE):
+                missing &= ~entry.perms
+        if missing:
+            return False
+    return True
