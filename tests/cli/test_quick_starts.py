@@ -11,6 +11,7 @@ from zkpy.cli.main import COMMANDS
 from zkpy.testing import Server
 
 CLIENTS = {
+    "config": "--help",
     "lock": "--server {hosts} /job -- true",
     "dump": "--server {hosts} /",
     "load": "--help",

@@ -8,6 +8,7 @@ The table of commands is in `main`.  These modules are no commands of their own:
 
     of the shell  shell_commands; link, requests and watches, its connection
     of check      port_table
+    of config     config_watch, values_file
     of log        log_selection
     of dump, load subtrees
     of lock       watchdog

@@ -33,7 +33,7 @@ from zkpy.cli.child import (
 from zkpy.cli.formatting import append_to_files
 from zkpy.cli.link import SESSION_TIMEOUT_S
 from zkpy.cli.numbers import Number, Whole
-from zkpy.cli.recipe_client import Connection, connection_options
+from zkpy.cli.recipe_client import Connection, connection_options, end_session, parse_path
 from zkpy.cli.refusals import explain
 from zkpy.cli.watchdog import EXIT_EXPIRED, Watchdog, signal_group
 from zkpy.recipes.locks import HoldState, Lock, LockError, Semaphore
@@ -48,16 +48,7 @@ GRACE: Final = 1 / 20
 time to move from a silent server to another one."""
 POLL_S: Final = 0.1
 """How often the watchdog gets its deadline."""
-CLOSE_S: Final = 2.0
-"""How long the command waits until a server confirms the end of the session."""
 YEAR_S: Final = 365 * 24 * 3600
-
-
-def _parse_path(_: click.Context, __: click.Parameter, path: str) -> str:
-    names = path.removesuffix("/").split("/")
-    if len(names) < 2 or names[0] or any(name in ("", ".", "..") for name in names[1:]):
-        raise click.BadParameter(f"{path!r} is not a path such as /locks/backup")
-    return path
 
 
 class CommandAfterDashes(click.Command):
@@ -70,7 +61,7 @@ class CommandAfterDashes(click.Command):
 
 
 @click.command(cls=CommandAfterDashes, short_help="Run a program while holding a lock.")
-@click.argument("path", callback=_parse_path)
+@click.argument("path", callback=parse_path)
 @click.option(
     "--timeout",
     type=Number(0, YEAR_S),
@@ -133,10 +124,7 @@ def lock(
             tell(f"the server has changed the session's timeout to {run.session.timeout:g} s")
         code = run.run(command, at_least)
     finally:
-        # The end of the session releases the lock.  A silent server must not delay the exit.
-        closing = threading.Thread(target=client.stop, daemon=True)
-        closing.start()
-        closing.join(CLOSE_S)
+        end_session(client)  # This releases the lock.
     sys.exit(code)
 
 

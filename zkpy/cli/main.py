@@ -18,7 +18,7 @@ from zkpy.cli.formatting import escape_unprintable, suggest
 
 GROUPS: Final = {
     "Run servers": ("serve", "ensemble", "etcd", "check"),
-    "Use servers": ("shell", "status", "register", "lock"),
+    "Use servers": ("shell", "status", "register", "lock", "config"),
     "Manage an ensemble": ("init", "reconfig", "recover"),
     "Back up and inspect data": ("backup", "restore", "snapshot", "log", "dump", "load"),
     "Move from or to Apache ZooKeeper": ("migrate", "import", "export"),

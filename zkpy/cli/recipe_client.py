@@ -2,10 +2,12 @@
 
 import functools
 import logging
+import threading
 from collections.abc import Callable
 from typing import Any, Final
 
 import attrs
+import click
 from kazoo.exceptions import AuthFailedError
 from kazoo.protocol.states import KeeperState
 
@@ -16,6 +18,8 @@ from zkpy.cli.srvr import why_no_session
 
 RETRY: Final = {"max_tries": -1, "delay": 0.1, "max_delay": 5.0}
 """How often to look for a server."""
+CLOSE_S: Final = 2.0
+"""How long a command waits until a server confirms the end of the session."""
 
 
 @attrs.frozen
@@ -43,6 +47,25 @@ class Connection:
             raise NotConnected(why_no_session(self.server, self.tls))
         if client.client_state == KeeperState.AUTH_FAILED:
             raise AuthFailedError
+
+
+def end_session(client: AuthenticatingClient) -> None:
+    """Stop the client.  A silent server must not delay the exit."""
+
+    def stop() -> None:
+        client.stop()
+        client.close()
+
+    closing = threading.Thread(target=stop, daemon=True)
+    closing.start()
+    closing.join(CLOSE_S)
+
+
+def parse_path(_: click.Context, __: click.Parameter, path: str) -> str:
+    names = path.removesuffix("/").split("/")
+    if len(names) < 2 or names[0] or any(name in ("", ".", "..") for name in names[1:]):
+        raise click.BadParameter(f"{path!r} is not a path such as /shop/orders")
+    return path
 
 
 def connection_options(command: Callable[..., None]) -> Callable[..., None]:

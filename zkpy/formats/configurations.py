@@ -150,6 +150,11 @@ def kept_revisions(names: list[str]) -> list[int]:
     return sorted(revision for revision in map(revision_of, names) if revision is not None)
 
 
+def guess_keep(revisions: list[int]) -> int:
+    """Return `keep` for a tool.  It must not shorten the history of programs that keep more."""
+    return max(KEEP, len(revisions))
+
+
 def names_to_purge(names: list[str], revision: int, keep: int) -> list[str]:
     """The names to delete so that `keep` remain with this revision: the oldest first, and any that
     is in the way of this revision's name."""
