@@ -120,7 +120,7 @@ CONSOLE = [
         "znodes, depth, ACL entries",
         "console",
     ),
-    ("set create delete set-acl end", "the request", ""),
+    ("set rollback create delete set-acl end", "the request", ""),
     ("etcd/node etcd/set etcd/create etcd/delete etcd/login etcd/end", "the request", ""),
     ("consul/node consul/set consul/create consul/delete consul/end", "the request", ""),
     ("etcd/children etcd/search etcd/count etcd/delete-all etcd/locks", "keys", ""),

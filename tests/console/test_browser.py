@@ -11,6 +11,7 @@ from tests.console.ensemble import Consoles
 from tests.console.scene import shop
 from tests.waiting import until
 from zkpy import __version__
+from zkpy.recipes.config import ConfigPublisher, ConfigSubscriber
 
 pytestmark = [
     pytest.mark.slow,
@@ -67,6 +68,38 @@ def log_in(page, user, password):
     page.type(password)
     page.press("Enter")
     page.see(f"Log out {user}")
+
+
+def test_a_configuration_is_edited_and_rolled_back(page, client):
+    first = {"rate": 1, "id": 2**63 + 1}
+    publisher = ConfigPublisher(client, "/till", dict)
+    publisher.publish(first)
+    page.go("#/tree/till")
+    page.see("No subscriber with a name")
+    with ConfigSubscriber(client, "/till", dict[str, int], name=HOSTILE) as subscriber:
+        page.see("1 current", HOSTILE)
+        page.click("Edit the values")
+        text = page.wait("document.querySelector('textarea')?.value")
+        assert json.loads(text) == first
+        page.press("a", modifiers=2)
+        page.type(text.replace('"rate": 1', '"rate": "fast"'))
+        page.click("Compare")
+        page.click("Note for the history")
+        page.type(HOSTILE)
+        page.click("Save")
+        page.see("revision 2 is in force", "1 refused", "not an int")
+        assert (publisher.at(2).value, publisher.at(2).note) == (first | {"rate": "fast"}, HOSTILE)
+        page.click("Changes of revision 2")
+        page.see('+   "rate": "fast"')
+        page.click("Close")
+        page.click("Roll back to revision 1")
+        page.see("as revision 3", '-   "rate": "fast"')
+        page.click("Roll back")
+        page.see("rollback to 1", "1 current")
+        assert (subscriber.revision, subscriber.value) == (3, first)
+        assert page.run("document.querySelectorAll('main img').length") == 0
+    page.see("No subscriber with a name")
+    client.delete("/till", recursive=True)
 
 
 def test_the_tree_is_browsed_by_keyboard_and_mouse(page):

@@ -11,6 +11,7 @@ loads.
     subtree.py         a znode with all below it: counted and deleted
     acl.py             the ACL of a znode, replaced
     znode_purposes.py  locks, elections, services ... recognised by their znodes
+    configurations.py  published configurations: history, subscribers, new revisions
     sessions.py        sessions, and what each one holds
     key_requests.py    the requests about etcd and Consul
     stores.py          what the browsers of their keys have in common

@@ -18,6 +18,7 @@ import attrs
 from zkpy.base.words import counted
 from zkpy.console.members import BAD, CARE, WELL
 from zkpy.consul.catalog.instances import decode
+from zkpy.formats.configurations import HISTORY, history_name
 from zkpy.formats.contenders import (
     CURATOR_LATCH,
     CURATOR_LEASE,
@@ -183,7 +184,9 @@ async def _find_configuration(
         return None
     by = f", published by {found['by']}" if found.get("by") else ""
     note = f": {found['note']}" if found.get("note") else ""
-    purpose = Purpose("Configuration", path, f"revision {revision} is in force{by}{note}", WELL)
+    is_copy = path.endswith(f"/{HISTORY}/{history_name(revision)}")
+    where = "in the history" if is_copy else "in force"
+    purpose = Purpose("Configuration", path, f"revision {revision} is {where}{by}{note}", WELL)
     purpose.heads = ("Setting", "Value")
     for key, value in islice(values.items(), ROWS_MAX):
         await source.rest()

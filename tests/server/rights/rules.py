@@ -192,7 +192,7 @@ CONSOLE = {
     "node": May.ROOT_HERE,
     **{f"{store}/{name}": may for store in ("etcd", "consul") for name, may in _ON_KEYS.items()},
     **{f"{store}/{name}": may for store in ("etcd", "consul") for name, may in _LISTS.items()},
-    **dict.fromkeys(("set-acl", "etcd/history", "consul/deregister"), May.ROOT),
+    **dict.fromkeys(("set-acl", "rollback", "etcd/history", "consul/deregister"), May.ROOT),
     **dict.fromkeys(("etcd/login", "etcd/leases"), May.ANYONE),
     **dict.fromkeys(("consul/sessions", "consul/services", "consul/service"), May.ANYONE),
 }

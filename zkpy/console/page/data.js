@@ -70,4 +70,12 @@ export function editable(node) {
   return lines.some((line) => /[\r\n]/.test(line)) ? null : { text: lines.join("\n"), ends };
 }
 
+/** The same for a published configuration: only its values, unless another tool has written it.
+ *  The values are cut out of the text, because JavaScript would round long numbers. */
+export function editableValues(node) {
+  const whole = editable(node);
+  const values = whole?.text.match(/^\{"format":1,.*?,"values":(.*)\}$/s)?.[1];
+  return values && isJson(values) ? { ...whole, text: values } : whole;
+}
+
 export const encode = (text) => btoa(Array.from(new TextEncoder().encode(text), (each) => String.fromCharCode(each)).join(""));

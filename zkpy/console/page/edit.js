@@ -1,7 +1,7 @@
 // Changes of a znode or key: with the version that was read, after a look at the difference.
 
 import { ask } from "./api.js";
-import { editable, encode, indent, isJson, unfold } from "./data.js";
+import { editable, editableValues, encode, indent, isJson, unfold } from "./data.js";
 import { button, dialog } from "./dialog.js";
 import { fill, h, shown } from "./dom.js";
 import { znodes } from "./stores.js";
@@ -55,7 +55,9 @@ export function difference(old, fresh) {
 
 /** Edit the text of a znode in place of its view; `done` ends that. */
 export function edit(store, home, node, done) {
-  let { text: base, ends } = editable(node);
+  const textOf = node.configuration ? editableValues : editable;
+  const note = node.configuration && h("input", { autocomplete: "off", maxlength: 1000 });
+  let { text: base, ends } = textOf(node);
   let { version, czxid } = node.stat;
   /** The znode as another client has left it meanwhile. */
   let newer = null;
@@ -84,7 +86,8 @@ export function edit(store, home, node, done) {
 
   const review = () => {
     if (mine() === base) return foot(h("p", {}, "Nothing is changed."), button("Compare", review, "main"));
-    fill(home, title, meanwhile, h("p", {}, `This replaces ${store.version} ${version}:`), difference(base, mine()), below);
+    const effect = node.configuration ? `This publishes revision ${version + 1}:` : `This replaces ${store.version} ${version}:`;
+    fill(home, title, meanwhile, h("p", {}, effect), difference(base, mine()), note && h("label", { class: "below" }, "Note for the history", note), below);
     foot(isJson(base) && !isJson(mine()) && h("p", { class: "warning" }, "▲ It was valid JSON, and no longer is."),
       [button("Save", save, "main"), button("Back", write)]);
   };
@@ -92,7 +95,7 @@ export function edit(store, home, node, done) {
   const save = async () => {
     if (newer) return conflict(newer);
     try {
-      await ask(`${store.api}set`, { path: node.path, data: encode(mine().replaceAll("\n", ends)), version });
+      await ask(`${store.api}set`, { path: node.path, data: encode(mine().replaceAll("\n", ends)), version, note: note?.value });
       done();
     } catch (why) {
       if (why.answer.node) conflict(why.answer.node);
@@ -102,7 +105,7 @@ export function edit(store, home, node, done) {
 
   /** Another client was quicker: show both changes. */
   const conflict = (now) => {
-    const theirs = editable(now);
+    const theirs = textOf(now);
     if (theirs === null) return foot(h("p", { class: "warning" }, "Another client replaced it by data that cannot be edited here."), null);
     const before = base;
     ({ text: base, ends } = theirs);

@@ -2,6 +2,7 @@
 
 import { access, editAcl } from "./acl.js";
 import { ask } from "./api.js";
+import { revisions, subscribers } from "./configuration.js";
 import { decode, editable, hex, indent, isJson, textOf } from "./data.js";
 import { button } from "./dialog.js";
 import { ago, bytes, count, duration, fill, h, link, number, renew, shown } from "./dom.js";
@@ -67,11 +68,15 @@ function draw() {
   if (editing) return;
   home.inert = false;
   if (!known.stat) renew(home, crumbs(), missing());
-  else if (store === znodes) renew(home, crumbs(), use(known.use), data(), children(), stat(), access(known, () => editAcl(known, () => reading.now())));
+  else if (store === znodes) renew(home, crumbs(), use(known.use), known.configuration && published(), data(), children(), stat(), access(known, () => editAcl(known, () => reading.now())));
   else renew(home, crumbs(), data(), children(), aboutKey(), store === etcd && history(known, draw));
   if (document.activeElement.matches("body, main, article")) restore?.();
   restore = null;
 }
+
+const published = () => [
+  h("section", {}, h("button", { type: "button", disabled: editable(known) === null, onclick: begin }, "Edit the values")),
+  subscribers(known), revisions(known)];
 
 /** The first children of a znode, or the first keys in a folder. */
 function children() {

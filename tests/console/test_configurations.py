@@ -1,0 +1,69 @@
+"""In the console, an edit of a published configuration is a revision."""
+
+import base64
+
+from tests.console.test_rights import ANN, ANNS, create
+from tests.console.test_stores import ask
+from tests.server.all_ports import serving
+from zkpy.formats.configurations import KEEP, Document, decode, encode
+from zkpy.wire.codes import OpCode
+from zkpy.wire.records import SetDataRequest
+
+LOOPS = ["uvloop"]
+FIRST = encode(Document(1, "a" * 32, 1, "ops", "", {"rate": 1}))
+
+
+async def plant(clients):
+    client = clients.zookeeper("ann:pw")
+    for path in ("/c", "/c/history", "/c/history/0000000001"):
+        await create(client, path, ANNS)
+    for path in ("/c", "/c/history/0000000001"):
+        await client.request(OpCode.SET_DATA, SetDataRequest(path, FIRST, 0))
+    return client
+
+
+async def edit(clients, data, version, login=ANN):
+    text = base64.b64encode(data).decode()
+    return (await clients.console("set", path="/c", data=text, version=version, login=login))[0]
+
+
+async def read(clients, path="/c"):
+    return decode(base64.b64decode((await ask(clients, "node", path=path, login=ANN))["data"]))
+
+
+async def test_an_edit_gets_a_protected_copy_in_a_bounded_history(tmp_path):
+    async with serving(tmp_path) as clients:
+        await plant(clients)
+        assert await edit(clients, FIRST.replace(b'"rate":1', b'"rate":2'), 1) == 200
+        found = await read(clients)
+        assert (found.revision, found.by, found.values) == (2, "ann in the console", {"rate": 2})
+        assert found == await read(clients, "/c/history/0000000002")
+        assert (await clients.console("node", path="/c/history/0000000002"))[0] == 403
+        for version in range(2, KEEP + 2):
+            assert await edit(clients, b"{}", version) == 200
+        history = (await ask(clients, "node", path="/c", login=ANN))["configuration"]["history"]
+        assert [row["revision"] for row in history] == list(range(KEEP + 2, 2, -1))
+
+
+async def test_a_refused_edit_changes_nothing(tmp_path):
+    async with serving(tmp_path) as clients:
+        await plant(clients)
+        for data in (b"{", b"[]", b'{"a": NaN}', b'{"a": 1e999}', rb'{"a": "\ud83d"}'):
+            assert await edit(clients, data, 1) == 400
+        assert await edit(clients, b'{"a": "%b"}' % (b"x" * 500_000), 1) == 413
+        assert await edit(clients, b"{}", 0) == 409
+        assert await edit(clients, b"{}", 1, login=None) == 403
+        for revision, login, status in ((9, ANN, 404), ("1", ANN, 400), (1, None, 403)):
+            question = {"path": "/c", "version": 1, "revision": revision, "login": login}
+            assert (await clients.console("rollback", **question))[0] == status
+        assert await read(clients) == await read(clients, "/c/history/0000000001") == decode(FIRST)
+
+
+async def test_a_rollback_repairs_an_overwritten_znode(tmp_path):
+    async with serving(tmp_path) as clients:
+        client = await plant(clients)
+        await client.request(OpCode.SET_DATA, SetDataRequest("/c", b"by hand", 1))
+        assert (await ask(clients, "node", path="/c", login=ANN))["use"]["level"] == "bad"
+        await ask(clients, "rollback", path="/c", version=2, revision=1, login=ANN)
+        found = await read(clients)
+        assert (found.revision, found.note, found.values) == (3, "rollback to 1", {"rate": 1})

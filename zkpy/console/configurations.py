@@ -1,0 +1,154 @@
+"""Published configurations: their history and subscribers, and edits that become revisions.
+
+`zkpy.formats.configurations` has the znodes.  The console knows no schema, so only subscribers can
+tell whether the values fit.
+"""
+
+import uuid
+from itertools import islice
+from typing import Any, Final
+
+import attrs
+
+from zkpy.base.errors import ZkError
+from zkpy.console.members import BAD, CARE, WELL
+from zkpy.console.tree import AT_ONCE, SHOWN_BYTES, Reader, Refused, refusal_of
+from zkpy.console.znode_purposes import ROWS_MAX, TIME_MS_MAX, Purpose
+from zkpy.formats import configurations as formats
+from zkpy.formats.configurations import HISTORY, SUBSCRIBERS, Document, history_name
+from zkpy.state.paths import prefix_of
+from zkpy.wire.codes import CreateMode, ErrorCode, OpCode
+from zkpy.wire.jute import Record
+from zkpy.wire.operations import MultiRequest
+from zkpy.wire.records import CreateRequest, DeleteRequest, ErrorResponse, SetDataRequest
+
+_STATES: Final = ("refused", "behind", "current")
+"""The order in which the page lists subscribers."""
+
+
+@attrs.frozen
+class Edit:
+    """What the page and the server say about a new revision, beside its values."""
+
+    version: int
+    """The version of the znode that the page has read."""
+    at: int
+    by: str
+    note: str
+
+
+def _copy_path(path: str, revision: int) -> str:
+    return f"{prefix_of(path)}{HISTORY}/{history_name(revision)}"
+
+
+def _copy_names(reader: Reader, path: str) -> list[str]:
+    return list(islice(reader.names(prefix_of(path) + HISTORY), AT_ONCE))
+
+
+async def _read_header(reader: Reader, path: str) -> formats.Header | None:
+    try:
+        return formats.decode_header((await reader.data_of(path))[:SHOWN_BYTES])
+    except ValueError:
+        return None
+
+
+async def is_configuration(reader: Reader, path: str) -> bool:
+    """The history tells, too, because another tool may have overwritten the znode itself."""
+    if prefix_of(path) + HISTORY not in reader.tables.tree.nodes:
+        return False
+    if await _read_header(reader, path):
+        return True
+    revisions = formats.kept_revisions(_copy_names(reader, path))
+    return bool(revisions and await _read_header(reader, _copy_path(path, revisions[-1])))
+
+
+async def add_details(reader: Reader, node: dict[str, Any]) -> None:
+    """Add the history and the subscribers to what `Reader.read` has returned."""
+    path, version = node["path"], node["stat"]["version"]
+    header = await _read_header(reader, path)
+    if header is None or header.revision < version:
+        says = "Subscribers refuse this znode, which another tool has written. Edit or roll back."
+        node["use"] = attrs.asdict(Purpose("Configuration", path, says, BAD))
+    history = []
+    for revision in reversed(formats.kept_revisions(_copy_names(reader, path))[-ROWS_MAX:]):
+        copy_path = _copy_path(path, revision)
+        if copy := await _read_header(reader, copy_path):
+            at = min(max(copy.at, 0), TIME_MS_MAX)
+            history.append(attrs.asdict(copy) | {"revision": revision, "at": at, "path": copy_path})
+        await reader.rest()
+    folder, subscribers = prefix_of(path) + SUBSCRIBERS, []
+    counts = dict.fromkeys(_STATES, 0)
+    for name in list(islice(reader.names(folder), AT_ONCE)):
+        data = await reader.data_of(f"{folder}/{name}")
+        if report := formats.decode_report(data[:SHOWN_BYTES]):
+            state = report.state(version)
+            counts[state] += 1
+            subscribers.append(attrs.asdict(report) | {"state": state, "path": f"{folder}/{name}"})
+        await reader.rest()
+    subscribers.sort(key=lambda row: (_STATES.index(row["state"]), row["name"]))
+    if counts["refused"] and node["use"] and node["use"]["level"] == WELL:
+        node["use"]["level"] = CARE
+    node["configuration"] = {
+        "history": history,
+        "folder": folder,
+        "subscribers": subscribers[:ROWS_MAX],
+        "counts": counts,
+    }
+
+
+async def edit(reader: Reader, path: str, data: bytes, how: Edit) -> dict[str, Any]:
+    """Publish `data`, which are the values, or a whole document with them."""
+    try:
+        values = formats.parse(data)
+    except ValueError as why:
+        raise Refused(400, f"Nothing was published, because the text is {why}.") from None
+    if isinstance(values, dict) and formats.is_document(values):
+        values = values["values"]
+    if not isinstance(values, dict):
+        raise Refused(400, 'The values of a configuration are a JSON object, such as {"rate": 5}.')
+    return await _publish(reader, path, values, how)
+
+
+async def roll_back(reader: Reader, path: str, revision: object, how: Edit) -> dict[str, Any]:
+    await reader.check_read(path)
+    if type(revision) is not int:
+        raise Refused(400, "A rollback names a revision.")
+    try:
+        values = formats.decode(await reader.data_of(_copy_path(path, revision))).values
+    except ValueError:
+        raise Refused(404, f"The history has no revision {revision} that you may read.") from None
+    how = attrs.evolve(how, note=how.note or f"rollback to {revision}")
+    return await _publish(reader, path, values, how)
+
+
+async def _publish(reader: Reader, path: str, values: dict[str, Any], how: Edit) -> dict[str, Any]:
+    revision = how.version + 1
+    await reader.rest()
+    try:
+        data = formats.encode(
+            Document(revision, uuid.uuid4().hex, how.at, how.by, how.note, values)
+        )
+    except (ValueError, RecursionError):
+        raise Refused(400, "A value cannot be written as JSON in UTF-8.") from None
+    if len(data) > formats.MAX_BYTES:
+        raise Refused(413, f"A revision has at most {formats.MAX_BYTES:,} bytes.")
+    await reader.catch_up()
+    await reader.check_read(path)
+    names = _copy_names(reader, path)
+    keep = formats.guess_keep(formats.kept_revisions(names))
+    writes: list[tuple[int, Record]] = [
+        (int(OpCode.SET_DATA), SetDataRequest(path, data, how.version))
+    ]
+    for name in formats.names_to_purge(names, revision, keep):
+        writes.append((int(OpCode.DELETE), DeleteRequest(f"{prefix_of(path)}{HISTORY}/{name}", -1)))
+    # The tables have the whole ACL, whereas getACL would hide its digests from most users.
+    acl = list(reader.tables.tree.acl_of(path))
+    copy = CreateRequest(_copy_path(path, revision), data, acl, int(CreateMode.PERSISTENT))
+    writes.append((int(OpCode.CREATE), copy))
+    for result in (await reader.client.request(OpCode.MULTI, MultiRequest(writes))).results:
+        if isinstance(result.body, ErrorResponse) and result.body.error:
+            refused = refusal_of(ZkError(ErrorCode(result.body.error)))
+            if result.body.error == ErrorCode.BAD_VERSION:
+                refused.document["node"] = await reader.read(path)
+            raise refused
+    return {"version": revision}
