@@ -316,6 +316,8 @@ def safe_result(handler: SequentialThreadingHandler) -> Any:
 def make_queue_safe(client: KazooClient) -> None:
     """A caller puts its callback into this queue if the answer is there already."""
     completions = client.handler.completion_queue
+    if not hasattr(completions, "not_full"):
+        return  # gevent's monkey-patching has put a queue without locks in its place.
     make_safe(completions.not_full)
     make_safe(completions.not_empty)
     # After an interrupted `put`, this count would end kazoo's thread.  kazoo never reads it.

@@ -1,6 +1,7 @@
 """The parts that stand in for kazoo's own, and what a fork leaves of a client."""
 
 import contextlib
+import queue
 import socket
 import threading
 from unittest.mock import MagicMock
@@ -68,6 +69,13 @@ def test_only_the_connection_of_kazoos_own_handler_gets_another_select():
     Session.of(plain), Session.of(own)
     assert plain._connection.handler.select is poll and plain.handler.select is not poll
     assert own._connection.handler is own.handler
+
+
+def test_kazoos_own_handler_may_have_another_kind_of_queue(monkeypatch):
+    """It has one after gevent's monkey-patching."""
+    monkeypatch.setattr(SequentialThreadingHandler, "queue_impl", queue.SimpleQueue)
+    client = KazooClient()
+    assert Session.of(client).client is client
 
 
 def test_system_without_poll_or_fork_is_served(monkeypatch):
