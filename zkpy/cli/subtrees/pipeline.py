@@ -1,6 +1,7 @@
 """Reads and writes many znodes with few round trips, in bounded memory."""
 
 import logging
+import select
 import time
 from collections import deque
 from collections.abc import Iterable, Iterator
@@ -44,6 +45,9 @@ def connected(connection: Connection, timeout_s: float) -> Iterator[Client]:
     link = Link(connection.server, timeout_s, identities=connection.identities, tls=connection.tls)
     with closing(link):
         try:
+            # kazoo makes a new selector for each wait, which doubles the time of a dump.  That
+            # serves programs with more than 1,024 open files, and a command has only a few.
+            link.client.handler.select = select.select
             link.client.sync("/")
             yield link.client
         except KazooException as why:
