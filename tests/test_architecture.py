@@ -60,6 +60,7 @@ IMPORTS = """
 .cli.values_file: .formats .recipes yaml
 .cli.lock: .cli .recipes click kazoo
 .cli.register: .base .cli .recipes click kazoo
+.cli.subtrees: .base .cli .formats .wire click kazoo
 .__main__: .cli
 zkpy:
 .recipes: .formats .old_names kazoo

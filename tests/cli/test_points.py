@@ -149,6 +149,12 @@ def test_a_wrong_call_is_explained(digests, words, said):
     assert said in run(f"restore --data-dir new --before {FIRST + 1} {words}").stderr
 
 
+def test_the_data_of_zkpy_etcd_is_found(digests, tmp_path):
+    (tmp_path / "etcd/member/snap").mkdir(parents=True)
+    (tmp_path / "data").rename("etcd/member/snap/db")
+    assert read_before("etcd", "logs", Zxid(FIRST + 15)).state.digest == digests[15]
+
+
 def test_a_clock_that_went_back_is_reported(tmp_path):
     write_history(tmp_path, [1000, 9000, 2000, 9000])
     backup = read_before(f"{tmp_path}/data", f"{tmp_path}/logs", Time(5000))

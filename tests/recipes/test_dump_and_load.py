@@ -9,6 +9,7 @@ import pytest
 from click.testing import CliRunner
 from kazoo.security import OPEN_ACL_UNSAFE, READ_ACL_UNSAFE, make_digest_acl
 
+from tests.waiting import until
 from zkpy.cli.main import zkpy
 from zkpy.cli.requests import create_container
 from zkpy.cli.subtrees import pipeline
@@ -143,9 +144,16 @@ def test_a_loaded_configuration_is_accepted_and_continues(run, client, root):
     publisher = ConfigPublisher(client, root, Settings)
     for rate in (1, 2, 3):
         publisher.publish(Settings(rate))
-    file = run("dump", root).stdout
-    client.delete(root, recursive=True)
-    run("load", "-", file=file)
+    with ConfigSubscriber(client, root, Settings, name="running") as running:
+        running.wait(timeout=LIMIT_S)
+        until(
+            lambda: (
+                client.exists(f"{root}/subscribers") and client.get_children(f"{root}/subscribers")
+            )
+        )
+        file = run("dump", root).stdout
+        client.delete(root, recursive=True)
+        run("load", "-", file=file)
     with ConfigSubscriber(client, root, Settings) as subscriber:
         subscriber.wait(timeout=LIMIT_S)
         assert (subscriber.revision, subscriber.refused) == (3, None)

@@ -69,14 +69,10 @@ def load(
         plan = Plan(pipeline.with_progress(znodes, "znodes checked"), path, spool)
         with pipeline.connected(connection, timeout) as client:
             differing = plan.compare(client)
-            listed = list_paths([step.path for step in differing], "existing znode")
             if differing and keep_existing:
-                plan.notes.append(
-                    f"The file differs from {listed}, which the load does not change."
-                )
-                for step in differing:
-                    step.keep()
+                plan.keep_existing(differing)
             elif differing and not overwrite:
+                listed = list_paths([step.path for step in differing], "existing znode")
                 raise ConfigError(
                     f"the file differs from {listed}, so nothing was written. Add --keep-existing "
                     "or --overwrite, or name another PATH. --overwrite --dry-run lists all changes"

@@ -63,7 +63,7 @@ def with_progress(items: Iterable[T], text: str) -> Iterator[T]:
     """Print the number of items so far, and the text, every few seconds."""
     due = time.monotonic() + PROGRESS_S
     for count, item in enumerate(items):
-        if time.monotonic() >= due:
+        if count > 1 and time.monotonic() >= due:
             click.echo(f"{count:,} {text}", err=True)
             due = time.monotonic() + PROGRESS_S
         yield item

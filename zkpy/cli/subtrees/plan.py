@@ -25,6 +25,7 @@ from zkpy.cli.link import Client
 from zkpy.cli.subtrees import pipeline
 from zkpy.cli.subtrees.dump_file import OPEN_ACL, Znode
 from zkpy.cli.subtrees.pipeline import Operation, rooted
+from zkpy.formats import configurations
 
 UNFINISHED: Final = ACL(0, Id("ip", "0.0.0.0"))
 ATTEMPTS_MAX: Final = 20
@@ -99,6 +100,7 @@ class Step:
         return bool(self.missing_children or self.skipped_numbers or self.version or self.sets_data)
 
     def keep(self) -> None:
+        """Leave the data, the ACL and the version of the existing znode as they are."""
         self.is_missing = self.sets_data = self.sets_acl = False
         self.version = 0
 
@@ -156,7 +158,7 @@ class Plan:
                     self._compare_znode(steps[found.path], found)
             for path in untouchable[known:]:
                 steps[path].keep()
-                steps[path].found_sequence = 1 << 31
+                steps[path].found_sequence = 1 << 31  # No numbers are skipped below it.
             parents = [steps[path] for path in level if not steps[path].is_missing]
             level = [child.path for parent in parents for child in parent.children]
         if untouchable:
@@ -176,6 +178,15 @@ class Plan:
         if has_hidden_hash(found.acl):
             wanted = set(map(_hide_hash, wanted))
         step.sets_acl = not step.is_unfinished and set(found.acl) != wanted
+
+    def keep_existing(self, differing: list[Step]) -> None:
+        for step in differing:
+            step.keep()
+        listed = list_paths([step.path for step in differing], "existing znode")
+        self.notes.append(
+            f"The load does not change {listed}, for which the file has other data or another ACL. "
+            "If you need what the file has, load it with --overwrite, or at another PATH."
+        )
 
     def keep_later_configurations(self) -> None:
         """A version cannot go back, and subscribers refuse a revision that differs from it."""
@@ -276,4 +287,9 @@ def _number_after_children(step: Step) -> int:
 
 def _is_configuration(znode: Znode) -> bool:
     """Whether the znode has a published configuration, whose revision must equal its version."""
-    return (znode.data or b"").startswith(b'{"format":1,"revision":%d,' % znode.version)
+    if not znode.version or not znode.data:
+        return False
+    try:
+        return configurations.decode_header(znode.data).revision == znode.version
+    except ValueError:
+        return False
