@@ -108,7 +108,7 @@ class Hooks(ABC):
         if has_plain_threads(client):
             client.handler.async_result = partial(safe_result, client.handler)
             make_queue_safe(client)
-            if hasattr(select, "poll"):
+            if sys.platform != "win32" and hasattr(select, "poll"):
                 connection.handler = copy.copy(client.handler)
                 connection.handler.select = poll
         _HOOKED.add(self)
@@ -347,12 +347,13 @@ def module_lock() -> threading.Lock:
     return lock
 
 
-def poll(
-    readers: list[socket.socket], writers: list[socket.socket], errors: object, timeout: float
-) -> tuple[list[socket.socket], list[socket.socket], list[socket.socket]]:
-    """`select` for kazoo's connection.  kazoo's own makes and closes an epoll object five times for
-    each request, which is much of a request's cost."""
-    if sys.platform != "win32":
+if sys.platform != "win32":
+
+    def poll(
+        readers: list[socket.socket], writers: list[socket.socket], errors: object, timeout: float
+    ) -> tuple[list[socket.socket], list[socket.socket], list[socket.socket]]:
+        """`select` for kazoo's connection.  kazoo's own makes and closes an epoll object five times
+        for each request, which is much of a request's cost."""
         waiter = select.poll()
         for sockets, event in ((readers, select.POLLIN), (writers, select.POLLOUT)):
             for each in sockets:
@@ -360,7 +361,6 @@ def poll(
         ready = dict(waiter.poll(timeout * 1000))
         readable = [each for each in readers if each.fileno() in ready]
         return readable, [each for each in writers if each.fileno() in ready], []
-    raise NotImplementedError("Windows has no poll, so kazoo keeps its own select there")
 
 
 def wake_when_ready(asked: Any, wake: Callable[[], object]) -> None:
