@@ -148,7 +148,7 @@ def _find_secret_keys(kind: Any, visited: list[Any]) -> set[str]:
             hints = typing.get_type_hints(kind)
             inner += hints.values()
             keys = {name for name, hint in hints.items() if _holds_secret(hint)}
-        keys |= {field.name for field in fields_of(kind) if not field.is_shown}
+            keys |= {field.name for field in fields_of(kind) if not field.is_shown}
     for inner_kind in inner:
         keys |= _find_secret_keys(inner_kind, visited)
     return keys
@@ -191,7 +191,10 @@ class Field:
 
 def fields_of(kind: Any) -> list[Field]:
     if _is_typed_dict(kind):
-        return [Field(name, name, name in kind.__required_keys__) for name in kind.__annotations__]
+        # `__required_keys__` overlooks a NotRequired in an annotation that is a string.
+        hints = typing.get_type_hints(kind, include_extras=True)
+        optional = {name for name in hints if typing.get_origin(hints[name]) is typing.NotRequired}
+        return [Field(name, name, name in kind.__required_keys__ - optional) for name in hints]
     if hasattr(kind, "_field_defaults"):
         return [Field(name, name, name not in kind._field_defaults) for name in kind._fields]
     if attrs.has(kind):
@@ -354,6 +357,7 @@ _COLLECTIONS: Final[dict[Any, Callable[[list[Any]], Any]]] = {
     frozenset: frozenset,
     collections.deque: collections.deque,
     abc.Sequence: _Sequence,
+    abc.Collection: _Sequence,
     abc.MutableSequence: list,
     abc.Set: frozenset,
 }

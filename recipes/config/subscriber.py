@@ -343,12 +343,9 @@ class ConfigSubscriber(Running, Generic[T]):
         return None
 
     def _try_out(self, document: Document, value: T) -> None:
-        for key in find_unknown_keys(self.schema, document.values, value):
-            if key not in self._logged_keys:
-                self._logged_keys.add(key)
-                log.warning(
-                    "%s: the schema does not know the key %r, and ignores it", self.path, key
-                )
+        for key in find_unknown_keys(self.schema, document.values, value, self._logged_keys):
+            self._logged_keys.add(key)
+            log.warning("%s: the schema does not know the key %r, and ignores it", self.path, key)
         if self._accept is not None:
             check_value(self._accept, value, document.values)
 

@@ -11,7 +11,7 @@ for every kind of schema, so this module compares only plain forms:
 import copy
 import json
 from collections import defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Container, Iterator
 from typing import Any, Final, TypeVar
 
 import attrs
@@ -34,23 +34,32 @@ class _Lost:
     target: dict[str, Any]
 
 
-def find_unknown_keys(schema: Schema[T], stored: dict[str, Any], value: T) -> list[str]:
-    """Return places such as `pools[].weight`.  `value` is what the schema has read in `stored`."""
+def find_unknown_keys(
+    schema: Schema[T], stored: dict[str, Any], value: T, named: Container[str] = ()
+) -> list[str]:
+    """Return places such as `pools[].weight`, except the `named` ones.  `value` is what the schema
+    has read in `stored`."""
     try:
         known = plain_of(value)
-    except InvalidConfigError:
-        return []  # A subscriber's schema need not be able to write.
-    if known == stored:
-        return []
-    stored = copy.deepcopy(stored)
-    by_place = {lost.place: lost for lost in _find_lost(stored, known, known, "")}
-    unknown = []
-    for lost in list(by_place.values())[:NAMED_MAX]:
-        removed = lost.source.pop(lost.key)
-        if _reads_as(schema, stored, known):  # Otherwise the key is another name of a field.
-            unknown.append(lost.place)
-        lost.source[lost.key] = removed
-    return unknown
+        if all(lost.place in named for lost in _find_lost(stored, known, known, "")):
+            return []
+        stored = copy.deepcopy(stored)
+    except (InvalidConfigError, ValueError, AttributeError, RecursionError):
+        return []  # A subscriber's schema need not be able to write its values.
+    all_lost = _find_lost(stored, known, known, "")
+    by_place = {lost.place: lost for lost in all_lost if lost.place not in named}
+    suspects = list(by_place.values())[:NAMED_MAX]
+
+    def are_ignored(keys: list[_Lost]) -> bool:
+        removed = [(lost, lost.source.pop(lost.key)) for lost in keys]
+        is_same = _reads_as(schema, stored, known)
+        for lost, item in removed:
+            lost.source[lost.key] = item
+        return is_same
+
+    if not are_ignored(suspects):  # One of the keys is another name of a field.
+        suspects = [lost for lost in suspects if are_ignored([lost])]
+    return [lost.place for lost in suspects]
 
 
 def keep_unknown_keys(

@@ -7,7 +7,7 @@ from tests.console.test_stores import ask
 from tests.server.all_ports import serving
 from zkpy.formats.configurations import KEEP, Document, decode, encode
 from zkpy.wire.codes import OpCode
-from zkpy.wire.records import SetDataRequest
+from zkpy.wire.records import OPEN_ACL, SetACLRequest, SetDataRequest
 
 LOOPS = ["uvloop"]
 FIRST = encode(Document(1, "a" * 32, 1, "ops", "", {"rate": 1}))
@@ -67,3 +67,12 @@ async def test_a_rollback_repairs_an_overwritten_znode(tmp_path):
         await ask(clients, "rollback", path="/c", version=2, revision=1, login=ANN)
         found = await read(clients)
         assert (found.revision, found.note, found.values) == (3, "rollback to 1", {"rate": 1})
+
+
+async def test_an_open_copy_of_a_protected_configuration_is_pointed_out(tmp_path):
+    async with serving(tmp_path) as clients:
+        client = await plant(clients)
+        await client.request(OpCode.SET_ACL, SetACLRequest("/c/history/0000000001", [*OPEN_ACL], 0))
+        await edit(clients, b"{}", 1)
+        history = (await ask(clients, "node", path="/c", login=ANN))["configuration"]["history"]
+        assert [row["is_more_open"] for row in history] == [False, True]

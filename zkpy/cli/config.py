@@ -111,6 +111,8 @@ def publish(
         raise click.UsageError("--dry-run publishes nothing, so leave --wait out.")
     values = _read_file(file, format, schema)
     with _connect(connection, path) as publisher:
+        if expected is None:
+            _refuse_foreign_znode(publisher)
         if dry_run:
             _preview(publisher, values, expected)
             return
@@ -295,10 +297,11 @@ def _connect(
     try:
         connection.start(client)
         yield ConfigPublisher(client, path, dict, timeout=ANSWER_S)
-    except KazooException as why:
+    except NoAuthError as why:
         # The recipe gives a reason if the ACL is that of another znode than PATH.
-        has_reason = isinstance(why, NoAuthError) and str(why)
-        refuse(has_reason or explain(why, path), EXIT_FAILED)
+        refuse(str(why) or f"{path}: the ACL does not permit this; use --auth", EXIT_FAILED)
+    except KazooException as why:
+        refuse(explain(why, path), EXIT_FAILED)
     except FormatError:
         refuse(f"{path} was written by another tool: publish or roll back", EXIT_FAILED)
     except ConfigError as why:
@@ -349,6 +352,16 @@ def _read_revision(publisher: Publisher, revision: int | None) -> dict[str, Any]
     if found.revision < in_force:
         tell(f"another tool has edited {publisher.path}, so subscribers refuse these values")
     return found.value
+
+
+def _refuse_foreign_znode(publisher: Publisher) -> None:
+    """A slip in the path must not replace data of which there is no history."""
+    try:
+        publisher.current()
+    except FormatError:
+        if not publisher.history():
+            advice = f"to replace them, add --expected {_in_force(publisher)}"
+            refuse(f"{publisher.path} holds the data of another tool: {advice}", EXIT_FAILED)
 
 
 def _preview(publisher: Publisher, values: dict[str, Any], expected: int | None) -> None:

@@ -11,13 +11,13 @@ from typing import Any, Final
 import attrs
 
 from zkpy.base.errors import ZkError
-from zkpy.console.members import BAD, CARE, WELL
+from zkpy.console.members import BAD, CARE
 from zkpy.console.tree import AT_ONCE, SHOWN_BYTES, Reader, Refused, refusal_of
 from zkpy.console.znode_purposes import ROWS_MAX, TIME_MS_MAX, Purpose
 from zkpy.formats import configurations as formats
 from zkpy.formats.configurations import HISTORY, SUBSCRIBERS, Document, history_name
 from zkpy.state.paths import prefix_of
-from zkpy.wire.codes import CreateMode, ErrorCode, OpCode
+from zkpy.wire.codes import CreateMode, ErrorCode, OpCode, Perm
 from zkpy.wire.jute import Record
 from zkpy.wire.operations import MultiRequest
 from zkpy.wire.records import CreateRequest, DeleteRequest, ErrorResponse, SetDataRequest
@@ -66,34 +66,53 @@ async def add_details(reader: Reader, node: dict[str, Any]) -> None:
     """Add the history and the subscribers to what `Reader.read` has returned."""
     path, version = node["path"], node["stat"]["version"]
     header = await _read_header(reader, path)
-    if header is None or header.revision < version:
+    is_overwritten = header is None or header.revision < version
+    folder = prefix_of(path) + SUBSCRIBERS
+    subscribers = await _list_subscribers(reader, folder, version)
+    states = [row["state"] for row in subscribers]
+    if is_overwritten:
         says = "Subscribers refuse this znode, which another tool has written. Edit or roll back."
         node["use"] = attrs.asdict(Purpose("Configuration", path, says, BAD))
-    history = []
-    for revision in reversed(formats.kept_revisions(_copy_names(reader, path))[-ROWS_MAX:]):
-        copy_path = _copy_path(path, revision)
-        if copy := await _read_header(reader, copy_path):
-            at = min(max(copy.at, 0), TIME_MS_MAX)
-            history.append(attrs.asdict(copy) | {"revision": revision, "at": at, "path": copy_path})
-        await reader.rest()
-    folder, subscribers = prefix_of(path) + SUBSCRIBERS, []
-    counts = dict.fromkeys(_STATES, 0)
-    for name in list(islice(reader.names(folder), AT_ONCE)):
-        data = await reader.data_of(f"{folder}/{name}")
-        if report := formats.decode_report(data[:SHOWN_BYTES]):
-            state = report.state(version)
-            counts[state] += 1
-            subscribers.append(attrs.asdict(report) | {"state": state, "path": f"{folder}/{name}"})
-        await reader.rest()
-    subscribers.sort(key=lambda row: (_STATES.index(row["state"]), row["name"]))
-    if counts["refused"] and node["use"] and node["use"]["level"] == WELL:
+    elif "refused" in states and node["use"] is not None:
         node["use"]["level"] = CARE
     node["configuration"] = {
-        "history": history,
+        "is_overwritten": is_overwritten,
+        "history": await _list_history(reader, path),
         "folder": folder,
         "subscribers": subscribers[:ROWS_MAX],
-        "counts": counts,
+        "counts": {state: states.count(state) for state in _STATES},
     }
+
+
+async def _list_history(reader: Reader, path: str) -> list[dict[str, Any]]:
+    rows = []
+    admitted = _readers_of(reader, path)
+    is_protected = ("world", "anyone") not in admitted
+    for revision in reversed(formats.kept_revisions(_copy_names(reader, path))[-ROWS_MAX:]):
+        copy = _copy_path(path, revision)
+        if header := await _read_header(reader, copy):
+            row = attrs.asdict(header) | {"revision": revision, "path": copy}
+            row["at"] = min(max(header.at, 0), TIME_MS_MAX)
+            row["is_more_open"] = is_protected and not _readers_of(reader, copy) <= admitted
+            rows.append(row)
+        await reader.rest()
+    return rows
+
+
+def _readers_of(reader: Reader, path: str) -> set[tuple[str, str]]:
+    """A digest of `x` matches no login.  A publisher writes it if it cannot see the real one."""
+    entries = [entry for entry in reader.tables.tree.acl_of(path) if entry.perms & Perm.READ]
+    return {(entry.scheme, entry.id) for entry in entries if not entry.id.endswith(":x")}
+
+
+async def _list_subscribers(reader: Reader, folder: str, revision: int) -> list[dict[str, Any]]:
+    rows = []
+    for name in list(islice(reader.names(folder), AT_ONCE)):
+        path = f"{folder}/{name}"
+        if report := formats.decode_report((await reader.data_of(path))[:SHOWN_BYTES]):
+            rows.append(attrs.asdict(report) | {"state": report.state(revision), "path": path})
+        await reader.rest()
+    return sorted(rows, key=lambda row: (_STATES.index(row["state"]), row["name"]))
 
 
 async def edit(reader: Reader, path: str, data: bytes, how: Edit) -> dict[str, Any]:

@@ -87,6 +87,12 @@ def test_a_refused_publish_changes_nothing(run, client, root):
     assert "not 4" in run("publish", "shop.toml", "--expected=4", code=1).stderr
 
 
+def test_the_data_of_another_tool_are_replaced_only_on_request(run, client, root):
+    client.create(root, b"precious")
+    assert "add --expected 0" in run("publish", "shop.toml", code=1).stderr
+    assert run("publish", "shop.toml", "--expected=0").stdout == "1\n"
+
+
 def test_a_protected_configuration_needs_a_login(run, client, root):
     client.create(root, acl=[make_digest_acl("ops", "pw", all=True)])
     run("publish", "shop.toml", "--auth=digest:ops:pw")

@@ -28,7 +28,7 @@ SECRET = "open-sesame"
 
 class Limits(typing.TypedDict):
     low: int
-    high: typing.NotRequired[int]
+    high: "typing.NotRequired[int]"
 
 
 class Address(typing.NamedTuple):

@@ -27,6 +27,8 @@ export function revisions({ path, stat, configuration: { history } }) {
         h("button", { type: "button", "aria-label": `Changes of revision ${copy.revision}`, onclick: () => showChanges(copy, history[at + 1]) }, "Changes"), " ",
         copy.revision !== stat.version && h("button", { type: "button", "aria-label": `Roll back to revision ${copy.revision}`, onclick: () => rollBack(path, copy) }, "Roll back")));
   return h("section", {}, h("h3", {}, "History"),
+    history.some((copy) => copy.is_more_open) && h("p", { class: "warning" },
+      "▲ The history has readers that this znode's ACL does not admit. Close it with setAcl -R in zkpy shell."),
     history.length ? table(["Revision", "Time", "By", "Note", ""], [], history.map(row)) : h("p", { class: "quiet" }, "The history has no revision that you may read."));
 }
 

@@ -85,7 +85,8 @@ export function edit(store, home, node, done) {
   };
 
   const review = () => {
-    if (mine() === base) return foot(h("p", {}, "Nothing is changed."), button("Compare", review, "main"));
+    // Values that another tool has written become a revision even without a change.
+    if (mine() === base && !node.configuration?.is_overwritten) return foot(h("p", {}, "Nothing is changed."), button("Compare", review, "main"));
     const effect = node.configuration ? `This publishes revision ${version + 1}:` : `This replaces ${store.version} ${version}:`;
     fill(home, title, meanwhile, h("p", {}, effect), difference(base, mine()), note && h("label", { class: "below" }, "Note for the history", note), below);
     foot(isJson(base) && !isJson(mine()) && h("p", { class: "warning" }, "▲ It was valid JSON, and no longer is."),
