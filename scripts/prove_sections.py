@@ -34,7 +34,7 @@ from tests import images_trial
 from tests.explorer.scenarios import SCENARIOS
 from tests.explorer.search import deepen
 from tests.explorer.traces import trace_of
-from tests.faults import calm
+from tests.faults import calm, slow_network
 from tests.faults.figures import percentile
 from tests.mutation import run as mutation
 from tests.programs import kubeadm_trial
@@ -389,6 +389,19 @@ def keep_calm(task: Task) -> list[Row]:
     return [Row(name, "0; 0", f"{requests} requests; {elections}; {lost}", well)]
 
 
+def slow_down_links(task: Task) -> list[Row]:
+    """Each scene once, whatever time that takes."""
+    if sys.platform != "linux":
+        return [Row("slow networks", "no harm", "skipped: the relays need Linux", None)]
+    rows = []
+    for name, scene in slow_network.SCENES.items():
+        outcome = slow_network.play(scene, task.scratch / name)
+        target = f"<= {scene.limit_s} s, no election, no failure"
+        well = outcome.seconds <= scene.limit_s and not outcome.harm
+        rows.append(Row(scene.title, target, str(outcome), well))
+    return rows
+
+
 def storm_recipes(task: Task) -> list[Row]:
     """Each seed plays all faults once, on a new ensemble."""
     end, seed, terms = time.monotonic() + task.seconds, task.first, 0
@@ -491,6 +504,7 @@ SECTIONS: Final[dict[str, tuple[Section, float, str]]] = {
     "failover": (measure_failover, 0.05, "kill -9 of leaders, first sessions; beside ZooKeeper"),
     "rolling": (restart_rolling, 0.03, "members restarted one by one, under load"),
     "calm": (keep_calm, 0.05, "full load on a busy machine: no election"),
+    "network": (slow_down_links, 0.0, "large writes, bursts and snapshots on slow links"),
     "recipes": (storm_recipes, 0.10, "locks, leaders and consumers under faults: no overlap"),
     "slow": (run_sweeps, 0.0, "the tests with the marker `sweep`, which are too slow for CI"),
     "kubernetes": (run_kubernetes, 0.0, "its control plane moves from etcd; leaders freeze"),

@@ -1,12 +1,14 @@
-"""Relays in front of the ports that members have for each other, so that one can be cut off.
+"""Relays in front of the ports that members have for each other, to cut links or slow them down.
 
 `zkpy.testing.relays` gives each member other addresses for its peers.  That does not work for etcd,
 whose members share one list.  So each port has one relay here, and the kernel's tables tell from
 which member a connection comes.  A cut holds streams and drops datagrams, as lost packets do.
+A slow link delays and paces streams.  It has neither losses nor TCP's slow start.
 """
 
 import asyncio
 import contextlib
+import itertools
 import time
 from pathlib import Path
 
@@ -14,6 +16,9 @@ from zkpy.testing.realserver import HOST, free_ports
 
 RETRY_S = 0.5
 """ZooKeeper's followers try a port that refuses them five times, 100 ms apart."""
+PIECE_BYTES = 1 << 15
+BUFFER_S = 0.05
+"""A slow link takes bytes from the sender this long before it can carry them."""
 
 
 async def connect(port):
@@ -46,6 +51,30 @@ def find_owner(pids, port):
     return 0
 
 
+class SlowLink:
+    """One direction between two members.  All their connections share it."""
+
+    def __init__(self, round_trip_ms, mbit):
+        self._delay_s = round_trip_ms / 2000
+        self._bytes_per_s = mbit * 1e6 / 8
+        self._free_at = 0
+
+    async def carry(self, data, writer):
+        """Returns when the link has room for more.  Empty data is the end of the stream."""
+
+        def arrive():
+            if not writer.is_closing():
+                writer.write(data)
+
+        loop = asyncio.get_running_loop()
+        self._free_at = max(self._free_at, loop.time()) + len(data) / self._bytes_per_s
+        if data:
+            loop.call_at(self._free_at + self._delay_s, arrive)
+            await asyncio.sleep(self._free_at - BUFFER_S - loop.time())
+        else:
+            await asyncio.sleep(self._free_at + self._delay_s - loop.time())
+
+
 class Fronts:
     """`pids` has the process of each member that runs."""
 
@@ -56,6 +85,8 @@ class Fronts:
         self._cut = None
         self._healed = asyncio.Event()
         self._listeners = []
+        self._slow_links = {}
+        """(sender, receiver) -> their link."""
 
     async def add(self, member, port):
         """Returns the port of the relay."""
@@ -77,6 +108,12 @@ class Fronts:
         self._cut = member
         self._healed.clear()
 
+    def slow_down(self, round_trip_ms, mbit, of=None):
+        """Slow down all links for good, or only the links `of` one member."""
+        for ends in itertools.permutations(self.pids, 2):
+            if of is None or of in ends:
+                self._slow_links[ends] = SlowLink(round_trip_ms, mbit)
+
     def heal(self):
         self._cut = None
         self._healed.set()
@@ -93,25 +130,29 @@ class Fronts:
         far_reader, far_writer = await connect(port)
         with contextlib.closing(far_writer):
             source = writer.get_extra_info("peername")[1]
-            ends = member, await asyncio.to_thread(find_owner, dict(self.pids), source)
+            caller = await asyncio.to_thread(find_owner, dict(self.pids), source)
             await asyncio.gather(
-                self._pump(ends, reader, far_writer), self._pump(ends, far_reader, writer)
+                self._pump((caller, member), reader, far_writer),
+                self._pump((member, caller), far_reader, writer),
             )
 
     async def _pump(self, ends, reader, writer):
         """ZooKeeper's first message names the sender's own port, which the receiver may dial."""
-        data = await reader.read(1 << 16)
+        data = await reader.read(PIECE_BYTES)
         for port, (_, front) in self._fronts.items():
             data = data.replace(f"{HOST}:{port}".encode(), f"{HOST}:{front}".encode())
         while True:
             if self._cut in ends:
                 await self._healed.wait()
+            if ends in self._slow_links:
+                await self._slow_links[ends].carry(data, writer)
+            else:
+                writer.write(data)
             if not data:
                 writer.close()
                 return
-            writer.write(data)
             await writer.drain()
-            data = await reader.read(1 << 16)
+            data = await reader.read(PIECE_BYTES)
 
 
 class _Datagrams(asyncio.DatagramProtocol):
