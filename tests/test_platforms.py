@@ -92,9 +92,16 @@ def test_a_restarted_server_gets_its_port_back_on_a_mac(shared_port):
 
 
 def test_a_configuration_is_saved_on_windows(tmp_path, monkeypatch):
+    real_open = os.open
+
+    def open_only_files(path, *arguments, **options):
+        if os.path.isdir(path):
+            raise PermissionError(path)
+        return real_open(path, *arguments, **options)
+
     with monkeypatch.context() as patch:
         patch.setattr(sys, "platform", "win32")
-        patch.setattr(os, "open", failing_with(errno.EACCES))
+        patch.setattr(os, "open", open_only_files)
         store.save(tmp_path / "copy", "/a", Node(1, 1), b"{}")
     assert os.listdir(tmp_path) == ["copy"]
 

@@ -37,11 +37,12 @@ def wait_for(child: "subprocess.Popen[bytes]") -> int:
 
     Process 1 of a container is also the parent of all processes there whose own parent has ended.
     They stay in the process table until it has waited for them."""
-    while sys.platform == "linux" and os.getpid() == 1:
-        ended = os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOWAIT)
-        if ended is None or ended.si_pid == child.pid:
-            break
-        os.waitpid(ended.si_pid, 0)
+    if sys.platform == "linux":
+        while os.getpid() == 1:
+            ended = os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOWAIT)
+            if ended is None or ended.si_pid == child.pid:
+                break
+            os.waitpid(ended.si_pid, 0)
     return exit_code(child.wait())
 
 
