@@ -19,14 +19,21 @@ import time
 from functools import partial
 from typing import Any, Final
 
-from kazoo.client import KazooClient
+from kazoo.client import KazooClient, TransactionRequest
 from kazoo.exceptions import BadVersionError, NoNodeError
 
 from zkpy.recipes.shared.aio import awaitable
 from zkpy.recipes.shared.gate import ThreadGate
 from zkpy.recipes.shared.nodes import SequentialNode
 from zkpy.recipes.shared.once import Once
-from zkpy.recipes.shared.wait import TimeUp, UnknownOutcomeError, Wait, first_error, raise_first
+from zkpy.recipes.shared.wait import (
+    Found,
+    TimeUp,
+    UnknownOutcomeError,
+    Wait,
+    first_error,
+    raise_first,
+)
 from zkpy.recipes.shared.watches import Change
 
 TURN: Final = "turn-"
@@ -86,7 +93,10 @@ class Counter:
 
     def _read(self, wait: Wait) -> tuple[int, Any]:
         """The value, and the stat if the znode exists."""
-        data, stat = wait.read(self._path) or (b"", None)
+        return self._decode(wait.read(self._path))
+
+    def _decode(self, found: Found | None) -> tuple[int, Any]:
+        data, stat = found or (b"", None)
         try:
             return (int(data) if data else self._start), stat
         except ValueError as why:
@@ -97,12 +107,16 @@ class Counter:
             wait.ensure(self._path)
         return found
 
-    def _try(self, wait: Wait, value: int, stat: Any) -> bool:
-        """Whether the number was added; False if another client's write came first."""
-        path, data = self._path, str(value).encode()
-        results = self._once.commit(
-            wait, lambda multi: multi.set_data(path, data, stat.version), {path: stat.czxid}
-        )
+    def _try(self, wait: Wait, value: int, stat: Any, turn: SequentialNode | None = None) -> bool:
+        """Whether the number was added; False if another client's write came first.  The addition
+        also ends the `turn`, so that the next client in line goes on at once."""
+
+        def fill(multi: TransactionRequest) -> None:
+            multi.set_data(self._path, str(value).encode(), stat.version)
+            if turn is not None:
+                multi.delete(turn.path)
+
+        results = self._once.commit(wait, fill, {self._path: stat.czxid})
         raise_first(results, but=(BadVersionError, NoNodeError))
         return first_error(results) is None
 
@@ -122,26 +136,32 @@ class Counter:
         while True:
             turn = SequentialNode(self._client, self._path, lambda its: f"{TURN}{its.hex}-", b"")
             try:
-                while wait.persist(partial(self._await_turn, wait, turn)):
-                    value, stat = wait.persist(lambda: self._read_or_create(wait))
-                    if self._try(wait, value + number, stat):
+                while found := wait.persist(partial(self._await_turn, wait, turn)):
+                    value, stat = self._decode(found)
+                    if self._try(wait, value + number, stat, turn):
                         return value + number
-            finally:
+            except BaseException:
                 turn.delete()
+                raise
+            turn.delete()
 
-    def _await_turn(self, wait: Wait, turn: SequentialNode) -> bool:
-        """Wait until `turn` is the first in line; False if it has gone."""
-        while turn.create(wait) and turn.name in (line := self._line(wait)):
+    def _await_turn(self, wait: Wait, turn: SequentialNode) -> Found | None:
+        """Wait until `turn` is the first in line, and read the counter; None if it has gone."""
+        while turn.create(wait):
+            reading = self._client.get_async(self._path)
+            line = self._line(wait)
+            if turn.name not in line:
+                break
             place = line.index(turn.name)
             if place == 0:
-                return True
+                return wait.found(reading)
             ahead, change = f"{self._path}/{line[place - 1]}", Change(wait)
             if wait.read(ahead, change.of(ahead)) is not None:
                 end = time.monotonic() + TURN_S
                 wait.until(lambda: change.has_come() or time.monotonic() > end, TURN_S / 10)  # noqa: B023
                 if place == 1 and time.monotonic() > end:
                     wait.delete(ahead)
-        return False
+        return None
 
 
 __all__ = ["Counter", "TimeUp", "UnknownOutcomeError"]

@@ -209,13 +209,14 @@ class TaskBoard:
 
     def _last_changes(self, wait: Wait) -> list[int]:
         """When the tasks and the results last changed.  Missing directories are created."""
-        found = []
-        for path in (f"{self.path}/tasks", f"{self.path}/results"):
-            while (stat := wait.result(self.client.exists_async(path))) is None:
-                for each in ("tasks", "claims", "results"):
-                    wait.ensure(f"{self.path}/{each}")
-            found.append(stat.pzxid)
-        return found
+        paths = [f"{self.path}/tasks", f"{self.path}/results"]
+        while True:
+            asked = [self.client.exists_async(path) for path in paths]
+            stats = [wait.result(answer) for answer in asked]
+            if None not in stats:
+                return [stat.pzxid for stat in stats]
+            for directory in ("tasks", "claims", "results"):
+                wait.ensure(f"{self.path}/{directory}")
 
     def _is_known(self, wait: Wait, task: str) -> bool:
         """Whether the task exists, or its result."""
@@ -304,7 +305,7 @@ class TaskWorker(Running):
 
     def _step(self, wait: Wait) -> float | None:
         self._loop.sync(wait, self.path)
-        claims, tasks = self._children(wait, "claims"), self._children(wait, "tasks")
+        claims, tasks = self._list_claims_and_tasks(wait)
         since = time.monotonic()
         self._failures.see(since, bool(claims))
         self._skipped.keep(tasks)
@@ -334,12 +335,16 @@ class TaskWorker(Running):
             self._skipped.add(task, str(why))
             return True
 
-    def _children(self, wait: Wait, place: str) -> list[str]:
-        """The children of a node, which is created if it is missing.  The watch causes a step."""
-        path = f"{self.path}/{place}"
-        while (found := wait.children(path, self._loop.wake)) is None:
-            wait.ensure(path)
-        return found
+    def _list_claims_and_tasks(self, wait: Wait) -> list[list[str]]:
+        """Missing directories are created.  The watches cause a step."""
+        paths = [f"{self.path}/claims", f"{self.path}/tasks"]
+        while True:
+            asked = [self.client.get_children_async(path, self._loop.wake) for path in paths]
+            try:
+                return [wait.result(answer) for answer in asked]
+            except NoNodeError:
+                for path in paths:
+                    wait.ensure(path)
 
     def _claim_on(self, task: str, value: bytes, token: int, id: str | None = None) -> Claim:
         entry, path = f"{self.path}/tasks/{task}", f"{self.path}/claims/{task}"
@@ -379,7 +384,7 @@ class TaskWorker(Running):
                 claim.may_exist = False
             except StaleReportError as why:
                 self.refused += 1
-                log.warning("%s: %s", self.path, why)
+                log.warning("%s: the claim was lost before the report of %s", self.path, why)
         if has_failed:
             self._fail(job.task)
         elif ok:
@@ -393,6 +398,7 @@ class TaskWorker(Running):
     def _check_stop(self, claim: Claim) -> None:
         session = self._loop.session
         if self._loop.stopping and session.state is State.TIMED_OUT:
+            log.warning("lost the claim on %s: the session timed out during the stop", claim.entry)
             claim.give_back()
             raise CancelledError
 
@@ -427,7 +433,8 @@ class TaskWorker(Running):
         if not isinstance(why, NOT_MINE) or why is results[-1]:
             raise UnusableError(f"the server refuses its result: {why!r}")
         if not again or self._is_refused(wait, job, data):
-            raise StaleReportError(f"{job.task}, token {job.token}: {why!r}") from why
+            reason = "its session has ended, or another client has changed the task's znodes"
+            raise StaleReportError(f"{job.task}, token {job.token}: {reason}") from why
 
     def _is_refused(self, wait: Wait, job: Job, data: bytes) -> bool:
         """Whether a report whose answer was lost has certainly had no effect.  A result that is

@@ -129,13 +129,16 @@ class SessionNode:
             raise ConnectionLoss
         if session == self.session:
             return False
-        wait.ensure(self.parent)
         if session != self._named_in:
             self.name, self._named_in = f"{self.prefix}{uuid.uuid4().hex}", session
-        # After a lost answer it may exist.
-        with contextlib.suppress(NodeExistsError):
-            wait.result(self.client.create_async(self.path, self.data, ephemeral=True))
-        self.session = session
+        while self.session != session:
+            try:
+                # After a lost answer it may exist.
+                with contextlib.suppress(NodeExistsError):
+                    wait.result(self.client.create_async(self.path, self.data, ephemeral=True))
+                self.session = session
+            except NoNodeError:
+                wait.ensure(self.parent)
         return True
 
     def forget(self) -> None:

@@ -10,7 +10,9 @@ A version does not tell a znode from a later one at the same path.  So the calle
 that it has read, and a multi is not sent again once one of these znodes has been replaced.
 `create_once` and `delete_once` are for a single znode that has no place for a note.
 
-    PARENT/<32 hex>   ephemeral; its version counts the multis of one object in one session
+    PARENT/<32 hex>   ephemeral; its version counts the multis that have used it
+
+A note serves one multi at a time, so an object has as many notes as it has had callers at once.
 
 A program may make an object for each request, and never close it.  The note of an object that is
 garbage therefore becomes a spare, which the client's next object with that PARENT takes over.
@@ -18,6 +20,7 @@ garbage therefore becomes a spare, which the client's next object with that PARE
 
 import collections
 import contextlib
+import threading
 import weakref
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final
@@ -45,6 +48,8 @@ Fill = Callable[[TransactionRequest], object]
 """Adds the caller's writes to a multi; called each time that the multi is sent."""
 Seen = Mapping[str, int]
 """The czxids that the caller has read, by path."""
+MOST_NOTES: Final = 100
+"""The number of multis that one object has under way.  Further callers wait for their turn."""
 MOST_SPARES: Final = 8
 """The number of spare notes that a client keeps.  Its next multi deletes the older ones."""
 
@@ -64,24 +69,14 @@ _MUTEX: Final = module_lock()
 
 
 class Once:
-    """Sends one multi at a time; other threads wait for their turn, within their own timeouts."""
+    """Sends the multis of one object.  Threads and tasks may share it."""
 
     def __init__(self, client: KazooClient, parent: str, *, needs_note: bool = True) -> None:
         """Without `needs_note`, a client that may not create a note sends each multi only once, so
         that any lost answer raises UnknownOutcomeError."""
         self.client, self.parent, self._needs_note = client, parent, needs_note
-        self._note, self._version = SessionNode(client, parent), 0
-        self._sent = False
-        """Whether the present multi may have been carried out."""
-        self._gate = ThreadGate(reentrant=True)
-        with _MUTEX:
-            self._spares = _SPARES.setdefault(client, collections.deque())
-
-    def __del__(self) -> None:
-        # The garbage collector calls this between any two lines, so it takes no lock.
-        note = self._note
-        if note.session is not None:
-            self._spares.append(Spare(self.parent, note.name, note.session, self._version))
+        self._lanes: list[Lane] = []
+        self._mutex = threading.Lock()
 
     def commit(self, wait: Wait, fill: Fill, seen: Seen | None = None) -> list[Any]:
         """Send the multi, and return one result for each write.
@@ -92,34 +87,73 @@ class Once:
         may have been carried out, but cannot be later than this object's next one.  Raises
         ValueError, without sending it, if the multi is too large, and RuntimeError if `fill` calls
         `commit`."""
+        self._refuse_nesting()
+        with self._mutex:
+            if len(self._lanes) < MOST_NOTES and all(lane.callers for lane in self._lanes):
+                self._lanes.append(Lane(self.client, self.parent, needs_note=self._needs_note))
+            lane = min(self._lanes, key=lambda lane: len(lane.callers))
+            lane.callers.add(wait)
+        try:
+            return lane.commit(wait, fill, seen or {})
+        finally:
+            lane.callers.remove(wait)
+
+    def close(self) -> None:
+        """Delete the notes, in the background.  The next multi creates a new one."""
+        self._refuse_nesting()
+        for lane in self._lanes:
+            lane.close()
+
+    def _refuse_nesting(self) -> None:
+        if any(lane.callers and lane.gate.is_mine for lane in self._lanes):
+            raise RuntimeError("within the writes of another multi of the same object")
+
+
+class Lane:
+    """One note.  Its callers send their multis in turn, within their own timeouts."""
+
+    def __init__(self, client: KazooClient, parent: str, *, needs_note: bool) -> None:
+        self.client, self.parent, self._needs_note = client, parent, needs_note
+        self.callers: set[Wait] = set()
+        self._note, self._version = SessionNode(client, parent), 0
+        self._sent = False
+        """Whether the present multi may have been carried out."""
+        self.gate = ThreadGate(reentrant=False)
+        with _MUTEX:
+            self._spares = _SPARES.setdefault(client, collections.deque())
+
+    def __del__(self) -> None:
+        # The garbage collector calls this between any two lines, so it takes no lock.
+        note = self._note
+        if note.session is not None:
+            self._spares.append(Spare(self.parent, note.name, note.session, self._version))
+
+    def commit(self, wait: Wait, fill: Fill, seen: Seen) -> list[Any]:
         with self._alone(wait):
             self._use_spares()
             try:
                 results: list[Any] | None = None
                 while results is None:
-                    results = wait.persist(lambda: self._attempt(wait, fill, seen or {}))
+                    results = wait.persist(lambda: self._attempt(wait, fill, seen))
             finally:
                 if self._sent:
                     self._discard()
         return results
 
     def close(self) -> None:
-        """Delete the note, in the background.  The next multi creates a new one."""
         with Wait(self.client) as wait, self._alone(wait):
             self._discard()
 
     @contextlib.contextmanager
     def _alone(self, wait: Wait) -> Iterator[None]:
-        self._gate.wait(wait)
+        self.gate.wait(wait)
         try:
-            if self._gate.depth > 1:
-                raise RuntimeError("within the writes of another multi of the same object")
             yield
         finally:
-            self._gate.leave()
+            self.gate.leave()
 
     def _use_spares(self) -> None:
-        """Take over a spare if this object has no note, and delete the spares that are too many."""
+        """Take over a spare if this lane has no note, and delete the spares that are too many."""
         with _MUTEX:
             spares = [self._spares.popleft() for _ in range(len(self._spares))]
             own = next((each for each in spares if each.parent == self.parent), None)
@@ -202,11 +236,17 @@ def create_once(wait: Wait, path: str) -> None:
     the answer was lost, and another client may have deleted the znode since."""
     parent, sent = path.rstrip("/").rpartition("/")[0] or "/", list[Any]()
 
+    def read_stats() -> list[Any]:
+        asked = [wait.client.exists_async(path), wait.client.exists_async(parent)]
+        return [wait.result(answer) for answer in asked]
+
     def attempt() -> None:
-        if wait.czxid(path) is not None:
+        existing, now = wait.after_sync(path, read_stats)
+        if existing is not None:
             return
-        while (now := wait.result(wait.client.exists_async(parent))) is None:
+        while now is None:
             wait.ensure(parent)
+            now = wait.result(wait.client.exists_async(parent))
         for then in sent:
             # `cversion` counts creations and deletions, so it shows whether there were both.
             changes = now.cversion - then.cversion

@@ -253,11 +253,17 @@ class Wait:
         another program that told it of a change, has seen from other servers."""
         self.result(self.client.sync_async(path))
 
+    def after_sync(self, path: str, read: Callable[[], T]) -> T:
+        """Like `sync` and then `read`, in one round trip: a server answers a session in order."""
+        syncing = self.client.sync_async(path)
+        found = read()
+        self.result(syncing)
+        return found
+
     def czxid(self, path: str) -> int | None:
         """What tells a znode from all others at its path; None if it does not exist.  This syncs,
         so the answer shows each write whose own answer was lost."""
-        self.sync(path)
-        stat = self.result(self.client.exists_async(path))
+        stat = self.after_sync(path, lambda: self.result(self.client.exists_async(path)))
         return None if stat is None else int(stat.czxid)
 
     def ensure(self, path: str) -> None:

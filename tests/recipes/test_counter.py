@@ -67,8 +67,8 @@ def test_expired_session_adds_once_or_not_at_all(when, connect, make_proxy, root
         fault.wait()
         assert sure <= Counter(client, path).value() <= sure + unsure
         unknown += unsure
-    # Two of these requests are additions.
-    assert unknown == 2
+    # Three of these requests are additions.
+    assert unknown == 3
 
 
 def test_unsent_writes_are_repeated_in_the_next_session(connect, proxy, root, spawn):

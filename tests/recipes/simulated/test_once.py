@@ -8,7 +8,7 @@ from kazoo.exceptions import BadVersionError, ConnectionLoss, NoAuthError, NoNod
 from tests.recipes.obstacles import allow_only
 from zkpy.recipes.shared.aio import nothing
 from zkpy.recipes.shared.nodes import SequentialNode, SessionNode
-from zkpy.recipes.shared.once import MOST_SPARES, Once, create_once, delete_once
+from zkpy.recipes.shared.once import MOST_NOTES, MOST_SPARES, Once, create_once, delete_once
 from zkpy.recipes.shared.wait import LARGEST, TimeUp, UnknownOutcomeError, Wait
 from zkpy.wire.codes import OpCode
 
@@ -161,7 +161,32 @@ def test_multi_within_a_multi_is_refused(once):
     assert commit(once)[0].version == 1
 
 
-def test_threads_take_turns_and_close_comes_after_them(once, clock, net, other):
+@pytest.mark.parametrize("arrived", range(4))
+def test_multis_go_together_and_each_counts_once(arrived, once, clock, net, other):
+    """The connection breaks when only some of them have arrived, and before any answer."""
+    for thread in [clock.spawn(commit, once) for _ in range(3)]:
+        thread.join()
+    net.is_silent = True
+    threads = [clock.spawn(commit, once) for _ in range(3)]
+    clock.sleep()
+    assert [request.type for request in net.held] == [OpCode.MULTI] * 3
+    net.link.is_cut = True
+    for _ in range(arrived):
+        net.pass_one()
+    net.cut()
+    net.flow()
+    for thread in threads:
+        thread.join()
+    assert writes(other) == 6
+
+
+def test_callers_beyond_the_limit_share_the_notes(once, clock, other):
+    for thread in [clock.spawn(commit, once) for _ in range(MOST_NOTES + 5)]:
+        thread.join()
+    assert (writes(other), len(other.get_children("/notes"))) == (MOST_NOTES + 5, MOST_NOTES)
+
+
+def test_close_comes_after_the_multis_in_progress(once, clock, net, other):
     net.before(OpCode.MULTI, nothing, loses="answer")
     threads = [clock.spawn(commit, once), clock.spawn(commit, once), clock.spawn(once.close)]
     for each in threads:
@@ -228,7 +253,7 @@ def test_object_that_has_no_note_leaves_no_spare(client, once, other):
 def test_only_the_oldest_spare_notes_are_deleted(client, once, clock, other):
     parents = [f"/{number}" for number in range(MOST_SPARES + 2)]
     for each in parents:
-        commit(Once(client, each))
+        commit(Once(client, other.create(each)))
     commit(once)
     clock.sleep()
     assert [len(other.get_children(each)) for each in parents] == [0, 0, *[1] * MOST_SPARES]
