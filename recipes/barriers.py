@@ -5,6 +5,9 @@ connection breaks and the watch with it; its `DoubleBarrier.enter` treats errors
 `Barrier` uses the same nodes as kazoo's, `DoubleBarrier` does not.
 """
 
+import re
+import zlib
+from collections import Counter
 from collections.abc import Mapping
 from contextlib import suppress
 
@@ -27,6 +30,8 @@ from zkpy.recipes.shared.watches import Change
 
 READY = "ready"
 PREFIX = "m-"
+HASHED_NAME = re.compile(rf"{PREFIX}([0-9a-f]*)-[0-9a-f]{{32}}")
+"""The name of a member's node.  The group is the hash of its identifier, if it has one."""
 OLD_LENGTH = 32
 """Up to 0.2.0, the name of a member's node was a bare uuid.  Such a member answers no question."""
 
@@ -65,15 +70,14 @@ class Barrier:
     wait_async = awaitable(wait)
 
     def _await(self, wait: Wait, czxids: set[int]) -> None:
+        path, change = self._path, Change(wait)
         # A server that lags behind may not know yet that the barrier was closed.
-        wait.sync(self._path)
-        while True:
-            change = Change(wait)
-            found = wait.read(self._path, change.of(self._path))
-            if found is None or czxids - {found[1].czxid}:
-                return
+        found = wait.after_sync(path, lambda: wait.read(path, change.of(path)))
+        while found is not None and czxids <= {found[1].czxid}:
             czxids.add(found[1].czxid)
             wait.until(change.has_come)
+            change = Change(wait)
+            found = wait.read(path, change.of(path))
 
 
 def wait_for_change(wait: Wait, path: str, change: Change | None = None) -> bool:
@@ -95,7 +99,8 @@ class DoubleBarrier:
     """
 
     # PATH          gets a new version at the end of each round, unless it has data.
-    # PATH/m-<uuid> one for each member, ephemeral, with its identifier as data.  An odd version
+    # PATH/m-<hash of the identifier>-<uuid>, and in 0.3.0 PATH/m-<uuid>
+    #               one for each member, ephemeral, with its identifier as data.  An odd version
     #               asks whether the member is alive, and the member answers with the next write.
     # PATH/ready    created by the member that completes the number, deleted by the last to leave;
     #               if that member's session has ended, by the next to come.  Its data names the
@@ -108,7 +113,9 @@ class DoubleBarrier:
             raise ValueError("a barrier has at least one member")
         self._client, self._path, self._size = client, path.rstrip("/"), size
         self._ready = f"{self._path}/{READY}"
-        self._node = SessionNode(client, self._path, PREFIX, identifier.encode())
+        data = identifier.encode()
+        digest = f"{zlib.crc32(data):x}" if identifier else ""
+        self._node = SessionNode(client, self._path, f"{PREFIX}{digest}-", data)
         self._names: set[str] = set()
         """The names that this member's node has had in this round, one for each session."""
         self._round: int | None = None
@@ -134,17 +141,17 @@ class DoubleBarrier:
 
     def _enter(self, wait: Wait) -> None:
         while True:
-            if not self._node.name:
-                # A server that lags behind may not show the nodes that the last round has left.
-                wait.sync(self._path)
+            # `czxid` syncs: a server that lags behind may not show the last round's `ready`.
+            if not self._node.name and wait.czxid(self._ready) is not None:
                 self._await_end(wait)
             try:
-                self._node.create(wait)
+                is_new = self._node.create(wait)
             finally:
                 self._names.add(self._node.name)
-            change = Change(wait)
-            ready = wait.follow(wait.read, self._ready, change.of(self._ready))
+            # A new node seldom meets `ready`, and `_open` notices if it does.
+            ready = None if is_new else wait.read(self._ready)
             if ready is None:
+                change = Change(wait)
                 if not self._open(wait, change):
                     self._stand_by(wait, change)
             elif self._join(ready):
@@ -181,24 +188,30 @@ class DoubleBarrier:
 
     def _open(self, wait: Wait, change: Change) -> bool:
         """Create `ready`, unless a member has withdrawn by then.  False if members are missing, or
-        have to answer first: `change` then comes with an answer."""
-        names = members_of(wait.children(self._path) or [])
+        have to answer first: `change` then comes with `ready` or with an answer."""
+        watching = self._client.exists_async(self._ready, change.of(self._ready))
+        children = wait.children(self._path) or []
+        if wait.result(watching) is not None or READY in children:
+            return True
+        names = members_of(children)
         if self._node.name not in names:
             self._node.forget()
             return True
         if len(names) < self._size:
             return False
-        paths = {name: f"{self._path}/{name}" for name in names}
+        paths = {name: f"{self._path}/{name}" for name in find_namesakes(names)}
         asked = {name: self._client.get_async(its, change.of(its)) for name, its in paths.items()}
-        there = {name: found for name in names if (found := wait.found(asked[name]))}
-        doubtful = find_doubtful(there)
-        if len(there) - len(doubtful) < self._size:
+        namesakes = {name: found for name in asked if (found := wait.found(asked[name]))}
+        present = [name for name in names if name in namesakes or name not in asked]
+        doubtful = find_doubtful(namesakes)
+        if len(present) - len(doubtful) < self._size:
             self._rewrite(wait, {n: its for n, its in doubtful.items() if its[1].version % 2 == 0})
             return False
         request = self._client.transaction()
-        for name in there:
+        # The create comes first, so that the server can refuse all but one member's multi at once.
+        request.create(self._ready, "/".join(present).encode())
+        for name in present:
             request.check(f"{self._path}/{name}", -1)
-        request.create(self._ready, "/".join(there).encode())
         with suppress(NodeExistsError, NoNodeError):
             wait.commit(request)
         return True
@@ -247,10 +260,11 @@ class DoubleBarrier:
         """Wait until all members have left this member's round, or else the present one."""
         while True:
             change = Change(wait)
-            ready = wait.read(self._ready, change.of(self._ready))
+            reading = self._client.get_async(self._ready, change.of(self._ready))
+            members = members_of(wait.children(self._path) or [])
+            ready = wait.found(reading)
             if ready is None or self._round not in (None, ready[1].czxid):
                 return
-            members = members_of(wait.children(self._path) or [])
             if members:
                 # If `ready` has just gone, the node belongs to the next round, and `change` comes.
                 wait_for_change(wait, f"{self._path}/{members[0]}", change)
@@ -262,8 +276,9 @@ class DoubleBarrier:
     def _end_round(self, wait: Wait, czxid: int) -> None:
         """Delete the `ready` that has this czxid.  Other members may end this round and begin the
         next before the request arrives.  PATH then has another version, so the request fails."""
-        data, stat = wait.result(self._client.get_async(self._path))
+        reading = self._client.get_async(self._path)
         ready = wait.result(self._client.exists_async(self._ready))
+        data, stat = wait.result(reading)
         if ready is None or ready.czxid != czxid:
             return
         request = self._client.transaction()
@@ -278,6 +293,15 @@ class DoubleBarrier:
 
 def members_of(children: list[str]) -> list[str]:
     return sorted(name for name in children if name != READY)
+
+
+def find_namesakes(names: list[str]) -> list[str]:
+    """The nodes that may share their identifier with another one."""
+    digests = {name: match[1] for name in names if (match := HASHED_NAME.fullmatch(name))}
+    if len(digests) < len(names):
+        return names  # A member of an earlier release may have any identifier.
+    counts = Counter(digests.values())
+    return [name for name, digest in digests.items() if digest and counts[digest] > 1]
 
 
 def find_doubtful(nodes: Mapping[str, Found]) -> dict[str, Found]:

@@ -8,7 +8,7 @@ import pytest
 from kazoo.security import make_acl
 
 from tests.recipes.faults import until
-from zkpy.recipes.barriers import Barrier, DoubleBarrier
+from zkpy.recipes.barriers import Barrier, DoubleBarrier, find_namesakes
 from zkpy.testing.proxy import LIMIT_S, Fault, Link
 
 Do = Callable[[Link], None] | None
@@ -327,3 +327,22 @@ def test_round_leaves_a_path_alone_that_has_data_or_is_protected(data, may_write
     barrier = DoubleBarrier(client, root, 1)
     assert barrier.enter(LIMIT_S) and barrier.leave(LIMIT_S)
     assert (client.exists(root).version, client.get_children(root)) == (0, [])
+
+
+def test_only_members_that_may_share_an_identifier_are_read():
+    digests = ["aa", "bb", "aa", "", ""]
+    names = [f"m-{digest}-{number:032x}" for number, digest in enumerate(digests)]
+    assert find_namesakes(names) == [names[0], names[2]]
+    names.append(f"m-{9:032x}")  # as 0.3.0 names its members
+    assert find_namesakes(names) == names
+
+
+def test_killed_member_of_this_release_counts_once(connect, proxy, root, spawn):
+    client = connect()
+    killed = spawn(DoubleBarrier(connect(proxy.hosts), root, 2, "a").enter)
+    until(lambda: client.exists(root) and client.get_children(root))
+    proxy.refuse()
+    proxy.cut()
+    assert not DoubleBarrier(client, root, 2, "a").enter(0)
+    proxy.admit()
+    assert DoubleBarrier(client, root, 2, "b").enter(LIMIT_S) and killed.result(LIMIT_S)
