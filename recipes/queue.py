@@ -26,18 +26,20 @@ shows two of these).
 """
 
 import asyncio
+import logging
 import time
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
-from itertools import islice
 from typing import Final, Self
 
 from kazoo.client import KazooClient, TransactionRequest
 from kazoo.exceptions import NoAuthError, NodeExistsError, NoNodeError
+from kazoo.security import ACL, ANYONE_ID_UNSAFE, Permissions
 
-from zkpy.recipes.locks.hold import Event, Hold, HoldState, OnChange
+from zkpy.recipes.locks.hold import Hold, HoldState, OnChange
 from zkpy.recipes.locks.lock import Lock
+from zkpy.recipes.shared.acls import fill_in_digests
 from zkpy.recipes.shared.aio import awaitable
 from zkpy.recipes.shared.backlog import Backlog, free_entries, priority_of
 from zkpy.recipes.shared.backlog import place_of as place_of
@@ -49,6 +51,8 @@ from zkpy.recipes.shared.once import Fill, Once, is_too_large
 from zkpy.recipes.shared.running import Running
 from zkpy.recipes.shared.wait import TimeUp, UnknownOutcomeError, Wait, raise_first, session_of
 from zkpy.recipes.shared.watches import Change
+
+log = logging.getLogger(__name__)
 
 PRIORITIES: Final = range(1000)
 MOST_BYTES: Final = 1_000_000
@@ -147,12 +151,13 @@ class Queue:
         with Wait(self.client, timeout) as wait:
             self._waits[wait] = None
             try:
-                tries = None if wait.is_try else 1
-                item = wait.persist(lambda: self._take_free(wait, on_change, tries))
+                find = self._backlog.free if wait.is_try else self._backlog.choose
+                item = wait.persist(lambda: self._take_free(wait, on_change, find))
                 if item is None and not wait.is_try:
                     item = self._take_in_line(wait, on_change)
             finally:
                 del self._waits[wait]
+                self._backlog.targets.pop(wait, None)  # A signal's exception may have left it.
         if item is None:
             raise TimeUp(f"{self.path} has no free item")
         return item
@@ -168,9 +173,9 @@ class Queue:
             return wait.persist(lambda: len(wait.children(f"{self.path}/entries") or []))
 
     def close(self) -> None:
-        """Delete the znode by which this object recognises its own writes, after any `put` or
-        `done` in progress.  Without this call, a later object of the client takes the znode over
-        or deletes it.  You may use the object again afterwards."""
+        """Delete the znodes by which this object recognises its own writes, after any `put` or
+        `done` in progress.  Without this call, a later object of the client takes them over or
+        deletes them.  You may use the object again afterwards."""
         self._once.close()
 
     put_async = awaitable(put)
@@ -200,7 +205,7 @@ class Queue:
         """Wait for a free item; None if this taker's node in the line has gone."""
         while not turn.is_final():
             change, since = Change(wait), time.monotonic()
-            item = self._take_free(wait, on_change, None, change)
+            item = self._take_free(wait, on_change, partial(self._backlog.free, change=change))
             if item is not None:
                 return item
             self._await_change(wait, turn, change, since)
@@ -213,12 +218,12 @@ class Queue:
         change.close()
 
     def _take_free(
-        self, wait: Wait, on_change: OnChange, most: int | None, change: Change | None = None
+        self, wait: Wait, on_change: OnChange, find: Callable[[Wait], Iterable[str]]
     ) -> "Item | None":
-        """Take a free item; None if there is none, or if other takers got the first `most`."""
+        """Take one of the entries that `find` names; None if other takers got all of them."""
         while True:
             try:
-                for name in islice(self._backlog.free(wait, change), most):
+                for name in find(wait):
                     if item := self._try_take(wait, name, on_change):
                         return item
             except NoNodeError:
@@ -232,6 +237,8 @@ class Queue:
         except UnusableError as why:
             self._backlog.skipped.add(name, str(why))
             return None
+        finally:
+            self._backlog.targets.pop(wait, None)
 
     def _take(self, wait: Wait, name: str, on_change: OnChange) -> "Item | None":
         found = read_entry(wait, f"{self.path}/entries/{name}")
@@ -239,7 +246,8 @@ class Queue:
             return None
         if self._attempts is not None and found[1].version >= self._attempts:
             try:
-                self._bury(wait, name, found[0], found[1].version)
+                with suppress(NoNodeError):
+                    self._bury(wait, name, found[0], found[1].version)
             except NoAuthError:
                 raise UnusableError("an ACL does not let this client move it to dead") from None
             return None
@@ -255,9 +263,10 @@ class Queue:
     def _bury(self, wait: Wait, name: str, value: bytes, version: int) -> None:
         """Move an entry to PATH/dead, unless it is taken, or another client has moved it."""
         wait.ensure(f"{self.path}/dead")
+        acl = self._acl_for_copy(wait, f"{self.path}/entries/{name}")
         for grave, sequence in ((name, False), (f"{name}-", True)):
             request = self._burial(name, version)
-            request.create(f"{self.path}/dead/{grave}", value, sequence=sequence)
+            request.create(f"{self.path}/dead/{grave}", value, acl, sequence=sequence)
             if is_too_large(request):
                 raise UnusableError("its value is too large to be moved to dead")
             results = wait.result(request.commit_async())
@@ -266,6 +275,14 @@ class Queue:
             # PATH/dead has an older item of that name: numbers restart with a new directory.
         with suppress(*NOT_MINE):
             raise_first(results)
+            log.warning("%s: %s is moved to dead after %d attempts", self.path, name, version)
+
+    def _acl_for_copy(self, wait: Wait, path: str) -> list[ACL] | None:
+        """The entry's ACL; None, for the client's default, if any client may read the entry."""
+        acl, _ = wait.result(self.client.get_acls_async(path))
+        if any(who == ANYONE_ID_UNSAFE and perms & Permissions.READ for perms, who in acl):
+            return None
+        return fill_in_digests(self.client, acl)
 
     def _burial(self, name: str, version: int) -> TransactionRequest:
         request = TransactionRequest(self.client)
@@ -344,7 +361,7 @@ class Item(Running):
             try:
                 results = self._queue._once.commit(wait, partial(self._fill, also))
             except UnknownOutcomeError:
-                self._hold.handle(Event.NODE_GONE)
+                self._hold.lose("the answer to `done` was lost")
                 # The session may still be alive, if only the note has gone.
                 self.release()
                 if wait.persist(lambda: self._is_there(wait)):
@@ -352,7 +369,7 @@ class Item(Running):
                 raise
         for mine in results[:2]:
             if isinstance(mine, NOT_MINE):
-                self._hold.handle(Event.NODE_GONE)
+                self._hold.lose("another client has changed its znodes")
                 # The claim may still exist, if only the entry was written or deleted.
                 self.release()
                 raise ItemLostError(self.claim.entry) from mine
@@ -404,7 +421,7 @@ class Item(Running):
         """Start to follow the claim's state; False if the claim has gone already."""
         hold = self._hold = Hold(self._client, self.claim.path, wait.wake, self.claim.give_back)
         self._on_change = on_change
-        hold.begin()
+        hold.begin(self.claim.stat)
         while not hold.announce(self._report):
             if hold.is_final():
                 return False
@@ -418,6 +435,8 @@ class Item(Running):
         is_own = self._ending and state is HoldState.LOST and session_of(self._client) is not None
         if not is_own and state is not self._told:
             self._told = state
+            if state is HoldState.LOST:
+                log.warning("lost the claim on %s: %s", self.claim.entry, self._hold.reason)
             tell(self._on_change, state, self.claim.path)
 
     def _give_back(self) -> GiveBack:

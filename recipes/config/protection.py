@@ -4,9 +4,7 @@
     PATH/history            the same, and clients that may write PATH may create and delete
     PATH/subscribers        the same, and clients that may read PATH may create and delete
 
-A server shows the digests in an ACL only to a client that may change the ACL.  Other clients see
-`user:x`, which matches no login.  They fill in the digests that they know, so their copies may be
-harder to read than the configuration, but never easier.
+`shared/acls.py` says why a copy may be harder to read than the configuration.
 """
 
 import contextlib
@@ -15,9 +13,10 @@ from typing import Any, Final
 
 from kazoo.client import KazooClient
 from kazoo.exceptions import NoAuthError, NodeExistsError, NoNodeError
-from kazoo.security import ACL, ANYONE_ID_UNSAFE, Id, Permissions, make_digest_acl_credential
+from kazoo.security import ACL, ANYONE_ID_UNSAFE, Permissions
 
 from zkpy.formats.configurations import HISTORY, SUBSCRIBERS
+from zkpy.recipes.shared.acls import fill_in_digests
 from zkpy.recipes.shared.wait import Wait
 
 log = logging.getLogger(__name__)
@@ -30,7 +29,7 @@ class Protection:
 
     def __init__(self, client: KazooClient, path: str, acl: list[ACL]) -> None:
         self._client, self._path = client, path
-        self.acl = self._fill_in_digests(acl)
+        self.acl = fill_in_digests(client, acl)
         self._hidden_users = [entry.id.id[:-2] for entry in self.acl if _is_hidden(entry)]
 
     def allows_anyone(self, perms: int) -> bool:
@@ -74,7 +73,7 @@ class Protection:
 
     def _needs_change(self, wait: Wait, name: str, read: Any, wanted: list[ACL]) -> bool:
         try:
-            found = self._fill_in_digests(wait.result(read)[0])
+            found = fill_in_digests(self._client, wait.result(read)[0])
         except (NoAuthError, NoNodeError):
             return False
         if name in _NEEDED_TO_CREATE and self._hidden_users:
@@ -90,18 +89,6 @@ class Protection:
                 perms |= Permissions.CREATE | Permissions.DELETE
             acl.append(ACL(perms, identity))
         return acl
-
-    def _fill_in_digests(self, acl: list[ACL]) -> list[ACL]:
-        known = [entry.id for entry in self._client.default_acl or ()]
-        for login in digest_logins(self._client):
-            user, _, password = login.partition(":")
-            known.append(Id("digest", make_digest_acl_credential(user, password)))
-        by_mask = {Id(scheme, f"{id.partition(':')[0]}:x"): Id(scheme, id) for scheme, id in known}
-        return [ACL(perms, by_mask.get(identity, identity)) for perms, identity in acl]
-
-
-def digest_logins(client: KazooClient) -> list[str]:
-    return [login for scheme, login in list(client.auth_data) if scheme == "digest"]
 
 
 def _is_hidden(entry: ACL) -> bool:

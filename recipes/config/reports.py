@@ -16,8 +16,9 @@ from kazoo.exceptions import ConnectionLoss, NoAuthError, NoNodeError, QuotaExce
 from kazoo.security import CREATOR_ALL_ACL, OPEN_ACL_UNSAFE, READ_ACL_UNSAFE, Permissions
 
 from zkpy.formats.configurations import SUBSCRIBERS, Report, decode_report, encode
-from zkpy.recipes.config.protection import Protection, digest_logins
+from zkpy.recipes.config.protection import Protection
 from zkpy.recipes.config.redaction import hide_values
+from zkpy.recipes.shared.acls import digest_logins
 from zkpy.recipes.shared.nodes import Removal
 from zkpy.recipes.shared.wait import Wait, session_of
 

@@ -10,6 +10,7 @@ nodes       ephemeral nodes whose create may lose its answer, and their removal
 transaction a multi that raises its error, for `with` and `async with`
 once        multis that are carried out at most once
 claims      claims on the items of a queue, or on tasks
+acls        ACLs for copies of a znode's data
 backlog     the entries of a queue in turn, without a listing for each take
 gate        lets one thread or task at a time use an object
 aio         lets a task of asyncio run the code that waits

@@ -61,6 +61,8 @@ class Backlog:
     def __init__(self, client: KazooClient, entries: str, taken: str) -> None:
         self.client, self._entries, self._taken = client, entries, taken
         self.skipped = Skipped(entries)
+        self.targets: dict[Wait, str] = {}
+        """The entry that each caller of `choose` is about to claim.  The caller removes it."""
         self._gate = ThreadGate(reentrant=False)
         self._names: list[str] = []
         self._priorities: set[int] = set()
@@ -77,8 +79,22 @@ class Backlog:
         the caller has asked for all of them.  Raises NoNodeError if a directory is missing."""
         if change is not None and self._credit > 0:
             # Only a listing can set the watch, which is not needed while an entry is free.
-            yield from self._in_turn(self._look(wait, None))
-        yield from self._in_turn(self._look(wait, change))
+            yield from self._in_turn(self._look_alone(wait, None))
+        yield from self._in_turn(self._look_alone(wait, change))
+
+    def choose(self, wait: Wait) -> list[str]:
+        """The first free entry, if any, that is no other caller's target, so that the takers of one
+        object do not race each other."""
+        self._gate.wait(wait)
+        try:
+            # Before the look, which may miss the claim of a target that is removed meanwhile.
+            passed = self.skipped.names().union(self.targets.copy().values())
+            front = self._front(passed.union(self._look(wait, None)), 1)
+            if front:
+                self.targets[wait] = front[0]
+            return front
+        finally:
+            self._gate.leave()
 
     def _in_turn(self, taken: list[str]) -> Iterator[str]:
         # Each slice starts at the front, since other takers change the list meanwhile.
@@ -90,18 +106,21 @@ class Backlog:
     def _front(self, without: set[str], count: int) -> list[str]:
         return [each for each in self._names[: len(without) + count] if each not in without][:count]
 
-    def _look(self, wait: Wait, change: Change | None) -> list[str]:
-        """Bring the names up to date, and return those that are taken."""
+    def _look_alone(self, wait: Wait, change: Change | None) -> list[str]:
         self._gate.wait(wait)
         try:
-            if change is None and self._credit > 0 and self._session == session_of(self.client):
-                asked = self.client.exists_async(self._entries)
-                taken: list[str] = wait.result(self.client.get_children_async(self._taken))
-                if self._update(wait, wait.result(asked), taken):
-                    return taken
-            return self._list(wait, change)
+            return self._look(wait, change)
         finally:
             self._gate.leave()
+
+    def _look(self, wait: Wait, change: Change | None) -> list[str]:
+        """Bring the names up to date, and return those that are taken."""
+        if change is None and self._credit > 0 and self._session == session_of(self.client):
+            asked = self.client.exists_async(self._entries)
+            taken: list[str] = wait.result(self.client.get_children_async(self._taken))
+            if self._update(wait, wait.result(asked), taken):
+                return taken
+        return self._list(wait, change)
 
     def _list(self, wait: Wait, change: Change | None) -> list[str]:
         ask, session = self.client.get_children_async, session_of(self.client)

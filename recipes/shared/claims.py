@@ -98,6 +98,8 @@ class Claim:
         self.id = id or uuid.uuid4().hex
         self.may_exist = False
         """Whether CLAIM may exist, or may still be created by a request on its way."""
+        self.stat: Any = None
+        """The Stat of CLAIM, unless the answer to its creation was lost."""
 
     def request(self) -> TransactionRequest:
         request, data = TransactionRequest(self.client), self.id.encode()
@@ -139,6 +141,7 @@ class Claim:
         except NOT_MINE:
             self.may_exist = False
             return False
+        self.stat = results[1]
         return True
 
     def finish(self, request: TransactionRequest) -> None:

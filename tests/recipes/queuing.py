@@ -33,7 +33,7 @@ def entry_of(log, value):
 
 
 class Ours:
-    waits_at = 21
+    waits_at = 20
     """The request after whose answer it waits at an empty queue."""
     directories = "entries", "taken", "takers", "notes"
     """They must be empty in the end."""

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from kazoo.exceptions import CancelledError, NoAuthError, NodeExistsError
 from kazoo.recipe.queue import LockingQueue
 from kazoo.recipe.queue import Queue as KazoosQueue
-from kazoo.security import READ_ACL_UNSAFE
+from kazoo.security import READ_ACL_UNSAFE, make_digest_acl
 
 from tests.recipes.faults import meet_all, until
 from tests.recipes.locks.contest import surely
@@ -258,7 +258,7 @@ def test_item_in_work_is_not_moved_to_the_dead(connect, root):
     items = []
     look = late._backlog.free
 
-    def look_then_another_takes(wait, watch):
+    def look_then_another_takes(wait, watch=None):
         found = list(look(wait, watch))
         items.append(queue.take(LIMIT_S))
         return found
@@ -809,3 +809,20 @@ def test_queue_survives_a_fault_at_every_request(fault_at, scenario, play):
 @SCENARIO
 def test_queue_survives_a_restart_of_the_server_at_every_request(restart_at, scenario, play):
     assert meet_all(play, restart_at, 60) >= LEAST[scenario]
+
+
+@pytest.mark.parametrize("may_see_digests", [True, False])
+def test_dead_item_is_no_easier_to_read_than_its_entry(may_see_digests, connect, root):
+    producer, taker, stranger = connect(), connect(), connect()
+    taker.add_auth("digest", "app:secret")
+    Queue(producer, root).put(b"secret")
+    (name,) = nodes(producer, root, "entries")
+    acl = make_digest_acl("app", "secret", read=True, write=True, admin=may_see_digests)
+    producer.set_acls(f"{root}/entries/{name}", [acl])
+    queue = Queue(taker, root, attempts=1)
+    queue.take(LIMIT_S).release()
+    with pytest.raises(TimeUp):
+        queue.take(0)
+    assert taker.get(f"{root}/dead/{name}")[0] == b"secret"
+    with pytest.raises(NoAuthError):
+        stranger.get(f"{root}/dead/{name}")
