@@ -16,16 +16,18 @@ import asyncio
 import logging
 import time
 from collections.abc import Callable
+from contextlib import suppress
 
 import attrs
 from kazoo.client import KazooClient
-from kazoo.exceptions import NoAuthError
+from kazoo.exceptions import CancelledError, NoAuthError
 
 from zkpy.recipes.kafka import paths
 from zkpy.recipes.kafka.fields import FormatError, is_number
 from zkpy.recipes.kafka.formats import Broker, decode_broker, encode_broker
 from zkpy.recipes.kafka.worker import LOSSES, Worker
 from zkpy.recipes.kafka.znodes import SomebodyElse, Znode, Znodes
+from zkpy.recipes.locks.hold import REASONS
 from zkpy.recipes.shared.aio import awaitable, nothing
 from zkpy.recipes.shared.running import LEAVE_S
 from zkpy.recipes.shared.session import State
@@ -64,26 +66,33 @@ class BrokerRegistration(Worker):
     def path(self) -> str:
         return paths.broker(self.broker.broker_id)
 
-    def start(self) -> None:
-        """Register the broker, and keep it registered.
+    def start(self, timeout_s: float | None = None, *, patient: bool = False) -> None:
+        """Register the broker, and keep it registered.  Raises SomebodyElse, and starts nothing, if
+        another session has the id.
 
-        Raises SomebodyElse, and starts nothing, if another broker has the id."""
+        With `patient`, the call waits until the other registration has ended.  This is for a broker
+        that was restarted before its last session has expired.  After `timeout_s` seconds the call
+        raises TimeoutError, but the object keeps trying until `stop`."""
         rival: int | None = None
 
         def is_decided() -> bool:
             nonlocal rival
-            rival = self.rival
+            if not patient:
+                rival = self.rival
             return self.epoch is not None or rival is not None
 
         super().start()
         try:
-            self.wait_until(is_decided)
+            with suppress(CancelledError):  # Another thread has called `stop`.
+                self._loop.wait(is_decided, timeout_s)
         except asyncio.CancelledError:
             self.stop(0)
             raise
         if rival is not None:
             super().stop()
             raise SomebodyElse(self.path, rival)
+
+    start_async = awaitable(start)
 
     def _begin(self) -> None:
         super()._begin()
@@ -100,9 +109,7 @@ class BrokerRegistration(Worker):
         self._set_epoch(None, self.losses)
 
     def _deregister(self, zk: Znodes) -> None:
-        """Delete the registration.  The sync shows a create whose answer was lost."""
         self._disown()
-        zk.sync(self.path)
         zk.remove_own(self.path)
 
     def own(self) -> dict[str, bytes]:
@@ -127,7 +134,6 @@ class BrokerRegistration(Worker):
             return
         self.note_session(session)
         earlier = [each for each in self._sessions if each != session]
-        self.zk.ensure(paths.BROKER_IDS)
         try:
             found = self.zk.create_ephemeral(self.path, encode_broker(self.broker), earlier)
             self._take(found, losses)
@@ -147,12 +153,16 @@ class BrokerRegistration(Worker):
 
     def on_state(self, state: State) -> None:
         if state in LOSSES:
+            if self.epoch is not None:
+                log.warning("%s: lost the epoch %d: %s", self.name, self.epoch, REASONS[state])
             self._set_epoch(None, self.losses)
 
     def _set_rival(self, session: int | None) -> None:
         with self._loop.change():
             if session == self.rival:
                 return
+            if session is not None:
+                log.warning("%s: cannot register: %s", self.name, SomebodyElse(self.path, session))
             self.rival = session
             self._tell_at_once(self._on_rival, session)
 
@@ -162,6 +172,12 @@ class BrokerRegistration(Worker):
             late = losses != self.losses or (epoch is not None and self.is_stopping())
             if late or epoch == self.epoch:
                 return
+            if epoch is not None:
+                if self.epoch is not None:
+                    log.warning(
+                        "%s: lost the epoch %d: its znode was deleted", self.name, self.epoch
+                    )
+                log.info("%s: registered, epoch %d", self.name, epoch)
             self.epoch = epoch
             self._tell_at_once(self._on_epoch, epoch)
 

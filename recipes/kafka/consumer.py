@@ -18,7 +18,7 @@ Claims and commits are transactions that check the member's own ids znode, so la
 ended session claim and commit nothing.  `active` is false before the session can have expired:
 stop consuming then.  When the session has ended or timed out, the consumer owns nothing, and
 `on_lost` gets the lost partitions.  If that session turns out to be alive, the next step takes its
-claims up again, or deletes them.
+claims up again, or deletes them.  A partition is also lost if another client deletes its claim.
 """
 
 import logging
@@ -28,7 +28,7 @@ import threading
 import time
 import uuid
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Any, Final
 
@@ -38,12 +38,14 @@ from kazoo.exceptions import NoAuthError, NodeExistsError, NoNodeError, SessionE
 
 from zkpy.recipes.kafka import paths
 from zkpy.recipes.kafka.assign import STRATEGIES, Owners
+from zkpy.recipes.kafka.claim_watch import ClaimWatch
 from zkpy.recipes.kafka.fields import dump_number
 from zkpy.recipes.kafka.formats import Subscription, ThreadId, decode_offset, encode_subscription
 from zkpy.recipes.kafka.group import GroupReader, plan_change, wanted_by
 from zkpy.recipes.kafka.paths import TopicPartition
 from zkpy.recipes.kafka.worker import LOSSES, Worker
 from zkpy.recipes.kafka.znodes import MOST_OPERATIONS, UNKNOWN_OUTCOME, Znodes, chunks
+from zkpy.recipes.locks.hold import REASONS
 from zkpy.recipes.shared.aio import awaitable, nothing
 from zkpy.recipes.shared.callbacks import POLL_S
 from zkpy.recipes.shared.listeners import tell
@@ -80,6 +82,14 @@ def make_id(group: str) -> str:
     return f"{group}_{socket.gethostname()}-{int(time.time() * 1000)}-{uuid.uuid4().hex[:8]}"
 
 
+def parents_of_missing(wanted: Iterable[str], existing: Collection[str]) -> list[str]:
+    return sorted({path.rpartition("/")[0] for path in wanted if path not in existing})
+
+
+def list_partitions(partitions: Iterable[TopicPartition]) -> str:
+    return ", ".join(map(str, partitions))
+
+
 class Consumer(Worker):
     """One member of a consumer group.  Several consumers may share a client, and then lose their
     session together."""
@@ -101,7 +111,7 @@ class Consumer(Worker):
         change and the rebalance, so that several changes cause only one.
 
         `on_revoked` is called before partitions are released, also by `stop`, so that the program
-        can commit its offsets.  It runs in a thread of this consumer, and only with a connection;
+        can call `commit_all`.  It runs in a thread of this consumer, and only with a connection;
         if it raises, the error is logged and the partitions are released.  `on_lost` is called
         after the partitions are lost, when a commit is not possible any more, and must not block.
         """
@@ -124,6 +134,7 @@ class Consumer(Worker):
         self._lock = threading.Lock()
         self._owned: Owners = {}
         self._reader = GroupReader(client, group, self.wake)
+        self._claims = ClaimWatch(client, group, self._on_claim_gone, self.wake)
         self._sent: dict[TopicPartition, None] = {}
         """Partitions whose owner znode may be ours: claimed, and not certainly released."""
         self._denied: dict[str, bool] = {}
@@ -169,8 +180,20 @@ class Consumer(Worker):
         self.leave(self._resign, timeout_s)
 
     def _disown(self) -> None:
+        self._drop(self._owned, "the stop could not wait for `on_revoked` or for the server")
+
+    def _drop(self, partitions: Iterable[TopicPartition], reason: str = "") -> list[TopicPartition]:
+        """Take partitions out of `owned`, and return the ones it had.  A loss has a `reason`."""
         with self._lock:
-            self._owned = {}
+            dropped = [where for where in partitions if where in self._owned]
+            for where in dropped:
+                del self._owned[where]
+            self._claims.forget(dropped)
+        if dropped and reason:
+            log.warning("%s: lost %s: %s", self.name, list_partitions(dropped), reason)
+        elif dropped:
+            log.info("%s: releases %s", self.name, list_partitions(dropped))
+        return dropped
 
     def own(self) -> dict[str, bytes]:
         """Without those of partitions."""
@@ -196,74 +219,84 @@ class Consumer(Worker):
         """Commit the next offset to read.  Raises NotOwner if this consumer has lost the partition,
         which another consumer may be reading already.  Raises UnknownOutcomeError if the answer
         was lost, and another client may have written or deleted the offset since."""
-        path, exists, is_unsure = paths.offset(self.group, where), True, False
-        began = self.client.last_zxid
-        while True:
-            self._await_session(where)
+        self.commit_all({where: offset})
+
+    def commit_all(self, offsets: Mapping[TopicPartition, int]) -> None:
+        """Commit the offsets of many partitions in one transaction: all of them, or none.  Raises
+        the errors of `commit`, and ValueError if the request has more than a million bytes, which
+        are about 10,000 partitions."""
+        values = {paths.offset(self.group, where): dump_number(offsets[where]) for where in offsets}
+        existing: Collection[str] = values
+        began, is_unsure = self.client.last_zxid, False
+        while values:
+            self._await_session(offsets)
             try:
                 if is_unsure:
                     # The lost request must not be carried out after a later commit.
-                    self.zk.sync(path)
-                    self._await_session(where)
-                    if self._has_landed(path, offset, began):
+                    self.zk.sync(paths.CONSUMERS)
+                    self._await_session(offsets)
+                    if self._has_landed(values, began):
                         return
-                why = self._try_commit(path, offset, exists)
+                if self._try_commit(values, existing):
+                    return
+                existing = self.zk.ask_all(self.client.exists_async, values)
+                for directory in parents_of_missing(values, existing):
+                    self.zk.ensure(directory)
             except SessionExpiredError as ended:
-                raise NotOwner(f"{where}: {ended!r}") from ended
+                raise NotOwner(f"{list_partitions(offsets)}: {ended!r}") from ended
             except UNKNOWN_OUTCOME:
                 is_unsure = True
-                continue
-            if why is None:
-                return
-            exists = not isinstance(why, NoNodeError)
 
-    def _has_landed(self, path: str, offset: int, began: int) -> bool:
-        """Whether the offset has been written after the zxid `began`."""
-        try:
-            data, stat = self.zk.call(self.client.get_async, path)
-        except NoNodeError:
-            if self._may_be_deleted(path, began):
-                raise UnknownOutcomeError(f"{path} may have been written, and deleted") from None
-            return False
-        if stat.mzxid > began and data != dump_number(offset):
-            raise UnknownOutcomeError(f"{path} has been written since the commit of {offset} began")
-        return bool(stat.mzxid > began)
+    def _has_landed(self, values: Mapping[str, bytes], began: int) -> bool:
+        """Whether the offsets have been written after the zxid `began`."""
+        found = self.zk.ask_all(self.client.get_async, values)
+        written = {path: data for path, (data, stat) in found.items() if stat.mzxid > began}
+        if written == values:
+            return True
+        if written:
+            raise UnknownOutcomeError(f"{min(written)} has been written since the commit began")
+        for directory in parents_of_missing(values, found):
+            if self._may_be_deleted(directory, began):
+                raise UnknownOutcomeError(f"{directory} may have been written, and deleted")
+        return False
 
-    def _may_be_deleted(self, path: str, began: int) -> bool:
-        """Whether the offset, or a directory above it, may have been deleted after `began`."""
-        above = [path.rsplit("/", levels)[0] for levels in (1, 2, 3)]
+    def _may_be_deleted(self, directory: str, began: int) -> bool:
+        """Whether an offset, or a directory above it, may have been deleted after `began`."""
+        above = [directory.rsplit("/", levels)[0] for levels in (0, 1, 2)]
         stats = filter(None, (self.zk.call(self.client.exists_async, each) for each in above))
         # `cversion` counts creations and deletions.
         return any(each.pzxid > began and each.cversion != each.numChildren for each in stats)
 
-    def _await_session(self, where: TopicPartition) -> None:
+    def _await_session(self, partitions: Collection[TopicPartition]) -> None:
         """Wait until a commit can be sent.  Raises NotOwner."""
+
+        def find_lost() -> list[TopicPartition]:
+            return [where for where in partitions if where not in self._owned]
+
         with Wait(self.client) as wait:
             wait.session.refuse_own_threads()
-            wait.until(
-                lambda: self.active or where not in self._owned or is_closed(self.client), POLL_S
-            )
-        if where not in self._owned:
-            raise NotOwner(f"{where} is not owned by {self.consumer_id}")
+            wait.until(lambda: self.active or find_lost() or is_closed(self.client), POLL_S)
+        if lost := find_lost():
+            raise NotOwner(f"{lost[0]} is not owned by {self.consumer_id}")
 
-    def _try_commit(self, path: str, offset: int, exists: bool) -> Exception | None:
-        """Return None if the offset is written, or the reason for a retry.
+    def _try_commit(self, values: Mapping[str, bytes], existing: Collection[str]) -> bool:
+        """Whether the offsets are written; False if `existing` is out of date.
 
         The first commit creates the znode with its value: an old consumer that reads an empty one
         fails, and cannot join its group."""
         transaction = self.zk.transaction()
         transaction.check(self.path, self._version)
-        if exists:
-            transaction.set_data(path, dump_number(offset))
-        else:
-            self.zk.ensure(path.rpartition("/")[0])
-            transaction.create(path, dump_number(offset))
+        for path, data in values.items():
+            if path in existing:
+                transaction.set_data(path, data)
+            else:
+                transaction.create(path, data)
         results = self.zk.commit(transaction)
         why = first_error(results)
         if isinstance(why, NoNodeError) and results[0] is why:
             raise NotOwner(f"{self.path} is gone: the consumer's session has ended")
         raise_first([why], but=(NoNodeError, NodeExistsError))
-        return why
+        return why is None
 
     def offset(self, where: TopicPartition) -> int | None:
         """Return the last offset that any consumer of the group has committed."""
@@ -271,27 +304,37 @@ class Consumer(Worker):
         return decode_offset(found.data) if found is not None and found.data else None
 
     commit_async = awaitable(commit)
+    commit_all_async = awaitable(commit_all)
     offset_async = awaitable(offset)
 
     # The loop.
 
     def _forget(self) -> None:
         self._reader.forget()
+        if not self.is_stopping():  # During the last `on_revoked`, the claims still count.
+            self._claims.forget(self.owned)
 
     def on_state(self, state: State) -> None:
         if state not in LOSSES:
             return
-        with self._lock:
-            lost, self._owned = list(self._owned), {}
-            if state is State.ENDED:
-                self._sent = {}
+        lost = self._drop(self._owned, REASONS[state])
+        if state is State.ENDED:
+            self._sent = {}
         if lost:
             self._tell_at_once(self._lost, lost)
+
+    def _on_claim_gone(self, where: TopicPartition) -> None:
+        if self._drop([where], "its owner znode was deleted"):
+            self._tell_at_once(self._lost, [where])
+
+    def _watch_claims(self) -> None:
+        if (session := self.zk.session) is not None:
+            self._claims.watch(self.owned, session)
 
     def step(self) -> float | None:
         if self.zk.session is None:
             return None
-        self.zk.ensure(paths.group_ids(self.group))
+        self._watch_claims()
         found = self.zk.read(self.path)
         if found is None or found.owner != self.zk.session:
             data = encode_subscription(self.subscription)
@@ -361,10 +404,7 @@ class Consumer(Worker):
         The transaction checks our ids znode, so it only deletes claims of the present session:
         other members may have claimed an earlier session's partitions since.
         """
-        with self._lock:
-            for where in release:
-                self._owned.pop(where, None)
-        for part in chunks(release, MOST_OPERATIONS):
+        for part in chunks(self._drop(release), MOST_OPERATIONS):
             self._delete(part)
 
     def _delete(self, part: Sequence[TopicPartition]) -> None:
@@ -405,7 +445,11 @@ class Consumer(Worker):
                     self._take(its, losses)
         finally:
             owned = self.owned
-            self._tell(self._assigned, [where for where in claim if where in owned])
+            if assigned := [where for where in claim if where in owned]:
+                log.info("%s: is assigned %s", self.name, list_partitions(assigned))
+                self._claims.forget(assigned)
+                self._watch_claims()
+                self._tell(self._assigned, assigned)
         return [where for where in claim if where not in owned]
 
     def _take(self, claim: Mapping[TopicPartition, ThreadId], losses: int) -> None:
@@ -417,9 +461,10 @@ class Consumer(Worker):
             self._look_at({w: thread for w, thread in claim.items() if w not in owned}, losses)
 
     def _free(self, claim: Iterable[TopicPartition]) -> list[TopicPartition]:
-        topics = dict.fromkeys(where.topic for where in claim)
-        taken = {name: set(self.zk.children(paths.owners(self.group, name))) for name in topics}
-        return [where for where in claim if str(where.partition) not in taken[where.topic]]
+        directories = (paths.owners(self.group, where.topic) for where in claim)
+        listed = self.zk.ask_all(self.client.get_children_async, directories)
+        taken = {f"{directory}/{name}" for directory in listed for name in listed[directory]}
+        return [where for where in claim if paths.owner(self.group, where) not in taken]
 
     def _claim_part(self, claim: dict[TopicPartition, ThreadId], losses: int) -> None:
         """Claim partitions in one transaction.

@@ -81,10 +81,14 @@ class GroupReader:
         return bool(self._members.skipped or self._topics.skipped)
 
     def read(self, zk: Znodes) -> GroupView:
-        found = zk.follow(self._members, zk.children(paths.group_ids(self._group), self._wake))
+        directories = [paths.group_ids(self._group), paths.BROKER_IDS, paths.TOPICS]
+        listed = zk.ask_all(partial(zk.client.get_children_async, watch=self._wake), directories)
+        for path in directories:
+            if path not in listed:
+                listed[path] = zk.children(path, self._wake)  # This watches for its creation.
+        ids, brokers, topics = (sorted(listed[path]) for path in directories)
+        found = zk.follow(self._members, ids)
         members = {name: its for name, its in found.items() if its is not None}
-        brokers = zk.children(paths.BROKER_IDS, self._wake)
-        topics = zk.children(paths.TOPICS, self._wake)
         wanted = (topic for each in members.values() for topic in each.topics(topics))
         return GroupView(members, zk.follow(self._topics, wanted), len(brokers))
 

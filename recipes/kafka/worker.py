@@ -85,7 +85,6 @@ class Worker(Running):
     def _sweep(self, zk: Znodes) -> None:
         """Delete the worker's znodes, without a call of the program's callbacks."""
         for path, data in self.own().items():
-            zk.sync(path)
             zk.remove_own(path, data)
 
     def _forget(self) -> None:

@@ -15,6 +15,7 @@ from kazoo.client import KazooClient, TransactionRequest
 from kazoo.exceptions import (
     ConnectionLoss,
     NodeExistsError,
+    NoNodeError,
     OperationTimeoutError,
     SessionExpiredError,
 )
@@ -154,6 +155,20 @@ class Znodes:
         names = self._again(read)
         return sorted(names or ())
 
+    def ask_all(self, ask: Callable[[str], Any], names: Iterable[str]) -> dict[str, Any]:
+        """Send a read for each path at once, with an `_async` method of kazoo.  Returns the answers
+        for the znodes that exist."""
+        wanted = list(dict.fromkeys(names))
+
+        def read(wait: Wait) -> dict[str, Any]:
+            asked, answers = {name: ask(name) for name in wanted}, {}
+            for name in wanted:
+                with suppress(NoNodeError):
+                    answers[name] = wait.result(asked[name])
+            return {name: answer for name, answer in answers.items() if answer is not None}
+
+        return self._again(read)
+
     # Writes.
 
     def transaction(self) -> TransactionRequest:
@@ -205,7 +220,7 @@ class Znodes:
 
     def create_ephemeral(self, path: str, data: bytes, earlier: Iterable[int] = ()) -> Znode:
         """Create an ephemeral znode of the present session, like Kafka: one transaction creates and
-        sets it.
+        sets it.  Missing parents are created.
 
         If the znode exists and our session owns it, an earlier create was carried out and its
         answer was lost.  If one of our ended sessions in `earlier` owns it, it is deleted and
@@ -231,10 +246,19 @@ class Znodes:
         transaction.create(path, b"", ephemeral=True)
         transaction.set_data(path, data, version=0)
         try:
-            raise_first(self.commit(transaction), but=(NodeExistsError,))
-        except UNKNOWN_OUTCOME:
-            self.sync(path)
-        return self.read(path)
+            results = self.commit(transaction)
+            raise_first(results)
+        except NoNodeError:
+            self.ensure(path.rpartition("/")[0])
+            return None
+        except (NodeExistsError, *UNKNOWN_OUTCOME):
+            return self._read_synced(path)
+        return znode_of(data, results[-1])
+
+    def _read_synced(self, path: str) -> Znode | None:
+        """The sync shows a write whose answer was lost."""
+        found = self._again(lambda wait: _read_synced(wait, path))
+        return None if found is None else znode_of(*found)
 
     def remove_own(self, path: str, prefix: bytes = b"") -> None:
         """Delete an ephemeral znode of the present session, but never one of another session.
@@ -245,10 +269,12 @@ class Znodes:
         if session is None:
             raise ConnectionLoss
         while True:
-            found = self.read(path)
+            found = self._read_synced(path)
             if found is None or found.owner != session or not found.data.startswith(prefix):
                 return
-            self.delete_once(path)
+            with suppress(*UNKNOWN_OUTCOME):
+                self._once(lambda wait: wait.delete(path))
+                return
 
     def delete_once(self, path: str) -> None:
         """Delete a znode, and never repeat the request: the second one could delete a znode that
@@ -260,8 +286,7 @@ class Znodes:
 
 
 def _read_synced(wait: Wait, path: str) -> Found | None:
-    wait.sync(path)
-    return wait.read(path)
+    return wait.after_sync(path, lambda: wait.read(path))
 
 
 def znode_of(data: bytes, stat: Any) -> Znode:

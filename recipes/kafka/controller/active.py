@@ -92,6 +92,7 @@ class ActiveController:
         self.zk, self.term = zk, term
         self.setbacks = Setbacks()
         self.cluster = Cluster(term.epoch, unclean=unclean, held=self.setbacks.held)
+        self.has_resigned = False
         self._writer = Writer(zk, term.epoch_version)
         self._courier = None if tell is None else Courier(tell)
         self._note = note
@@ -186,6 +187,7 @@ class ActiveController:
         If the request was lost, it has to be sent again: otherwise /controller would still exist
         and be mistaken for a new term of ours.  If only the answer was lost, the next try is
         refused by the fence."""
+        self.has_resigned = True
         while failure := self._writer.delete([paths.CONTROLLER], paths.CONTROLLER):
             if not isinstance(failure.why, UNKNOWN_OUTCOME):
                 raise failure.why
@@ -245,7 +247,7 @@ class ActiveController:
     def _read_controller(self) -> None:
         found = self.zk.read(paths.CONTROLLER, self._watch(paths.CONTROLLER))
         if found is None or found.owner != self.term.session:
-            raise ControllerMoved("/controller is not ours")
+            raise ControllerMoved("the znode /controller was deleted")
 
     def _read_brokers(self) -> None:
         """Read the live brokers.  Without `tell`, the first of Kafka's own brokers ends the term:

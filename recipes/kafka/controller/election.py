@@ -58,8 +58,10 @@ from zkpy.recipes.kafka.paths import TopicPartition
 from zkpy.recipes.kafka.topics import prepare
 from zkpy.recipes.kafka.worker import Worker
 from zkpy.recipes.kafka.znodes import Znode, Znodes
+from zkpy.recipes.locks.hold import REASONS
 from zkpy.recipes.shared.children import Followed
 from zkpy.recipes.shared.running import LEAVE_S
+from zkpy.recipes.shared.session import State
 from zkpy.recipes.shared.wait import UNKNOWN_OUTCOME, first_error, raise_first
 
 log = logging.getLogger(__name__)
@@ -284,8 +286,15 @@ class Controller(Worker):
         return noted, asked
 
     def _leave(self, why: str) -> None:
-        log.info("%s: not the controller any more: %s", self.name, why)
-        self.active = None
+        active, self.active = self.active, None
+        if active is None or active.has_resigned or self.is_stopping():
+            log.info("%s: not the controller any more: %s", self.name, why)
+        else:
+            log.warning("%s: lost the term of epoch %d: %s", self.name, active.term.epoch, why)
+
+    def on_state(self, state: State) -> None:
+        if state is State.TIMED_OUT and self.active is not None:
+            log.warning("%s: may have lost its term: %s", self.name, REASONS[state])
 
     def _join_election(self, session: int) -> None:
         """Try to be elected; if there is a controller, a watch reports its end."""

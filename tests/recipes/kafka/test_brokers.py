@@ -154,3 +154,15 @@ def test_deleted_registration_is_created_again(place, witness):
     witness.client.delete(PATH)
     check_registered(registration, witness, after=first)
     registration.stop()
+
+
+def test_patient_broker_waits_for_its_last_session(place, witness, spawn):
+    last, rivals = registered(place), SimpleQueue()
+    registration = BrokerRegistration(place.client(), BROKER, on_rival=rivals.put)
+    starting = spawn(lambda: registration.start(patient=True))
+    assert rivals.get(timeout=LIMIT_S) == last.zk.session
+    last.client.stop()
+    starting.result(LIMIT_S)
+    assert witness.read(PATH).czxid == registration.epoch
+    registration.stop()
+    last.stop()

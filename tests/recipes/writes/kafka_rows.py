@@ -165,7 +165,7 @@ def change_isr(scene):
     assert len(scene.children(paths.ISR_CHANGES)) == sum(shrunk)
 
 
-@row("Consumer.commit", "undo replace finish")
+@row("Consumer.commit Consumer.commit_all", "undo replace finish")
 def commit_offset(scene):
     """An operator resets the offset, or deletes it, or deletes all offsets of the group."""
     add_brokers(scene, 1)

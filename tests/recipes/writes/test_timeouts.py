@@ -40,6 +40,7 @@ def waits(client, other, start, *, is_free):
         other.create("/inside/ready", makepath=True)
         other.create("/inside/other")
         other.create("/taken/s/i", b"{}", ephemeral=True, makepath=True)
+        other.create("/brokers/ids/4", b"{}", ephemeral=True, makepath=True)
     kafka.create_topic(kafka.Znodes(other), "t", assignment={0: [1]})
     task = TaskBoard(other, "/board").submit(1)
     if is_free:
@@ -72,6 +73,9 @@ def waits(client, other, start, *, is_free):
     registration = registry.ServiceRegistration(client, "/taken", INSTANCE)
     start(ending(registration.deregister))
     yield "ServiceRegistration.register", partial(registration.register, patient=True)
+    broker = kafka.BrokerRegistration(client, kafka.Broker.at(4, "h", 1))
+    start(ending(broker.stop))
+    yield "BrokerRegistration.start", partial(broker.start, patient=True)
 
 
 def requests(client, start):
