@@ -25,7 +25,7 @@ from zkpy.recipes.shared.aio import awaitable
 from zkpy.recipes.shared.loop import Loop
 from zkpy.recipes.shared.nodes import SequentialNode
 from zkpy.recipes.shared.running import LEAVE_S, Running, patience
-from zkpy.recipes.shared.wait import TimeUp, Wait, no_try
+from zkpy.recipes.shared.wait import Found, TimeUp, Wait, no_try
 
 log = logging.getLogger(__name__)
 
@@ -127,9 +127,12 @@ class ClusterMember(Running):
             if self._has_left:
                 # A `leave` that was cancelled has not waited for this step.
                 self._node.delete()
+        # The watch also reports the znode's end.
+        reading = self.client.get_async(self._node.path, watch=self._loop.wake)
         if self._replacing != self._node.name:
+            log.info("%s: %s has joined", self.path, self.name)
             self._replace_incarnations(wait)
-        if self._put(wait, wanted):
+        if self._put(wait, wanted, wait.found(reading)):
             with self._loop.change():
                 self._there, self._breaks = wanted, breaks
         else:
@@ -149,13 +152,15 @@ class ClusterMember(Running):
         self._replacing = self._node.name
 
     def _replace_node(self) -> None:
+        if self._node.session_has_ended:
+            log.warning("%s: %s joins again: its session has ended", self.path, self.name)
+        elif self._node.name:
+            log.warning("%s: %s joins again: its znode was deleted", self.path, self.name)
         self._node.delete()
         self._node = self._new_node()
 
-    def _put(self, wait: Wait, wanted: bytes) -> bool:
-        """Write the data if they differ; False if the znode has gone. The watch also reports its
-        end."""
-        found = wait.read(self._node.path, self._loop.wake)
+    def _put(self, wait: Wait, wanted: bytes, found: Found | None) -> bool:
+        """Write the data if they differ; False if the znode has gone."""
         if found is None:
             return False
         try:
@@ -169,3 +174,4 @@ class ClusterMember(Running):
         if self._node.may_exist and self._node.create(wait):
             with suppress(NoNodeError):
                 self._departures.leave(wait, self._node.path, self.incarnation)
+                self._node = self._new_node()  # Nothing is left to delete.

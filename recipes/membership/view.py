@@ -126,12 +126,12 @@ class View:
             self._begin_grace_anew(now)
         events = self._tell_staleness()
         if not self.is_stale:
-            events += [self._leave(name) for name in self._overdue(now)]
+            events += [self.remove(name) for name in self._overdue(now)]
         return events
 
     def accept(self) -> list[Event]:
         """Remove all suspect members."""
-        events = [self._leave(name) for name in self._suspects()]
+        events = [self.remove(name) for name in self.suspects()]
         self._protect()
         return events + self._tell_staleness()
 
@@ -143,7 +143,7 @@ class View:
     # --- steps ------------------------------------------------------------------------------
 
     def _begin_grace_anew(self, now: int) -> None:
-        for name in self._suspects():
+        for name in self.suspects():
             self.members[name] = attrs.evolve(self.members[name], gone_at=now)
 
     def _on_present(self, member: Member) -> list[Event]:
@@ -163,25 +163,27 @@ class View:
     def _on_absent(self, name: str, now: int, departed: frozenset[str]) -> list[Event]:
         presence = self.members[name]
         if presence.member.incarnation in departed:
-            return [self._leave(name)]
+            return [self.remove(name)]
         if presence.status is Status.SUSPECT:
             return []
         self.members[name] = attrs.evolve(presence, gone_at=now)
         return [Event(Kind.SUSPECT, presence.member)]
 
-    def _leave(self, name: str) -> Event:
+    def remove(self, name: str) -> Event:
         return Event(Kind.LEFT, self.members.pop(name).member)
 
-    def _suspects(self) -> list[str]:
+    def suspects(self) -> list[str]:
         return [name for name, its in self.members.items() if its.gone_at is not None]
 
     def _overdue(self, now: int) -> list[str]:
         members = self.members
-        return [name for name in self._suspects() if now - gone(members[name]) >= self.grace_ms]
+        return [name for name in self.suspects() if now - gone(members[name]) >= self.grace_ms]
+
+    def is_mass(self, missing: int, total: int) -> bool:
+        return missing >= CROWD and missing > self.share * total
 
     def _protect(self) -> None:
-        suspects = len(self._suspects())
-        self.is_protected = suspects >= CROWD and suspects > self.share * len(self.members)
+        self.is_protected = self.is_mass(len(self.suspects()), len(self.members))
 
     def _tell_staleness(self) -> list[Event]:
         if self.is_stale == self._was_stale:

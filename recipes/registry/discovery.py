@@ -122,7 +122,12 @@ class ServiceView(LiveView[Event, Node, ServiceInstance]):
         departed = self._read_departures(wait) if gone else frozenset()
         if breaks == self._loop.breaks:
             self._read_after = breaks
+            had_kept = bool(self._view.kept)
             self._deal(lambda: self._view.observe(now_ms(), present, born, departed, hidden))
+            if self._view.kept and not had_kept:
+                log.warning(
+                    "%s: many instances have gone at once, so the view keeps them", self.path
+                )
         return self._pause()
 
     def _read_departures(self, wait: Wait) -> frozenset[str]:

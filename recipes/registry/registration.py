@@ -95,6 +95,8 @@ class ServiceRegistration(Running):
         self._wanted = encode(self._instance)
         self._there: bytes | None = None
         """The data of our znode when it was last read."""
+        self._present_in: int | None = None
+        """The session in which our znode was last seen, for the log."""
         self._is_outdated = True
         """Whether the znode has to be read again."""
         self._breaks = -1
@@ -222,7 +224,7 @@ class ServiceRegistration(Running):
         self._loop.stop(timeout)
         self._watch.close()
         self._forms.close()
-        self._there = None
+        self._there = self._present_in = None
 
     # --- the loop -----------------------------------------------------------------------------
 
@@ -304,6 +306,12 @@ class ServiceRegistration(Running):
         session = self._session()
         found = wait.read(self.path, self._watch.of(self.path))
         owner = None if found is None else int(found[1].ephemeralOwner)
+        if self._present_in not in (None, owner):
+            reason = "its znode was deleted"
+            if session != self._present_in:
+                reason = "its session has ended"
+            log.warning("%s has lost its registration: %s", self.path, reason)
+            self._present_in = None
         rival = None if owner is None or self._is_mine(owner) else owner
         # Not earlier: the parent that made the instance may look for its id.
         if rival is not None and is_inherited(self._instance.id):
@@ -313,19 +321,23 @@ class ServiceRegistration(Running):
         self._set_rival(rival)
         if rival is not None:
             return False
-        if found is not None and owner == session and found[0] == wanted:
-            self._there = wanted
+        if found is None:
+            self._create(wait, session, wanted)
+            found = wait.read(self.path, self._watch.of(self.path))
+        elif owner != session or found[0] != wanted:
+            self._overwrite(wait, session, wanted, found)
+        if found is not None and found[1].ephemeralOwner == session and found[0] == wanted:
+            if self._present_in != session:
+                log.info("%s is registered", self.path)
+            self._there, self._present_in = wanted, session
             return True
-        self._put(wait, session, wanted, found)
         # The next step reads the result.
         self._is_outdated = True
         self._loop.wake()
         return False
 
-    def _put(self, wait: Wait, session: int, wanted: bytes, found: Found | None) -> None:
-        if found is None:
-            self._create(wait, session, wanted)
-        elif found[1].ephemeralOwner == session:
+    def _overwrite(self, wait: Wait, session: int, wanted: bytes, found: Found) -> None:
+        if found[1].ephemeralOwner == session:
             wait.result(self.client.set_async(self.path, wanted, found[1].version))
         else:
             # Replace an old znode in one multi, so that it is never missing, provided that it still
@@ -387,10 +399,9 @@ class ServiceRegistration(Running):
 
     def _withdraw(self, wait: Wait) -> None:
         """After a sync, so that a create whose answer was lost is seen."""
-        wait.sync(self.path)
+        found = wait.after_sync(self.path, lambda: wait.read(self.path, self._watch.of(self.path)))
         # This includes the session in which a create may have been sent.
         self._session()
-        found = wait.read(self.path, self._watch.of(self.path))
         if found is not None and self._is_mine(int(found[1].ephemeralOwner)):
             try:
                 self._leave(wait, found[1])

@@ -7,6 +7,7 @@ servers than about the instances, so they do not empty the view; while they last
 - the consumer has no connection: nothing changes;
 - more than `share` of all instances, and at least two, have disappeared within `window` ms without
   saying so: all of them stay until enough have returned, or until `accept` is called.
+  Instances that go later, one by one, are dropped as usual.
 
 It uses the view of `recipes.membership`, and hides suspect members unless there are too many.
 """
@@ -18,7 +19,7 @@ from typing import Final
 import attrs
 
 from zkpy.formats.departures import REMEMBERED
-from zkpy.recipes.membership.view import GRACE_MS, SHARE, Member, View
+from zkpy.recipes.membership.view import GRACE_MS, SHARE, Member, View, gone
 from zkpy.recipes.registry.instance import ServiceInstance
 
 
@@ -54,6 +55,10 @@ class Instances:
     share: float = SHARE
     by_id: dict[str, ServiceInstance] = attrs.field(factory=dict, init=False)
     is_stale: bool = attrs.field(default=True, init=False)
+    kept: set[str] = attrs.field(factory=set, init=False)
+    """The ids of the instances that are shown although they have disappeared."""
+    _mass_ends_at: int = attrs.field(default=0, init=False)
+    """An instance that disappears before this time belongs to the last mass loss."""
     _view: View = attrs.field(init=False)
 
     def __attrs_post_init__(self) -> None:
@@ -76,10 +81,31 @@ class Instances:
         }
         members = {name: its for name, its in shown.items() if its is not None}
         # An instance that disappeared before the window does not count with those of now.
+        if self._view.is_connected:
+            for name, gone_at in self._single_losses().items():
+                if now - gone_at >= self.window_ms:
+                    self._view.remove(name)
         self._view.pass_time(now)
         explained = self._replaced(members) | self._unlisted(departed, hidden)
         self._view.observe(now, members, departed | explained)
+        self._keep_masses(now)
         return self._show()
+
+    def _single_losses(self) -> dict[str, int]:
+        """When each missing instance that is not kept has disappeared."""
+        view = self._view
+        return {name: gone(view.members[name]) for name in view.suspects() if name not in self.kept}
+
+    def _keep_masses(self, now: int) -> None:
+        if not self._view.is_protected:
+            self.kept = set()
+            return
+        self.kept.intersection_update(self._view.suspects())
+        losses = self._single_losses()
+        if self._view.is_mass(len(losses), len(self._view.members) - len(self.kept)):
+            self._mass_ends_at = now + self.window_ms
+        if now <= self._mass_ends_at:
+            self.kept.update(losses)
 
     def _unlisted(self, departed: frozenset[str], hidden: Collection[str]) -> frozenset[str]:
         """Czxids of instances that are no loss if they are missing, although `departed` lacks them.
@@ -107,11 +133,11 @@ class Instances:
         A Java service has a new random id after each start, and unregisters without a trace.
         Without this, two restarts would look like a loss of most instances, and bring back the dead
         ones."""
-        gone = [each.member for name, each in self._view.members.items() if name not in members]
-        if not gone:
+        missing = [each.member for name, each in self._view.members.items() if name not in members]
+        if not missing:
             return frozenset()
         taken = {socket_of(instance_of(each)) for each in members.values()} - {None}
-        return frozenset(e.incarnation for e in gone if socket_of(instance_of(e)) in taken)
+        return frozenset(e.incarnation for e in missing if socket_of(instance_of(e)) in taken)
 
     def misses(self, present: Collection[str]) -> bool:
         """Whether a known instance is not in `present`."""
@@ -124,11 +150,15 @@ class Instances:
     def accept(self) -> list[Event]:
         """Drop the instances that are kept although their znodes are gone."""
         self._view.accept()
+        self.kept = set()
         return self._show()
 
     def deadline(self) -> int | None:
         """The latest time for the next `observe`."""
-        return self._view.deadline()
+        losses = self._single_losses()
+        if not losses or not self._view.is_connected:
+            return None
+        return min(losses.values()) + self.window_ms
 
     def _show(self) -> list[Event]:
         before, was_stale = self.by_id, self.is_stale
@@ -142,9 +172,11 @@ class Instances:
         return events
 
     def _usable(self) -> dict[str, ServiceInstance]:
-        everyone, view = self._view.members.values(), self._view
-        shown = [e for e in everyone if view.is_protected or e.gone_at is None]
-        return {each.member.name: instance_of(each.member) for each in shown}
+        return {
+            name: instance_of(presence.member)
+            for name, presence in self._view.members.items()
+            if presence.gone_at is None or name in self.kept
+        }
 
 
 def member_of(instance: ServiceInstance, czxid: int) -> Member:

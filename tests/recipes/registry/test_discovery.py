@@ -239,7 +239,7 @@ def test_accept_does_not_call_listeners(connect, root):
     watched.shows("abc")
     for name in "abc":
         other.delete(f"{root}/orders/{name}")
-    until(lambda: len(watched.view._view._view._suspects()) == 3)
+    until(lambda: len(watched.view._view._view.suspects()) == 3)
     callers = []
 
     def told(event):

@@ -58,6 +58,26 @@ def test_mass_loss_within_the_window_keeps_the_instances(view):
     assert sorted(view.by_id) == list("abcd")
 
 
+def test_instances_that_go_one_by_one_after_a_mass_loss_are_dropped():
+    view, names = Instances(WINDOW), "abcdefghijklmnop"
+    view.observe(0, instances("12345abc"))
+    assert kinds(view.observe(10, instances("abc"))) == ["stale"]
+    for first in range(1, 14):
+        now, live = 2 * first * WINDOW, names[first : first + 3]
+        events = kinds(view.observe(now, instances(live)))
+        assert events == [f"removed {names[first - 1]}", f"added {live[-1]}"]
+        assert view.deadline() == now + WINDOW
+    # A second mass loss is kept like the first, and brings back no earlier instance.
+    assert view.observe(10_000, {}) == []
+    assert sorted(view.by_id) == list("12345nop")
+
+
+def test_kept_instance_that_returns_and_then_goes_alone_is_dropped(view):
+    view.observe(10, {})
+    assert view.observe(1000, instances("a")) == []
+    assert kinds(view.observe(2000, {})) == ["removed a"]
+
+
 def test_restarts_of_a_single_instance_leave_no_dead_ones():
     """A Java service has a new random id after each start, and unregisters without a trace."""
     view = Instances(WINDOW)
