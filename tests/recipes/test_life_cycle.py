@@ -23,7 +23,7 @@ from kazoo.client import KazooClient
 
 from tests.recipes.conftest import QUICK, TIMEOUT_S, end
 from tests.recipes.life_cycle import ELSEWHERE, ERRORS, PARTS, RECIPES, VALUES, until
-from tests.reference.api import MODULES, list_names
+from tests.reference.api import MODULES
 from tests.waiting import LIMIT_S
 from zkpy.recipes import config, kafka
 from zkpy.recipes.kafka.formats import encode_broker
@@ -31,10 +31,7 @@ from zkpy.recipes.shared.aio import run, running_loop
 
 HOMES = [importlib.import_module(each) for names in MODULES.values() for each in names]
 NAMED = [
-    getattr(home, name)
-    for home in HOMES
-    if "testing" not in home.__name__
-    for name in list_names(home)
+    getattr(home, name) for home in HOMES if "testing" not in home.__name__ for name in home.__all__
 ]
 PUBLIC = dict.fromkeys(filter(inspect.isclass, NAMED))
 ROWS = {make.func: kind for kind, make in reversed(RECIPES.items())}

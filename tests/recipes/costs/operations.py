@@ -290,6 +290,7 @@ def task(stage):
 @operation("counter: add (clients)", counter.Counter)
 def add(stage):
     counters = [counter.Counter(client, PATH) for client in stage.clients]
+    counters[0].add(1)  # The second addition also lists the children, since the first made one.
     return lambda caller: counters[caller].add(1)
 
 
@@ -302,6 +303,7 @@ def _(stage):
 @operation("counter: add (threads)", counter.Counter)
 def add_in_threads(stage):
     shared = counter.Counter(stage.client, PATH)
+    shared.add(1)
     return lambda caller: shared.add(1)
 
 
@@ -410,6 +412,12 @@ def add_instances(stage):
         stage.keep(registration_of(stage.client, number))
 
 
+@operation("service: register and deregister beside 10 others (clients)")
+def register_beside_others(stage):
+    add_instances(stage)
+    return register.with_zkpy(stage)
+
+
 @operation("service: find 10 instances (threads)")
 def find(stage):
     add_instances(stage)
@@ -475,6 +483,12 @@ def start_only_consumer(stage):
 def commit(stage):
     consumer = start_only_consumer(stage)
     return lambda caller: consumer.commit(kafka.TopicPartition("t", caller), 7)
+
+
+@operation("consumer: commit 20 offsets (threads)", kafka.Consumer)
+def commit_all(stage):
+    consumer = start_only_consumer(stage)
+    return lambda caller: consumer.commit_all(dict.fromkeys(consumer.owned, 7))
 
 
 @operation("topic: create (threads)", kafka.Znodes)

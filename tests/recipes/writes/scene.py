@@ -4,7 +4,7 @@ import contextlib
 import importlib
 import inspect
 
-from tests.reference.api import RECIPES, is_public, list_names
+from tests.reference.api import RECIPES, is_public
 from zkpy.recipes.shared.wait import UnknownOutcomeError, Wait
 
 ROWS = []
@@ -34,7 +34,7 @@ def public_calls():
     found = {}
     for recipe in set(RECIPES.split()) - {"calls"}:
         module = importlib.import_module(f"zkpy.recipes.{recipe}")
-        for name in list_names(module):
+        for name in module.__all__:
             each = getattr(module, name)
             if inspect.isfunction(each):
                 found[name] = each
