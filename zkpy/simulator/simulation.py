@@ -279,12 +279,12 @@ class Simulation:
     def _is_mending(self) -> bool:
         return any(disk.wiped for disk in self.invariants.disks.values())
 
-    def _client(self, number: int, mix: Mix) -> Client:
+    def _client(self, number: int, mix: Mix, servers: list[int] | None = None) -> Client:
         return Client(
             number,
             self.world,
             self.ensemble.network,
-            list(self.plan.setup.ids),
+            servers or list(self.plan.setup.ids),
             mix,
             self.connections.append,
         )
@@ -394,7 +394,9 @@ class Simulation:
         setup = self.plan.setup
         for member in self.ensemble.members.values():
             member.slow_disk = 0  # a leader may resign because of its disk
-        writer = self._client(len(self.clients) + 3, self._probe.mix)
+        # The writer knows one server.  If its session moved, the write would be refused (C12).
+        server = self.world.stream("slow write").choice(setup.ids)
+        writer = self._client(len(self.clients) + 3, self._probe.mix, [server])
         writer.asks = False
         writer.start()
         self._await("a session", lambda: writer.server is not None)
