@@ -7,9 +7,11 @@ from contextlib import closing, redirect_stdout
 import attrs
 import pytest
 from click.testing import CliRunner
+from kazoo.exceptions import NoAuthError
 from kazoo.security import OPEN_ACL_UNSAFE, READ_ACL_UNSAFE, make_digest_acl
 
 from tests.waiting import until
+from zkpy.base.errors import ConfigError
 from zkpy.cli.main import zkpy
 from zkpy.cli.requests import create_container
 from zkpy.cli.subtrees import pipeline
@@ -98,14 +100,89 @@ def test_nothing_is_overwritten_unless_told(run, client, root):
     file = [{"path": root, "data": "old", "acl": ["world:anyone:r"]}, {"path": f"{root}/a"}]
     before = client.get(root)
     assert "nothing was written" in run("load", "-", file=file, code=1).stderr
-    listed = run("load", "-", "--overwrite", "--dry-run", file=file).stdout
+    listed = run("load", "-", "--overwrite", "--dry-run", AS_BOB, file=file).stdout
     assert listed.startswith(f"create {root}/a\noverwrite {root}\n")
     assert client.get(root) == before
     children = {"a": (b"", OPEN_ACL_UNSAFE, {})}
     run("load", "-", "--keep-existing", file=file)
     assert read_tree(client, root) == (b"later", OPEN_ACL_UNSAFE, children)
-    run("load", "-", "--overwrite", file=file)
+    run("load", "-", "--overwrite", AS_BOB, file=file)
     assert read_tree(client, root) == (b"old", READ_ACL_UNSAFE, children)
+
+
+def load_without_writing_data(run, file, *words):
+    def fail(client, operations):
+        raise ConfigError("interrupted")
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(pipeline, "write", fail)
+        assert "interrupted" in run("load", "-", *words, file=file, code=1).stderr
+
+
+@pytest.mark.parametrize("acl", ["world:anyone:cdrwa", "world:anyone:r"])
+def test_the_acl_of_the_file_never_discloses_the_data_that_it_replaces(run, client, root, acl):
+    client.create(root, b"later secret", acl=ANN)
+    file = [{"path": root, "data": "old", "acl": [acl]}]
+    load_without_writing_data(run, file, "--overwrite", AS_ANN)
+    run("load", "-", "--keep-existing", AS_ANN, file=file)
+    with pytest.raises(NoAuthError):
+        client.get(root)
+    run("load", "-", "--overwrite", AS_ANN, file=file)
+    assert client.get(root)[0] == b"old"
+    assert len(client.get_acls(root)[0]) == 1
+
+
+def test_a_later_configuration_keeps_its_acl(run, client, root):
+    publisher = ConfigPublisher(client, root, Settings)
+    publisher.publish(Settings(1))
+    file = run("dump", root).stdout
+    publisher.publish(Settings(2))
+    client.set_acls(root, ANN)
+    run("load", "-", "--overwrite", AS_ANN, file=file)
+    with pytest.raises(NoAuthError):
+        client.get(root)
+
+
+def test_another_file_does_not_open_an_unfinished_znode(run, client, root):
+    client.create(root)
+    file = [{"path": root, "acl": ["world:anyone:r"]}, {"path": f"{root}/a"}]
+    load_without_writing_data(run, file, "--overwrite", AS_BOB)
+    assert "nothing was written" in run("load", "-", AS_BOB, file=[{"path": root}], code=1).stderr
+
+
+def test_a_load_never_gives_its_rights_to_all_clients(run, client, root):
+    file = [{"path": root, "acl": ["world:anyone:r"]}, {"path": f"{root}/a"}]
+    assert "--auth" in run("load", "-", file=file, code=1).stderr
+    assert client.exists(root) is None
+
+
+def test_a_znode_that_appears_during_a_load_keeps_its_data(run, client, root, monkeypatch):
+    item, write = f"{root}-0000000000", pipeline.write
+
+    def write_after_another_client(loader, operations):
+        client.create(item, b"later")
+        write(loader, operations)
+
+    monkeypatch.setattr(pipeline, "write", write_after_another_client)
+    file = [{"path": item, "data": "x" * pipeline.BATCH_BYTES, "version": 1}]
+    run("load", "-", file=file, code=1)
+    assert client.get(item)[0] == b"later"
+
+
+def test_a_dump_never_has_new_data_with_an_old_acl(run, client, root, monkeypatch):
+    client.add_auth("digest", "ann:secret")
+    client.create(root)
+    send = pipeline._send
+
+    def send_after_a_change(*arguments):
+        monkeypatch.setattr(pipeline, "_send", send)
+        client.set_acls(root, ANN)
+        client.set(root, b"secret")
+        return send(*arguments)
+
+    monkeypatch.setattr(pipeline, "_send", send_after_a_change)
+    (znode,) = json.loads(run("dump", root, AS_ANN).stdout)
+    assert (znode["data"], znode.get("acl")) == ("secret", [f"digest:{ANN[0].id.id}:cdrwa"])
 
 
 @pytest.mark.parametrize(
@@ -173,8 +250,8 @@ def test_a_second_load_finishes_one_that_was_cut(run, proxy, root, when, monkeyp
             {"path": f"{top}/item-0000000002", "version": 2, **read_only},
         ]
         proxy.arm(Fault(request, when))
-        first = run("load", "-", file=file, hosts=proxy.hosts, code=None)
-        run("load", "-", file=file)
+        first = run("load", "-", AS_BOB, file=file, hosts=proxy.hosts, code=None)
+        run("load", "-", AS_BOB, file=file)
         assert json.loads(run("dump", top).stdout) == file
         if first.exit_code == 0:
             break

@@ -87,8 +87,7 @@ def load(
 
 
 def _write(client: Client, plan: Plan) -> None:
-    # ACLs change before data, so that an old ACL never discloses new data.
-    first = [(step.path, plan.first_acl(step)) for step in plan.steps if step.sets_acl]
+    first = [(step.path, step.first_acl) for step in plan.steps if step.sets_acl]
     unfinished = [step for step in plan.steps if step.is_unfinished or step.needs_interim_acl]
     try:
         _create_ancestors(client, plan.steps[0].path)

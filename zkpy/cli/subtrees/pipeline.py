@@ -87,6 +87,8 @@ class Operation:
     """About how many bytes the server has to handle for it."""
     joins_previous: bool = False
     """Whether it must be in one multi with the operation before it."""
+    needs_previous: bool = False
+    """Whether it could overwrite another client's data if the operation before it fails."""
 
 
 def _batches(operations: Iterable[Operation]) -> Iterator[list[Operation]]:
@@ -136,12 +138,20 @@ def _run(
     client: Client, multi: type[Transaction], operations: Iterable[Operation]
 ) -> Iterator[tuple[str, Any]]:
     """Yield the path of each operation, with its reply or its exception."""
-    sent = ((batch, _send(client, multi, batch)) for batch in _batches(operations))
-    for batch, result in ahead(sent, BATCHES_AHEAD):
-        if len(batch) == 1:
-            yield batch[0].path, outcome(result)
-        else:
-            yield from zip([operation.path for operation in batch], result.get(), strict=True)
+    sent: deque[Iterator[tuple[str, Any]]] = deque()
+    for batch in _batches(operations):
+        while len(sent) > BATCHES_AHEAD or (sent and batch[0].needs_previous):
+            yield from sent.popleft()
+        sent.append(_replies(batch, _send(client, multi, batch)))
+    for replies in sent:
+        yield from replies
+
+
+def _replies(batch: list[Operation], result: Any) -> Iterator[tuple[str, Any]]:
+    if len(batch) == 1:
+        yield batch[0].path, outcome(result)
+    else:
+        yield from zip([operation.path for operation in batch], result.get(), strict=True)
 
 
 def outcome(result: Any) -> Any:
@@ -177,7 +187,7 @@ def read(
     """Yield the znodes that exist.  If an ACL hides a znode, add its path to `unreadable`.
 
     The ACL is read first, because its reply tells the size of the data."""
-    acls: deque[tuple[ACL, ...]] = deque()
+    acls: deque[tuple[list[ACL], ZnodeStat]] = deque()
 
     def is_found(path: str, reply: object) -> bool:
         if isinstance(reply, NoAuthError):
@@ -192,14 +202,19 @@ def read(
         for path, result in ahead(sent, REQUESTS_AHEAD):
             if is_found(path, reply := outcome(result)):
                 acl, stat = reply
-                acls.append(tuple(acl))
+                acls.append((acl, stat))
                 request = GetData(rooted(client, path), watcher=None)
                 yield Operation(path, request, len(path) + stat.dataLength)
 
     for path, reply in _run(client, _MultiRead, ask_for_data()):
-        acl = acls.popleft()
-        if is_found(path, reply):
-            data, stat = reply
+        acl, earlier = acls.popleft()
+        if not is_found(path, reply):
+            continue
+        data, stat = reply
+        is_same_acl = (stat.czxid, stat.aversion) == (earlier.czxid, earlier.aversion)
+        if not is_same_acl and not stat.ephemeralOwner:
+            yield from read(client, [path], unreadable)
+        else:
             # `cversion` counts creates and deletes, but only creates take a sequence number.
             sequence = (stat.cversion + stat.numChildren) % (1 << 32) // 2
-            yield Znode(path, data, acl, stat.version, sequence), stat
+            yield Znode(path, data, tuple(acl), stat.version, sequence), stat

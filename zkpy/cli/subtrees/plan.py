@@ -7,6 +7,9 @@ Three things cannot simply be given to a create:
 - The version.  Writing the same data again raises it.
 - An ACL that forbids the load's own later writes.  Until the load ends, the ACL has two more
   entries: one for the loading client, and `UNFINISHED`, by which a second load recognises it.
+
+No request changes both data and ACL.  While a load replaces both, only the clients that both ACLs
+admit may read the znode, so neither ACL discloses the data that belongs to the other.
 """
 
 import posixpath
@@ -28,6 +31,7 @@ from zkpy.cli.subtrees.pipeline import Operation, rooted
 from zkpy.formats import configurations
 
 UNFINISHED: Final = ACL(0, Id("ip", "0.0.0.0"))
+LOADER: Final = ACL(Permissions.ALL, AUTH_IDS)
 ATTEMPTS_MAX: Final = 20
 """The version of an item of a queue counts its attempts.  A higher version is not restored."""
 PATHS_LISTED: Final = 5
@@ -54,8 +58,8 @@ def has_hidden_hash(acl: Iterable[ACL]) -> bool:
 
 
 def _is_public(acl: Iterable[ACL]) -> bool:
-    """Whether all clients may read the znode, and no client has more rights than the others."""
-    return all(entry.id == ANYONE_ID_UNSAFE and entry.perms & Permissions.READ for entry in acl)
+    """Whether all clients may read the znode."""
+    return any(entry.id == ANYONE_ID_UNSAFE and entry.perms & Permissions.READ for entry in acl)
 
 
 def list_paths(listed: list[str], noun: str = "znode") -> str:
@@ -84,6 +88,8 @@ class Step:
     is_unfinished: bool = False
     sets_data: bool = False
     sets_acl: bool = False
+    withheld: tuple[ACL, ...] = ()
+    """The entries of `acl` that could disclose the data that the load replaces."""
     found_version: int = 0
     found_sequence: int = 0
     found_size: int = 0
@@ -95,9 +101,18 @@ class Step:
 
     @property
     def needs_interim_acl(self) -> bool:
-        if self.acl == OPEN_ACL or not (self.is_missing or self.sets_acl):
+        if not (self.is_missing or self.sets_acl):
             return False
+        if self.acl == OPEN_ACL:
+            return bool(self.withheld)
         return bool(self.missing_children or self.skipped_numbers or self.version or self.sets_data)
+
+    @property
+    def first_acl(self) -> list[ACL]:
+        entries = [entry for entry in self.acl if entry not in self.withheld]
+        if self.needs_interim_acl:
+            entries += [LOADER, UNFINISHED]
+        return entries
 
     def keep(self) -> None:
         """Leave the data, the ACL and the version of the existing znode as they are."""
@@ -112,7 +127,6 @@ class Plan:
         self._spool = spool
         self.steps = sorted(map(self._make_step, znodes), key=lambda step: step.path)
         self.notes: list[str] = []
-        self._loader = OPEN_ACL[0]
         if not self.steps:
             raise ConfigError("the file has no znodes")
         top = self.steps[0]
@@ -173,11 +187,13 @@ class Plan:
         step.found_version, step.found_sequence = found.version, found.sequence
         step.found_size = len(found.data or b"")
         step.sets_data = found.data != self._data(step)
-        step.is_unfinished = UNFINISHED in found.acl
         wanted = set(step.acl)
         if has_hidden_hash(found.acl):
             wanted = set(map(_hide_hash, wanted))
+        step.is_unfinished = UNFINISHED in found.acl and wanted <= set(found.acl)
         step.sets_acl = not step.is_unfinished and set(found.acl) != wanted
+        if step.sets_data and step.sets_acl and not _is_public(found.acl):
+            step.withheld = tuple(entry for entry in step.acl if entry not in found.acl)
 
     def keep_existing(self, differing: list[Step]) -> None:
         for step in differing:
@@ -192,7 +208,7 @@ class Plan:
         """A version cannot go back, and subscribers refuse a revision that differs from it."""
         for step in self.steps:
             if step.is_configuration and step.sets_data and step.found_version >= step.version:
-                step.sets_data = False
+                step.keep()
                 self.notes.append(
                     f"{step.path} keeps its later configuration. To publish the loaded one, run "
                     f"`zkpy config rollback {step.path} {step.version}`."
@@ -226,15 +242,14 @@ class Plan:
 
     def check_writes(self, client: Client, request_bytes: int, *, is_authenticated: bool) -> None:
         """Refuse what would stop the load halfway, or would disclose data."""
-        if is_authenticated:
-            self._loader = ACL(Permissions.ALL, AUTH_IDS)
         for step in self.steps:
             if belongs_to_servers(client, step.path):
                 raise ConfigError(f"{step.path} belongs to the servers: load at another PATH")
-            if step.needs_interim_acl and not is_authenticated and not _is_public(step.acl):
+            if step.needs_interim_acl and not is_authenticated:
                 raise ConfigError(
                     f"the ACL of {step.path} restricts anonymous clients: name an identity with "
-                    "--auth. Any identity will do, and it gets no lasting rights"
+                    "--auth, such as digest:NAME:PASSWORD. Any identity will do, and it has rights "
+                    "only until the load ends"
                 )
             size = _REQUEST_HEADER_BYTES + self._create(client, step, b"").size + (step.size or 0)
             if size > request_bytes and (step.is_missing or step.sets_data):
@@ -243,14 +258,9 @@ class Plan:
                     "servers' jute.maxbuffer permits that, pass its value as --max-buffer"
                 )
 
-    def first_acl(self, step: Step) -> list[ACL]:
-        if step.needs_interim_acl:
-            return [*step.acl, self._loader, UNFINISHED]
-        return list(step.acl)
-
     def _create(self, client: Client, step: Step, data: bytes | None) -> Operation:
         path = rooted(client, step.path)
-        request = Create(path, data, self.first_acl(step), flags=0)
+        request = Create(path, data, step.first_acl, flags=0)
         return Operation(step.path, request, len(request.serialize()))
 
     def operations(self, client: Client) -> Iterator[Operation]:
@@ -264,7 +274,7 @@ class Plan:
             size = len(path) + max(step.size or 0, step.found_size)
             for version in range(step.found_version, last):
                 request = SetData(path, data, version)
-                yield Operation(step.path, request, size)
+                yield Operation(step.path, request, size, needs_previous=bool(step.version))
             if step.skipped_numbers:
                 yield from _skip_numbers(step, posixpath.join(path, secrets.token_hex(8)))
 
