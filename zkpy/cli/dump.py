@@ -70,8 +70,7 @@ def _walk(client: Client, top: str) -> Iterator[dump_file.Znode]:
 
 def _children(client: Client, parents: list[str]) -> Iterator[str]:
     sent = ((parent, client.get_children_async(parent)) for parent in parents)
-    for parent, result in pipeline.ahead(sent, pipeline.REQUESTS_AHEAD):
-        names = pipeline.outcome(result)
+    for parent, names in pipeline.in_bursts(sent):
         if isinstance(names, NoNodeError):
             continue
         pipeline.check(parent, names)

@@ -6,6 +6,7 @@ import time
 from collections import deque
 from collections.abc import Iterable, Iterator
 from contextlib import closing, contextmanager
+from itertools import islice
 from typing import Any, Final, TypeVar
 
 import attrs
@@ -30,7 +31,7 @@ from zkpy.wire.codes import OpCode
 
 T = TypeVar("T")
 
-REQUESTS_AHEAD: Final = 200
+BURST: Final = 200
 """kazoo writes a byte to a socket pair for each request, and Linux blocks after about 270."""
 BATCHES_AHEAD: Final = 8
 BATCH_BYTES: Final = 64 * 1024
@@ -69,14 +70,13 @@ def with_progress(items: Iterable[T], text: str) -> Iterator[T]:
         yield item
 
 
-def ahead(requests: Iterable[T], count: int) -> Iterator[T]:
-    """Yield each item of a generator that sends requests, once `count` later ones are sent too."""
-    sent: deque[T] = deque()
-    for request in requests:
-        sent.append(request)
-        if len(sent) > count:
-            yield sent.popleft()
-    yield from sent
+def in_bursts(requests: Iterator[tuple[str, Any]]) -> Iterator[tuple[str, Any]]:
+    """Run a generator that sends requests, and yield each path with its reply or its exception."""
+    while burst := list(islice(requests, BURST)):
+        _, last = burst[-1]
+        last.wait()  # A wait for each reply would switch between threads each time.
+        for path, result in burst:
+            yield path, outcome(result)
 
 
 @attrs.define
@@ -177,8 +177,8 @@ def write(client: Client, operations: Iterable[Operation]) -> None:
 
 def set_acls(client: Client, acls: Iterable[tuple[str, Iterable[ACL]]]) -> None:
     sent = ((path, client.set_acls_async(path, list(acl))) for path, acl in acls)
-    for path, result in with_progress(ahead(sent, REQUESTS_AHEAD), "ACLs set"):
-        check(path, outcome(result))
+    for path, reply in with_progress(in_bursts(sent), "ACLs set"):
+        check(path, reply)
 
 
 def read(
@@ -199,8 +199,8 @@ def read(
 
     def ask_for_data() -> Iterator[Operation]:
         sent = ((path, client.get_acls_async(path)) for path in paths)
-        for path, result in ahead(sent, REQUESTS_AHEAD):
-            if is_found(path, reply := outcome(result)):
+        for path, reply in in_bursts(sent):
+            if is_found(path, reply):
                 acl, stat = reply
                 acls.append((acl, stat))
                 request = GetData(rooted(client, path), watcher=None)
