@@ -208,11 +208,11 @@ class Plan:
         """A version cannot go back, and subscribers refuse a revision that differs from it."""
         for step in self.steps:
             if step.is_configuration and step.sets_data and step.found_version >= step.version:
-                step.keep()
                 self.notes.append(
                     f"{step.path} keeps its later configuration. To publish the loaded one, run "
                     f"`zkpy config rollback {step.path} {step.version}`."
                 )
+                step.keep()
 
     def skip_numbers(self, limit: int) -> None:
         """Spend the limit on the parents of sequential znodes first, and on small gaps first."""
