@@ -148,6 +148,17 @@ def test_the_end_of_a_session_cuts_no_watcher_off(kind, at_once):
     check_all_are_told(watchers)
 
 
+@pytest.mark.parametrize(("sessions", "steps"), [(3000, 1), (9000, 3)])
+def test_a_session_ends_in_shorter_steps_if_many_sessions_could_watch(sessions, steps):
+    provider, watchers = provider_and_watchers("data")
+    for session in range(1, sessions):  # They stand for the clients of other members.
+        provider.world.replica.state.sessions.add(session, 10_000, bytes(16))
+    before = provider.world.replica.zxid
+    end_session(provider)()
+    assert provider.world.replica.zxid - before == steps
+    check_all_are_told(watchers)
+
+
 @pytest.mark.parametrize("kind", ["data", "children"])
 def test_one_shot_watches_do_not_count_against_the_limit_of_a_multi(kind):
     provider, watchers = provider_and_watchers(kind)

@@ -19,6 +19,9 @@ from zkpy.wire.txn import LEADER, NO_NUMBER, TxnHeader
 
 STEP_WORK: Final = 200_000
 """The work at which a step ends before it has its number of ephemerals: 100 MB of data."""
+STEP_EVENTS: Final = 500_000
+"""The number of events at which a step ends.  The leader does not know the watches at other
+members, so it assumes that each session watches each ephemeral."""
 PATH_BYTES_A_UNIT: Final = 4
 """A path counts for more than data, because each of its ancestors may have a watch or a quota."""
 
@@ -56,11 +59,13 @@ class LongEnds:
         """The oldest ephemerals of a session, as many as one transaction may delete."""
         work = TreeWork(self._state.tree, STEP_WORK)
         oldest: list[str] = []
+        events = 0
         for path in islice(self._state.lifetimes.ephemerals.get(session, ()), self._at_once):
             oldest.append(path)
             work.add_delete(path)
             work.add(len(path) // PATH_BYTES_A_UNIT)
-            if work.is_too_much:
+            events += len(self._state.sessions)
+            if work.is_too_much or events >= STEP_EVENTS:
                 break
         return oldest
 
