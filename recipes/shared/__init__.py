@@ -5,6 +5,7 @@ trust       the rules for that
 window      how much may be in flight, so that a heartbeat is not late
 hooks       kazoo's private parts
 wait        `Wait`: a call that waits for answers within a timeout
+max_buffer  the size of the largest request
 watches     watches that end with the call or object that needs them
 nodes       ephemeral nodes whose create may lose its answer, and their removal
 transaction a multi that raises its error, for `with` and `async with`

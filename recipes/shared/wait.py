@@ -15,6 +15,7 @@ after the client was started.
 """
 
 import logging
+import os
 import time
 from collections.abc import Callable, Iterable
 from functools import partial
@@ -46,6 +47,7 @@ from zkpy.recipes.shared.hooks import (
     wake_when_ready,
 )
 from zkpy.recipes.shared.hooks import is_closed as is_closed
+from zkpy.recipes.shared.max_buffer import VARIABLE, largest_request
 from zkpy.recipes.shared.session import Session
 
 T = TypeVar("T")
@@ -57,8 +59,8 @@ TRY_S: Final = 1.0
 """How long a call that only tries waits for a connection."""
 ANSWER_S: Final = 2.0
 """How long a call that only tries waits for each answer."""
-LARGEST: Final = 1_048_000
-"""The largest request, in bytes.  By default, servers accept requests of up to 1,048,575."""
+LARGEST: Final = largest_request(os.environ)
+"""The largest request, in bytes."""
 CLOSED: Final = "the client is stopped, or was never started"
 MOCKED: Final = "the recipes need a real KazooClient: in tests, use the fixtures of zkpy.testing"
 
@@ -353,7 +355,10 @@ def is_too_large(request: TransactionRequest | bytes) -> bool:
 
 def check_size(request: TransactionRequest | bytes) -> None:
     if is_too_large(request):
-        raise ValueError(f"the writes are too large for one request of {LARGEST} bytes")
+        raise ValueError(
+            f"the writes are too large for one request of {LARGEST} bytes. If the servers' "
+            f"jute.maxbuffer permits more, start this program with its value in {VARIABLE}"
+        )
 
 
 def first_error(results: Iterable[Any]) -> Exception | None:

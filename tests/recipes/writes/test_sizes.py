@@ -1,6 +1,9 @@
 """A write that a server would refuse for its size is not sent, and so not repeated for ever."""
 
+import os
 import re
+import subprocess
+import sys
 
 import attrs
 import pytest
@@ -10,7 +13,9 @@ from zkpy.recipes import config, kafka, locks, membership, registry
 from zkpy.recipes.barriers import DoubleBarrier
 from zkpy.recipes.election import Election
 from zkpy.recipes.queue import Queue
+from zkpy.recipes.shared.max_buffer import VARIABLE, largest_request
 from zkpy.recipes.tasks import TaskBoard
+from zkpy.testing.realserver import RealServer
 
 LARGE = "x" * 1_100_000
 MANY = [kafka.TopicPartition("t" * 200, number) for number in range(6000)]
@@ -77,3 +82,31 @@ def test_write_that_is_too_large_is_refused(name, connect, server, root, spawn):
     assert not states
     assert isinstance(call.exception(), ValueError | config.TooLargeError)
     assert re.search("large|bytes", str(call.exception()))
+
+
+LARGE_WRITER = """
+import sys
+from kazoo.client import KazooClient
+from zkpy.recipes.queue import Queue
+
+client = KazooClient(sys.argv[1])
+client.start()
+queue = Queue(client, "/q")
+queue.put(b"")
+queue.take().done(lambda writes: writes.create("/large", bytes(3_000_000)))
+print(client.exists("/large").dataLength)
+"""
+
+
+@pytest.mark.slow
+def test_the_limit_follows_a_raised_buffer(tmp_path):
+    with RealServer(tmp_path, more="jute.maxbuffer=0x400000\n") as server:
+        command = [sys.executable, "-P", "-c", LARGE_WRITER, server.hosts]
+        printed = subprocess.check_output(command, env=os.environ | {VARIABLE: "0x400000"})
+    assert int(printed) == 3_000_000
+
+
+@pytest.mark.parametrize("text", ["4M", "-1", "1000"])
+def test_a_wrong_buffer_is_refused(text):
+    with pytest.raises(ValueError, match=VARIABLE):
+        largest_request({VARIABLE: text})
