@@ -299,6 +299,8 @@ class ConfigSubscriber(Running, Generic[T]):
             self._problem = str(why) or repr(why)
             with self._loop.change():
                 self.refused, self._refused_data = Refused(node, str(why)), data
+                if good is self._good:  # The history has confirmed the value of an earlier start.
+                    good, self._is_left_over = None, False
         else:
             self.refused, self._problem = None, ""
         if good is not None:
@@ -334,10 +336,7 @@ class ConfigSubscriber(Running, Generic[T]):
             try:
                 found = wait.read(f"{folder}/{history_name(revision)}")
                 if found is not None and found[0] != refused_data:
-                    good = self._examine(decode_version(found[0], revision), node)
-                    if good is None:
-                        self._is_left_over = False
-                    return good
+                    return self._examine(decode_version(found[0], revision), node) or self._good
             except (ConfigError, NoAuthError) as why:
                 log.warning("%s: revision %s cannot be used either: %r", self.path, revision, why)
         return None
