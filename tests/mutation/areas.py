@@ -77,6 +77,8 @@ AREAS = (
         zkpy/storage/segments.py purge_segments
         zkpy/storage/snapshots.py begin _put_in_place abandon
         zkpy/storage/txnlog.py resume _reopen _remove_spare _create_next _name_spare
+        zkpy/config/member_directory.py
+        zkpy/offline/etcdutl.py
         zkpy/offline/restore.py
         zkpy/offline/spoiled_log.py
         zkpy/offline/takeover.py
