@@ -228,8 +228,9 @@ def be_a_consumer(scene):
     spares_a_successor(scene, consumer, f"{paths.owners('g', 't')}/0", lambda: consumer.owned)
 
 
-@row("Controller.start Controller.stop", "replace")
+@row("Controller.start Controller.stop prepare", "replace")
 def be_the_controller(scene):
+    """The controller calls `prepare` too."""
     kafka.prepare(kafka.Znodes(scene.other))
     controller = kafka.Controller(scene.mine, 1)
     spares_a_successor(scene, controller, paths.CONTROLLER, lambda: controller.epoch)

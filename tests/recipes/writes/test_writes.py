@@ -23,7 +23,7 @@ NO_WRITES = """
     ConfigSubscriber.* ClusterObserver.* ClusterView.* ServiceView.* ServiceConsumer.* LeaderWatch.*
     Election.leader Election.candidates Broker.at BrokerRegistration.note_session Consumer.offset
     choose list_brokers find list_services Balancer.choose *.forget
-    ServiceInstance.with_metadata
+    ServiceInstance.with_metadata choose_master free_entries Report.state
 """.split()
 WRITES = ("create", "create2", "delete", "set", "set_acl", "multi")
 PLAYS = [
