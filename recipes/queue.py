@@ -170,7 +170,9 @@ class Queue:
     def size(self) -> int:
         """Return the number of items that are not done, whether they are free or taken."""
         with Wait(self.client) as wait:
-            return wait.persist(lambda: len(wait.children(f"{self.path}/entries") or []))
+            path = f"{self.path}/entries"
+            stat = wait.persist(lambda: wait.result(self.client.exists_async(path)))
+        return 0 if stat is None else int(stat.numChildren)
 
     def close(self) -> None:
         """Delete the znodes by which this object recognises its own writes, after any `put` or

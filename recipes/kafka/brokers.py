@@ -92,7 +92,9 @@ class BrokerRegistration(Worker):
             super().stop()
             raise SomebodyElse(self.path, rival)
 
-    start_async = awaitable(start)
+    # In one step, mypy would give it the type in `Worker`, which lacks the parameters.
+    _start_async = awaitable(start)
+    start_async = _start_async
 
     def _begin(self) -> None:
         super()._begin()

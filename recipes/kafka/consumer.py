@@ -240,8 +240,7 @@ class Consumer(Worker):
                 if self._try_commit(values, existing):
                     return
                 existing = self.zk.ask_all(self.client.exists_async, values)
-                for directory in parents_of_missing(values, existing):
-                    self.zk.ensure(directory)
+                self.zk.ensure_all(parents_of_missing(values, existing))
             except SessionExpiredError as ended:
                 raise NotOwner(f"{list_partitions(offsets)}: {ended!r}") from ended
             except UNKNOWN_OUTCOME:
@@ -483,12 +482,11 @@ class Consumer(Worker):
             if why is None:
                 self._note_owned(claim, losses)
                 return
-            place = [each is why for each in results].index(True)
-            if place == 0:
+            if results[0] is why:
                 raise SessionExpiredError(f"{self.path} is gone: the consumer's session has ended")
-            where = list(claim)[place - 1]
             if isinstance(why, NoNodeError):
-                self.zk.ensure(paths.owners(self.group, where.topic))
+                topics = sorted({where.topic for where in claim})
+                self.zk.ensure_all([paths.owners(self.group, topic) for topic in topics])
                 continue
             raise_first([why], but=(NodeExistsError,))
             if self._loop.is_woken:

@@ -207,12 +207,19 @@ class Znodes:
 
         Its data is null, not empty: Kafka parses all data that is not null.  The request is
         repeated, so this is only for directories, whose creation makes no other client act."""
-        self._again(lambda wait: self._create_missing(wait, path))
+        self.ensure_all([path])
 
-    def _create_missing(self, wait: Wait, path: str) -> None:
-        if wait.result(self.client.exists_async(path)) is None:
-            with suppress(NodeExistsError):
-                wait.result(self.client.create_async(path, None, makepath=True))
+    def ensure_all(self, directories: Sequence[str]) -> None:
+        """Like `ensure`, with the requests for all directories at once."""
+        existing = self.ask_all(self.client.exists_async, directories)
+        missing = [path for path in directories if path not in existing]
+
+        def create(wait: Wait) -> None:
+            for asked in [self.client.create_async(path, None, makepath=True) for path in missing]:
+                with suppress(NodeExistsError):
+                    wait.result(asked)
+
+        self._again(create)
 
     def sync(self, path: str) -> None:
         """Wait until the server has all earlier writes, including those of broken connections."""

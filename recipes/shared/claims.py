@@ -182,19 +182,17 @@ class GiveBack(Cleanup):
             self.end()
 
     def start(self) -> None:
-        self.then(self.client.sync_async(self._claim.path), self._read_entry)
-
-    def _read_entry(self, synced: object) -> None:
         self._version = None
-        asked = self.client.get_async(self._claim.entry)
-        self.then(asked, self._on_entry, if_missing=self._read_claim)
+        syncing = self.client.sync_async(self._claim.path)
+        entry = self.client.get_async(self._claim.entry)
+        claim = self.client.get_async(self._claim.path)
 
-    def _on_entry(self, found: Found) -> None:
-        self._version = found[1].version
-        self._read_claim()
+        def on_entry(found: Found | None = None) -> None:
+            if found is not None:
+                self._version = found[1].version
+            self.then(claim, self._on_claim)
 
-    def _read_claim(self) -> None:
-        self.then(self.client.get_async(self._claim.path), self._on_claim)
+        self.then(syncing, lambda synced: self.then(entry, on_entry, if_missing=on_entry))
 
     def _on_claim(self, found: Found) -> None:
         if found[0] != self._claim.id.encode():

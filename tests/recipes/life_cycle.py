@@ -327,6 +327,8 @@ VALUES = {
     *(registry.ConsistentHash, registry.Ejection, registry.Event, registry.Found),
     *(registry.LeastActive, registry.RandomChoice, registry.RoundRobin, registry.Route),
     *(registry.ServiceInstance, registry.ServiceRules, tasks.Job, tasks.Outcome),
+    config.Report,
+    config.Schema,
 }
 """They take no client, and have no start."""
 ELSEWHERE = {embedded.EmbeddedServer: "tests/embedded"}

@@ -275,6 +275,14 @@ def _(stage):
     return get_and_consume([stage.client.LockingQueue(PATH) for _ in range(stage.callers)])
 
 
+@operation("queue: take and release, with a queue each (clients)", queue.Queue)
+def release(stage):
+    takers = [queue.Queue(client, f"{PATH}/{n}") for n, client in enumerate(stage.clients)]
+    for taker in takers:
+        taker.put(b"item")
+    return lambda caller: takers[caller].take().release()
+
+
 @operation("tasks: submit (threads)", tasks.TaskBoard)
 def submit(stage):
     return tasks.TaskBoard(stage.client, PATH).submit
@@ -378,6 +386,17 @@ def join_party(stage):
 def member(stage):
     clients = enumerate(stage.clients)
     return in_blocks([membership.ClusterMember(client, PATH, f"m{n}") for n, client in clients])
+
+
+@operation("member: update the metadata (clients)", membership.ClusterMember)
+def update_member(stage):
+    def update(caller):
+        members[caller].update({"load": next(loads)})
+        members[caller].wait()
+
+    clients, loads = enumerate(stage.clients), count()
+    members = [stage.keep(membership.ClusterMember(client, PATH, f"m{n}")) for n, client in clients]
+    return update
 
 
 @operation("member: start to observe 10 (clients)", membership.ClusterObserver)
