@@ -391,7 +391,7 @@ def keep_calm(task: Task) -> list[Row]:
 
 def slow_down_links(task: Task) -> list[Row]:
     """Each scene once, whatever time that takes."""
-    if sys.platform != "linux":
+    if platform.system() != "Linux":
         return [Row("slow networks", "no harm", "skipped: the relays need Linux", None)]
     rows = []
     for name, scene in slow_network.SCENES.items():
