@@ -92,6 +92,15 @@ def test_thread_of_a_recipe_still_counts_as_running(client, root):
             assert watch.certain, place
 
 
+def test_recipe_with_a_thread_can_stop_and_start_again(client, root):
+    watch = LeaderWatch(client, root)
+    for _ in interruptions(watch.close):
+        watch.close()
+        watch.start()
+        until(lambda: watch.certain)
+    assert not watch.certain
+
+
 def test_own_call_does_not_block_kazoos_threads(client):
     def ask():
         client.exists_async("/").rawlink(nothing)
