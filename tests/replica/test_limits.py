@@ -137,13 +137,16 @@ def test_large_writes_are_bounded_by_their_bytes():
     world.run()
     assert world.replica.clients.requests.outstanding.bytes < 15_000
     assert all(world.replica.overloaded(client.link) for client in clients)
+    assert reader.reply(waiting).error == OK, "a client without writes does not wait"
+    assert not world.replica.receive_client(reader.link, b"", world.now)
+    assert world.replica.receive_client(clients[0].link, b"", world.now)
+    assert world.replica.receive_client(reader.link, b"\0", world.now), "this may begin a write"
     deadline = world.replica.deadline()
     assert deadline is not None and deadline > world.now, "the core asks for endless passes"
     world.disk_works = True
     world.run()
     for client, xids in zip(clients, sent, strict=True):
         assert [client.reply(xid).error for xid in xids] == [OK] * 3
-    assert reader.reply(waiting).error == OK
     assert world.replica.clients.requests.outstanding.bytes == 0
     assert not any(world.replica.overloaded(client.link) for client in clients)
 

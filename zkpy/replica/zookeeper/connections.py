@@ -249,7 +249,14 @@ class Clients:
             self.requests.receive(link, data)
         else:
             self.handshakes.receive(link, data)
-        return self._is_overloaded(link)
+        return self._is_overloaded(link) and not self._is_answered(link)
+
+    def _is_answered(self, link: ClientLink) -> bool:
+        """Such a client adds nothing to an overload.  If it had to wait, a burst of writes on a
+        slow link to the leader would stop all reads for seconds."""
+        if not link.session or self.keeping.withholds:
+            return False
+        return not (link.queue or link.held or link.connection.unfinished_bytes)
 
     def _is_overloaded(self, link: ClientLink) -> bool:
         return self.requests.is_overloaded(link) or (

@@ -235,7 +235,7 @@ class Requests:
 
     def _may_pass(self, link: ClientLink, request: Request) -> bool:
         """Whether a request is served although the gate is closed for the writes of this pass."""
-        if self.outstanding.bytes > self._bytes_max:
+        if link.queue and self.outstanding.bytes > self._bytes_max:
             return False
         op = OPS.get(request.opcode)
         return op is None or op.work is not _WRITE
