@@ -44,7 +44,8 @@ AREAS = (
         tests/simulator/test_regressions.py tests/simulator/test_space.py
         tests/simulator/test_slow_disks.py tests/simulator/test_status.py
         tests/simulator/test_starts.py tests/replica/test_reconfig.py tests/replica/test_lag.py
-        tests/replica/test_new_roles.py tests/replica/test_snapshots.py""",
+        tests/replica/test_new_roles.py tests/replica/test_snapshots.py
+        tests/simulator/test_slow_links.py""",
     ),
     Area("shared", "zkpy/recipes/shared", RECIPES),
     Area(

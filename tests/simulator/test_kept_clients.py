@@ -129,7 +129,7 @@ def test_a_write_whose_refusal_was_lost_ends_its_connection():
     settle(stage)
 
 
-@pytest.mark.parametrize(("timeout_ms", "limit_ms"), [(4000, 1500), (40_000, 10_100)])
+@pytest.mark.parametrize(("timeout_ms", "limit_ms"), [(4000, 1500), (40_000, 3700)])
 def test_without_a_new_leader_clients_get_no_answer_and_are_disconnected(timeout_ms, limit_ms):
     stage = begin_with_clients()
     client = stage.clients["a"]

@@ -9,9 +9,11 @@ from tests.simulator.stages import begin, leader_of, play, run, settle
 from tests.simulator.test_failover import USUAL, epoch_of, time_to_replace
 from tests.simulator.test_kept_clients import connections_of
 from zkpy.replica.status import status_of
+from zkpy.simulator.simulation import Choice, draw_plan, run_seed
 from zkpy.simulator.world import MS, SECOND, exponential
 from zkpy.zab.member import ZabOptions
 from zkpy.zab.quorum import VoterSet
+from zkpy.zab.zab import Zab
 
 MBIT = 125_000
 """In bytes."""
@@ -55,6 +57,15 @@ def test_a_large_write_takes_the_time_of_its_bytes_and_causes_no_election(server
     assert time_until(stage, lambda: write.is_known) < crossings * 4200 * MS
     assert epoch_of(stage) == 1 and len(connections_of(stage, "a")) == 1
     assert not any(member.replica.zab.counts.doubts for member in stage.ensemble.alive)
+
+
+@pytest.mark.patches
+def test_a_seed_with_slow_links_finds_members_that_hear_only_whole_messages(monkeypatch):
+    choice = Choice(members=3, observers=0, faults=False, seconds=1)
+    seed = next(seed for seed in range(1, 100) if draw_plan(seed, choice).bandwidth)
+    assert run_seed(seed, choice)[0].violation is None
+    monkeypatch.setattr(Zab, "hear_bytes", lambda zab, sid, now: None)
+    assert run_seed(seed, choice)[0].violation.rule == "A16"
 
 
 def test_arriving_bytes_confirm_neither_the_leadership_nor_a_session():
@@ -101,6 +112,13 @@ def test_a_long_session_stays_connected_through_a_short_outage(server, readers):
     play(stage, f"client a {server}", f"isolate {server}", "run 6500ms", "heal", "run 3s")
     assert "version" in play(stage, "ask a set /x 1")[-1]
     assert len(connections_of(stage, "a")) == 1
+
+
+@pytest.mark.parametrize("server", [FOLLOWER, LEADER])
+def test_a_long_outage_disconnects_a_long_session_at_about_synclimit(server):
+    stage = begin_apart(2)
+    play(stage, f"client a {server}", f"isolate {server}")
+    assert 9 * SECOND < time_until(stage, lambda: stage.clients["a"].server is None) < 11.5 * SECOND
 
 
 def begin_snapshot(round_trip_ms, bandwidth):

@@ -17,6 +17,8 @@ SUPERUSER: Final = b"super:test"
 """Has all permissions: the credential for an auth packet of scheme digest."""
 WALL_START_MS: Final = 1_700_000_000_000
 BATCH_MS: Final = Limits().batch_ms
+RESEND_CAP_MS: Final = 1000
+"""As on a real server.  It also decides how long clients are held for a new leader."""
 
 
 @attrs.define(frozen=True)
@@ -124,7 +126,7 @@ class Setup:
             init_ticks=self.init_ticks,
             sync_ticks=self.sync_ticks,
             resend_ms=max(10, self.tick_ms // 4),
-            resend_cap_ms=self.tick_ms * 2,
+            resend_cap_ms=min(self.tick_ms * 2, RESEND_CAP_MS),
             finalize_ms=self.finalize_ms or max(10, self.tick_ms // 4),
             founding_wait_ms=self.founding_wait_ms,
             autocreate=self.autocreate,
