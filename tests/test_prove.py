@@ -7,18 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from scripts.prove_sections import (
-    SECTIONS,
-    Row,
-    Task,
-    damage_link,
-    explore_zab,
-    is_well,
-    mutants_row,
-    mutate_guards,
-    show,
-    trace_hashes,
-)
+from scripts.proof.__main__ import SECTIONS
+from scripts.proof.fuzzing import damage_link
+from scripts.proof.scorecard import is_well, show
+from scripts.proof.section import Row, Task
+from scripts.proof.simulated import explore_zab, mutants_row, mutate_guards, trace_hashes
 from zkpy.simulator.mutants import planted
 from zkpy.wire.link import PeerConnection
 
@@ -53,7 +46,7 @@ def test_a_check_that_did_not_run_does_not_count_as_passed():
 
 @pytest.mark.patches
 def test_the_explorer_gives_a_row_for_each_scenario(monkeypatch, capsys):
-    monkeypatch.setattr("scripts.prove_sections.SCENARIOS", ["snap", "deposed"])
+    monkeypatch.setattr("scripts.proof.simulated.SCENARIOS", ["snap", "deposed"])
     with planted("1675"):
         good, bad = explore_zab(Task(0, 1, 1, None, None))
     assert (good.well, bad.well) == (True, False)
@@ -91,7 +84,7 @@ def test_fuzzing_finds_a_crash(monkeypatch):
 
 
 def test_unknown_sections_are_refused():
-    command = [sys.executable, "scripts/prove_sections.py", "nothing"]
+    command = [sys.executable, "-m", "scripts.proof", "nothing"]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     assert done.returncode == 2
     assert all(name in done.stderr for name in SECTIONS)
