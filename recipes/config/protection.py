@@ -42,44 +42,44 @@ class Protection:
             wait.result(self._client.create_async(f"{self._path}/{name}", acl=acl))
 
     def extend(self, wait: Wait, copies: list[str]) -> None:
-        """Close the folders, and the named copies in the history, if they are more open than the
-        configuration: its ACL may be newer than they are."""
+        """Correct the ACLs of the folders, and close the named copies in the history if they are
+        more open than the configuration: its ACL may be newer than they are."""
         if self.allows_anyone(Permissions.ALL):
             return
-        wanted = {f"{HISTORY}/{name}": self.acl for name in copies}
-        wanted |= {name: self._acl_of_folder(name) for name in _NEEDED_TO_CREATE}
+        wanted = {name: self._acl_of_folder(name) for name in _NEEDED_TO_CREATE}
+        wanted |= {f"{HISTORY}/{name}": self.acl for name in copies}
         reads = {name: self._client.get_acls_async(f"{self._path}/{name}") for name in wanted}
-        writes = {}
-        for name, acl in wanted.items():
-            if self._needs_change(wait, name, reads[name], acl):
-                writes[name] = self._client.set_acls_async(f"{self._path}/{name}", acl)
+        wrong = [name for name in wanted if self._is_wrong(wait, name, reads[name], wanted[name])]
         if isinstance(reads[SUBSCRIBERS].exception, NoNodeError):
             # A subscriber may lack the right to create the folder, and warns if it is missing.
             with contextlib.suppress(NoAuthError):
                 self.create_folder(wait, SUBSCRIBERS)
+        if self._hidden_users:
+            log.warning(
+                "%s: the new copy in the history cannot get the rights of %s, and older copies keep"
+                " their ACLs, because this client needs the permission ADMIN to see the whole ACL",
+                self._path,
+                ", ".join(self._hidden_users),
+            )
+            return
+        writes = {
+            name: self._client.set_acls_async(f"{self._path}/{name}", wanted[name])
+            for name in wrong
+        }
         for name, write in writes.items():
             try:
                 with contextlib.suppress(NoNodeError):
                     wait.result(write)
             except NoAuthError:
                 log.warning("%s: this client may not correct the ACL of %s", self._path, name)
-        if self._hidden_users:
-            log.warning(
-                "%s: the history cannot get the rights of %s, because this client lacks the"
-                " permission ADMIN, which it needs to copy the whole ACL",
-                self._path,
-                ", ".join(self._hidden_users),
-            )
 
-    def _needs_change(self, wait: Wait, name: str, read: Any, wanted: list[ACL]) -> bool:
+    def _is_wrong(self, wait: Wait, name: str, read: Any, wanted: list[ACL]) -> bool:
         try:
             found = fill_in_digests(self._client, wait.result(read)[0])
         except (NoAuthError, NoNodeError):
             return False
-        if name in _NEEDED_TO_CREATE and self._hidden_users:
-            return False
-        if name == SUBSCRIBERS and not _covers(found, wanted):
-            return True  # A new reader of the configuration must be able to report.
+        if name in _NEEDED_TO_CREATE and not _covers(found, wanted):
+            return True  # A new user of the configuration must be able to publish, or to report.
         return not _covers(wanted, found)
 
     def _acl_of_folder(self, name: str) -> list[ACL]:

@@ -204,7 +204,13 @@ class ConfigPublisher(Generic[T]):
             return wait.persist(lambda: step(wait))
 
     def _publish(self, draft: Draft, outer: Wait | None = None) -> int:
-        revision = self._call(lambda wait: self._attempt(wait, draft), outer)
+        try:
+            revision = self._call(lambda wait: self._attempt(wait, draft), outer)
+        except NoAuthError:
+            raise NoAuthError(
+                f"a publisher needs the permissions READ and WRITE on {self.path}, READ, CREATE and"
+                f" DELETE on {self._history}, and CREATE above a znode that does not exist yet"
+            ) from None
         log.info("%s: published revision %s", self.path, revision)
         return revision
 
@@ -240,7 +246,7 @@ class ConfigPublisher(Generic[T]):
             if draft.expected and not draft.base:
                 reading = self.client.get_async(self.path)
             reading_acl = self.client.get_acls_async(self.path)
-            listing = self.client.get_children_async(self._history)
+            copies = wait.children(self._history)
             wait.result(syncing)
             try:
                 acl, stat = wait.result(reading_acl)
@@ -251,18 +257,7 @@ class ConfigPublisher(Generic[T]):
                 wait.ensure(self.path)
                 continue
             protection = Protection(self.client, self.path, acl)
-            copies = self._await_copies(wait, listing)
             return _Stored(data or b"", stat.czxid, stat.version, protection, copies)
-
-    def _await_copies(self, wait: Wait, listing: Any) -> list[str] | None:
-        try:
-            return list(wait.result(listing))
-        except NoNodeError:
-            return None
-        except NoAuthError:
-            raise NoAuthError(
-                f"this client may not read {self._history}: give it the ACL of {self.path}"
-            ) from None
 
     def _has_landed(self, wait: Wait, draft: Draft, in_force: int) -> bool:
         """Whether the revision that was sent is this draft's. If it is not there yet, it is sent
@@ -310,9 +305,7 @@ class ConfigPublisher(Generic[T]):
         return found[0] if found else b""
 
     def _read_synced(self, wait: Wait, path: str) -> Found | None:
-        syncing, reading = self.client.sync_async(path), self.client.get_async(path)
-        wait.result(syncing)
-        return wait.found(reading)
+        return wait.after_sync(path, lambda: wait.read(path))
 
 
 def check_value(check: Callable[[T], object], value: T, plain: object = None) -> None:

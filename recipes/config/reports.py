@@ -5,7 +5,6 @@ publishers must be able to read its report.  So any client that knows a report's
 read it, and a report quotes no value of a protected configuration.
 """
 
-import contextlib
 import logging
 import uuid
 from typing import Any, Final
@@ -71,8 +70,12 @@ class Reporter:
         if session is None:
             raise ConnectionLoss  # kazoo would queue the request, and send it in the next session.
         if session == self._session:
-            with contextlib.suppress(NoNodeError):
-                wait.result(self._client.set_async(f"{self._folder}/{self._node}", data))
+            path = f"{self._folder}/{self._node}"
+            try:
+                wait.result(self._client.set_async(path, data))
+            except (NoNodeError, NoAuthError):  # `setAcl -R PATH` makes a report read-only.
+                wait.delete(path)
+            else:
                 return
         else:
             self._node, self._session = uuid.uuid4().hex, session
@@ -99,8 +102,7 @@ def read_reports(
 ) -> dict[str, Report]:
     """Return the reports by the names of their znodes.  The `settled` ones are not read again."""
     folder, settled = f"{path}/{SUBSCRIBERS}", settled or {}
-    wait.sync(folder)
-    nodes = wait.children(folder) or []
+    nodes = wait.after_sync(folder, lambda: wait.children(folder)) or []
     reports = {node: settled[node] for node in nodes if node in settled}
     unread = [node for node in nodes if node not in settled]
     reads = {node: wait.client.get_async(f"{folder}/{node}") for node in unread}

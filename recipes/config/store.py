@@ -45,19 +45,28 @@ class Saved:
 _SAVED: Final = Schema(Saved)
 
 
-def save(file: Path, path: str, node: Node, data: bytes) -> None:
-    """Raises OSError. Each subscriber needs its own file."""
+def save(file: Path, path: str, node: Node, data: bytes, *, is_private: bool = False) -> None:
+    """Raises OSError. Each subscriber needs its own file.  Only its owner can read a private file,
+    unless the file that it replaces was shared with a group alone."""
     digest = hashlib.sha256(data).hexdigest()
     saved = Saved(path, node.born, node.version, digest, data.decode())
-    replace_file(file, json.dumps(_SAVED.write(saved)).encode())
+    content = json.dumps(_SAVED.write(saved)).encode()
+    if not is_private:
+        replace_file(file, content, mode=0o666)
+    elif file.exists() and file.stat().st_mode & (stat.S_IRGRP | stat.S_IRWXO) == stat.S_IRGRP:
+        replace_file(file, content, like=file.stat())
+    else:
+        replace_file(file, content)
 
 
-def replace_file(file: Path, data: bytes, like: os.stat_result | None = None) -> None:
-    """Replace a file atomically.  Only its owner can read it, unless `like` gives it the owner,
-    group and mode of another file.  Raises OSError."""
+def replace_file(
+    file: Path, data: bytes, *, mode: int = 0o600, like: os.stat_result | None = None
+) -> None:
+    """Replace a file atomically.  It gets `mode` within the umask, unless `like` gives it the
+    owner, group and mode of another file.  Raises OSError."""
     fresh = file.with_name(file.name + NEW_SUFFIX)
     fresh.unlink(missing_ok=True)
-    with open(fresh, "xb", opener=partial(os.open, mode=0o600)) as out:
+    with open(fresh, "xb", opener=partial(os.open, mode=mode)) as out:
         if sys.platform != "win32" and like is not None:
             owner = like.st_uid if os.geteuid() == 0 else -1  # Only root can give a file away.
             os.fchown(out.fileno(), owner, like.st_gid)

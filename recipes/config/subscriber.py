@@ -52,7 +52,7 @@ from zkpy.recipes.config.schema import Schema
 from zkpy.recipes.config.store import load, save
 from zkpy.recipes.config.unknown_keys import find_unknown_keys
 from zkpy.recipes.shared.aio import NOTHING, awaitable
-from zkpy.recipes.shared.hooks import is_forked
+from zkpy.recipes.shared.hooks import has_login, is_forked
 from zkpy.recipes.shared.listeners import tell
 from zkpy.recipes.shared.loop import Loop
 from zkpy.recipes.shared.running import Running
@@ -354,7 +354,9 @@ class ConfigSubscriber(Running, Generic[T]):
         if self._file is None:
             return
         try:
-            save(self._file, self.path, good.node, encode(good.document, math.inf))
+            data = encode(good.document, math.inf)
+            # Each user of this machine can read a znode that a client reads without a login.
+            save(self._file, self.path, good.node, data, is_private=has_login(self.client))
         except (OSError, ConfigError) as why:
             log.error("%s: cannot write the copy %s: %s", self.path, self._file, why)
             self.store_problem = why

@@ -391,6 +391,11 @@ class CreateContainer(Create):  # type: ignore[misc]
     type = CREATE_CONTAINER
 
 
+def has_login(client: KazooClient) -> bool:
+    """Whether the client proves an identity, by a password, SASL or a certificate."""
+    return bool(client.auth_data or client._connection.sasl_options or client.certfile)
+
+
 def is_stopping(client: KazooClient) -> bool:
     return bool(client._stopped.is_set())
 

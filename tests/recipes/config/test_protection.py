@@ -72,6 +72,38 @@ def test_a_publisher_that_cannot_see_digests_warns(publisher, login, client, roo
     assert publisher.at(limited.publish(VALUES)).value == VALUES
 
 
+def test_a_publisher_that_cannot_see_digests_locks_no_user_out_of_old_copies(
+    publisher, login, root, caplog
+):
+    publisher.client.set_acls(root, OPEN_ACL_UNSAFE)
+    publisher.publish(VALUES)
+    publisher.client.set_acls(root, ACL)
+    ConfigPublisher(login("ci"), root, dict).publish({})
+    assert "older copies keep their ACLs" in caplog.text
+    assert publisher.rollback(1) == 3
+
+
+@pytest.mark.parametrize("of_history", [ACL[:1], ACL], ids=["newly admitted", "setAcl -R"])
+def test_a_publish_gives_other_publishers_their_rights(publisher, login, root, of_history):
+    publisher.publish(VALUES)
+    publisher.client.set_acls(f"{root}/history", of_history)
+    limited = ConfigPublisher(login("ci"), root, dict)
+    with pytest.raises(NoAuthError, match=f"READ, CREATE and DELETE on {root}/history"):
+        limited.publish(VALUES)
+    publisher.publish(VALUES)
+    assert limited.publish(VALUES) == 3
+
+
+def test_a_subscriber_replaces_a_report_that_it_may_no_longer_write(publisher, login, root):
+    publisher.publish(VALUES)
+    with ConfigSubscriber(login("app"), root, dict, name="web") as subscriber:
+        until(publisher.subscribers)
+        (node,) = publisher.client.get_children(f"{root}/subscribers")
+        subscriber.client.set_acls(f"{root}/subscribers/{node}", ACL)  # as `setAcl -R PATH` does
+        publisher.publish(VALUES)
+        until(lambda: [report.revision for report in publisher.subscribers()] == [2])
+
+
 def test_a_subscriber_that_may_only_read_reports_without_values(publisher, login, root, caplog):
     def accept(values):
         raise ValueError(f"{values['word']} does not open the door")
@@ -84,9 +116,24 @@ def test_a_subscriber_that_may_only_read_reports_without_values(publisher, login
     until(lambda: not publisher.subscribers())
 
 
-def test_only_its_owner_can_read_the_copy_on_disk(publisher, root, tmp_path):
-    publisher.publish(VALUES)
-    (tmp_path / "copy.new").touch(0o644)
-    with ConfigSubscriber(publisher.client, root, dict, file=tmp_path / "copy") as subscriber:
+def mode_of_copy(client, root, file):
+    ConfigPublisher(client, root, dict).publish(VALUES)
+    with ConfigSubscriber(client, root, dict, file=file) as subscriber:
         subscriber.wait(timeout=LIMIT_S)
-    assert (tmp_path / "copy").stat().st_mode & 0o777 == 0o600
+    return file.stat().st_mode & 0o777
+
+
+@pytest.mark.parametrize(
+    ("name", "before", "after"),
+    [("copy.new", 0o644, 0o600), ("copy", 0o644, 0o600), ("copy", 0o640, 0o640)],
+)
+def test_the_copy_on_disk_is_closed_to_other_users(publisher, root, tmp_path, name, before, after):
+    (tmp_path / name).touch()
+    (tmp_path / name).chmod(before)
+    assert mode_of_copy(publisher.client, root, tmp_path / "copy") == after
+
+
+def test_without_a_login_the_copy_on_disk_is_an_ordinary_file(client, root, tmp_path):
+    (tmp_path / "ordinary").touch()
+    ordinary = (tmp_path / "ordinary").stat().st_mode & 0o777
+    assert mode_of_copy(client, root, tmp_path / "copy") == ordinary
