@@ -9,7 +9,8 @@ import pkgutil
 import socket
 import sys
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any, BinaryIO, Final
 
@@ -51,14 +52,14 @@ FIRST_REPORTS_S: Final = 2.0
 before their configuration exists."""
 
 path_argument = click.argument("path", callback=parse_path)
-note_option = click.option("--note", default=None, help="A remark for the history.")
+note_option = click.option("--note", default="", help="A remark for the history.")
 wait_option = click.option(
     "--wait",
     "wait_s",
     type=Number(0.1),
     metavar="SECONDS",
     help="Wait until all named subscribers use the revision. The exit code is 3 if one refuses it "
-    "or stays behind; the revision then stays in force.",
+    "or stays behind, or if all of them stop; the revision then stays in force.",
 )
 
 
@@ -97,7 +98,7 @@ def publish(
     file: BinaryIO,
     format: str | None,
     expected: int | None,
-    note: str | None,
+    note: str,
     schema: str | None,
     dry_run: bool,
     wait_s: float | None,
@@ -116,11 +117,8 @@ def publish(
         if dry_run:
             _preview(publisher, values, expected)
             return
-        had_reports = bool(wait_s) and _has_reports(publisher)
-        revision = _for_writing(publisher).publish(values, expected=expected, note=note or "")
-        click.echo(revision)
-        if wait_s:
-            _await_arrival(publisher, revision, wait_s, had_reports=had_reports)
+        write = partial(_for_writing(publisher).publish, values, expected=expected, note=note)
+        _publish_and_wait(publisher, write, wait_s)
 
 
 @config.command(short_help="Publish the values of an earlier revision again.")
@@ -130,7 +128,7 @@ def publish(
 @wait_option
 @connection_options
 def rollback(
-    path: str, revision: int | None, note: str | None, wait_s: float | None, connection: Connection
+    path: str, revision: int | None, note: str, wait_s: float | None, connection: Connection
 ) -> None:
     """Publish the values of REVISION again, and print the number of the new revision.
 
@@ -138,10 +136,8 @@ def rollback(
     """
     with _connect(connection, path) as publisher:
         revision = revision or _previous(publisher)
-        published = _for_writing(publisher).rollback(revision, note=note or "")
-        click.echo(published)
-        if wait_s:
-            _await_arrival(publisher, published, wait_s, had_reports=True)
+        write = partial(_for_writing(publisher).rollback, revision, note=note)
+        _publish_and_wait(publisher, write, wait_s)
 
 
 @config.command(short_help="Print the values as JSON.")
@@ -198,14 +194,8 @@ def status(path: str, connection: Connection) -> None:
         click.echo(f"Revision {revision} is in force.")
         rows = [["SUBSCRIBER", "REVISION", "STATE", "REASON"]]
         for report in publisher.subscribers():
-            rows.append(
-                [
-                    report.name,
-                    str(report.revision or "none"),
-                    report.state(revision),
-                    report.problem,
-                ]
-            )
+            in_use = str(report.revision or "none")
+            rows.append([report.name, in_use, report.state(revision), report.problem])
         if len(rows) == 1:
             click.echo("No subscriber with a name is running.")
         else:
@@ -298,8 +288,8 @@ def _connect(
         connection.start(client)
         yield ConfigPublisher(client, path, dict, timeout=ANSWER_S)
     except NoAuthError as why:
-        # The recipe gives a reason if the ACL is that of another znode than PATH.
-        refuse(str(why) or f"{path}: the ACL does not permit this; use --auth", EXIT_FAILED)
+        reason = str(why) or f"{path}: the ACL does not permit this"
+        refuse(f"{reason}; use --auth", EXIT_FAILED)
     except KazooException as why:
         refuse(explain(why, path), EXIT_FAILED)
     except FormatError:
@@ -375,17 +365,24 @@ def _preview(publisher: Publisher, values: dict[str, Any], expected: int | None)
     _print_difference(before, values, "revision in force", "file")
 
 
-def _has_reports(publisher: Publisher) -> bool:
+def _publish_and_wait(publisher: Publisher, write: Callable[[], int], wait_s: float | None) -> None:
+    """`write` publishes a revision, and returns its number."""
+    if wait_s is None:
+        click.echo(write())
+        return
     with Wait(publisher.client, ANSWER_S) as wait:
-        return bool(wait.persist(lambda: wait.children(f"{publisher.path}/{SUBSCRIBERS}")))
+        nodes = wait.persist(lambda: wait.children(f"{publisher.path}/{SUBSCRIBERS}"))
+    revision = write()
+    click.echo(revision)
+    _await_arrival(publisher, revision, wait_s, reports_before=len(nodes or []))
 
 
 def _await_arrival(
-    publisher: Publisher, revision: int, wait_s: float, *, had_reports: bool
+    publisher: Publisher, revision: int, wait_s: float, *, reports_before: int
 ) -> None:
     """Exit with an error unless all named subscribers use the revision in time."""
     deadline = time.monotonic() + wait_s
-    if not had_reports:
+    if not reports_before:
         time.sleep(min(wait_s, FIRST_REPORTS_S))
     arrived: dict[str, Report] = {}
     while True:
@@ -395,8 +392,15 @@ def _await_arrival(
         states = {node: report.state(revision) for node, report in reports.items()}
         arrived.update({node: reports[node] for node in reports if states[node] == "current"})
         missing = [reports[node] for node in reports if states[node] != "current"]
-        if not missing or "refused" in states.values() or time.monotonic() >= deadline:
+        if not reports and not reports_before:
+            tell("no subscriber with a name is running, so none has checked the revision")
+            return
+        # Without any report, the revision may have crashed all subscribers.
+        has_arrived = bool(reports) and not missing
+        if has_arrived or "refused" in states.values() or time.monotonic() >= deadline:
             break
+    if len(reports) < reports_before:
+        tell(f"{reports_before - len(reports)} of {reports_before} named subscribers have stopped")
     for report in sorted(missing, key=lambda report: report.name):
         if report.state(revision) == "refused":
             tell(quote_data(f"{report.name} has refused revision {report.seen}: {report.problem}"))
@@ -405,7 +409,7 @@ def _await_arrival(
     tell(
         f"{len(reports) - len(missing)} of {len(reports)} named subscribers use revision {revision}"
     )
-    if missing:
+    if not has_arrived:
         sys.exit(EXIT_NOT_ARRIVED)
 
 

@@ -122,12 +122,31 @@ def test_wait_fails_if_a_subscriber_stays_behind(run, publisher, client, root):
     assert "slow is still at revision 1" in said
 
 
+def test_wait_fails_if_the_revision_ends_all_subscribers(run, publisher, client, root):
+    def accept(values):
+        if values["left"] == 7:
+            subscriber.stop()
+
+    publisher.publish({"left": 1})
+    subscriber = ConfigSubscriber(client, root, dict, name="fragile", accept=accept)
+    with subscriber:
+        until(publisher.subscribers)
+        run("publish", "shop.toml", "--wait=0.5", code=3)
+
+
+def test_wait_says_if_there_is_no_subscriber_to_wait_for(run, publisher):
+    publisher.publish({"left": 1})
+    for words in (["publish", "shop.toml"], ["rollback"]):
+        assert "no subscriber with a name is running" in run(*words, "--wait=0.1").stderr
+
+
 def test_watch_puts_the_file_back_if_its_command_fails(run, watch, publisher):
     file = Path("shop.json")
     file.touch()
     file.chmod(0o640)
     publisher.publish({"left": 1})
-    changes = {"systemctl reload shop": "sh -c '! grep 7 shop.json'", "/etc/shop/": ""}
+    check = "sh -c '! grep 7 shop.json'"
+    changes = {"systemctl try-reload-or-restart shop": check, "/etc/shop/": ""}
     (words,) = commands("docs/guides/recipes/config.md", "config watch", changes)
     with watch(*words[4:]):
         until(publisher.subscribers)
