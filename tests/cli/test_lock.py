@@ -183,6 +183,11 @@ def test_the_command_has_the_terminal_and_gives_it_back(zookeeper):
         os.close(terminal)
 
 
+def test_the_command_inherits_open_files(zookeeper):
+    locked = [*ZKPY, "/job", "-s", zookeeper.hosts, "--", "sh", "-c", "echo ran >&7"]
+    assert subprocess.check_output(["sh", "-c", '"$@" 7>&1', "sh", *locked]) == b"ran\n"
+
+
 def test_a_refusal_of_the_server_is_explained(start, rival):
     rival.client.create("/job", acl=[make_acl("world", "anyone", read=True)])
     running = start("true")

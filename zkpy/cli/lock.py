@@ -208,7 +208,10 @@ class LockedRun:
             watchdog.set_deadline(self._deadline())
             if now() >= self._deadline():
                 refuse(f"{self.lock.path} was lost before the command began", EXIT_LOST)
-            child = subprocess.Popen(command, env=environment, preexec_fn=prepare_child)
+            # The command needs the shell's open files for `<(...)`.  Python's own close at exec.
+            child = subprocess.Popen(
+                command, env=environment, preexec_fn=prepare_child, close_fds=False
+            )
         except OSError as why:
             refuse(f"cannot run {command[0]}: {why.strerror or why}")
         try:
