@@ -113,7 +113,10 @@ TEXTS = {page: page.read_text(encoding="utf-8") for page in PAGES}
 def test_options_that_pages_name_exist(name):
     """In examples, and within sentences."""
     command = zkpy.get_command(click.Context(zkpy), name)
-    there = {option for each in command.params for option in (*each.opts, *each.secondary_opts)}
+    params = list(command.params)
+    if isinstance(command, click.Group):
+        params += [param for inner in command.commands.values() for param in inner.params]
+    there = {option for param in params for option in (*param.opts, *param.secondary_opts)}
     there |= {f"--{flag}" for flag in etcd_flags.KNOWN if name == "etcd"}
     called = re.compile(rf"\bzkpy {name}\b([^`\n]*(?:\\\n[^`\n]*)*)")
     for page, text in TEXTS.items():
@@ -294,6 +297,7 @@ def machine(tmp_path_factory):
         r"DNS:\$name": f"DNS:$name,IP:{HOST}",
         "super:DIGEST": f"super:{DIGEST}",
         "zkpy backup ": f"zkpy backup -s {HOST}:{ports[8080]} ",
+        r" (?=/locks/report|/config/shop)": f" -s {HOST}:{ports[2181]} ",
     }
     environment = {
         "PATH": f"{os.path.dirname(sys.executable)}:{os.environ['PATH']}",
