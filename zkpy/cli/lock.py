@@ -6,6 +6,7 @@ process.  Only an orderly end closes the session, after the group has ended.
 """
 
 import contextlib
+import logging
 import os
 import queue
 import signal
@@ -124,7 +125,9 @@ def lock(
             tell(f"the server has changed the session's timeout to {run.session.timeout:g} s")
         code = run.run(command, at_least)
     finally:
-        end_session(client)  # This releases the lock.
+        # The end of the session releases the lock, which the recipe would log as a loss.
+        logging.getLogger("zkpy.recipes").setLevel(logging.ERROR)
+        end_session(client)
     sys.exit(code)
 
 
