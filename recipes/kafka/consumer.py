@@ -225,6 +225,7 @@ class Consumer(Worker):
         """Commit the offsets of many partitions in one transaction: all of them, or none.  Raises
         the errors of `commit`, and ValueError if the request has more than a million bytes, which
         are about 10,000 partitions."""
+        offsets = dict(offsets)  # Other threads may go on changing the caller's mapping.
         values = {paths.offset(self.group, where): dump_number(offsets[where]) for where in offsets}
         existing: Collection[str] = values
         began, is_unsure = self.client.last_zxid, False

@@ -321,23 +321,21 @@ class ServiceRegistration(Running):
         self._set_rival(rival)
         if rival is not None:
             return False
-        if found is None:
-            self._create(wait, session, wanted)
-            found = wait.read(self.path, self._watch.of(self.path))
-        elif owner != session or found[0] != wanted:
-            self._overwrite(wait, session, wanted, found)
-        if found is not None and found[1].ephemeralOwner == session and found[0] == wanted:
+        if found is not None and owner == session and found[0] == wanted:
             if self._present_in != session:
                 log.info("%s is registered", self.path)
             self._there, self._present_in = wanted, session
             return True
+        self._put(wait, session, wanted, found)
         # The next step reads the result.
         self._is_outdated = True
         self._loop.wake()
         return False
 
-    def _overwrite(self, wait: Wait, session: int, wanted: bytes, found: Found) -> None:
-        if found[1].ephemeralOwner == session:
+    def _put(self, wait: Wait, session: int, wanted: bytes, found: Found | None) -> None:
+        if found is None:
+            self._create(wait, session, wanted)
+        elif found[1].ephemeralOwner == session:
             wait.result(self.client.set_async(self.path, wanted, found[1].version))
         else:
             # Replace an old znode in one multi, so that it is never missing, provided that it still
