@@ -209,6 +209,21 @@ def check_door(module):
             yield f"{module.name}:{node.lineno} uses {ast.unparse(node)}"
 
 
+ATTRIBUTE_OF_MEMBER = re.compile(
+    r"(self\.)?_?(member|local)(\.(inbox|outbox|staging))?\.\w+(\[.*)?"
+)
+
+
+def check_member_is_not_assigned_to(module):
+    """The roles of zab change the state that they share only through its methods."""
+    if not module.within(["zkpy.zab"]):
+        return
+    for node in ast.walk(module.tree):
+        is_target = isinstance(getattr(node, "ctx", None), ast.Store | ast.Del)
+        if is_target and ATTRIBUTE_OF_MEMBER.fullmatch(ast.unparse(node)):
+            yield f"{module.name}:{node.lineno} assigns to {ast.unparse(node)}"
+
+
 def is_pure_part(name):
     return name.startswith("urllib.parse")
 
@@ -461,6 +476,10 @@ def test_zab_is_the_only_door_to_its_package():
     assert complaints(check_door, MODULES) == []
 
 
+def test_only_member_assigns_to_its_attributes():
+    assert complaints(check_member_is_not_assigned_to, MODULES) == []
+
+
 @pytest.mark.parametrize("rule", CORE_RULES, ids=lambda rule: rule.__name__)
 def test_the_core_has_no_io_time_or_hidden_randomness(rule):
     assert complaints(rule, CORE_MODULES) == []
@@ -506,6 +525,8 @@ BREAKS = [
     (check_door, "zkpy.replica.x", "from zkpy.zab.member import Member"),
     (check_door, "zkpy.replica.x", "me = self._zab.member.me"),
     (check_door, "zkpy.server.x", "role = replica.zab.active"),
+    (check_member_is_not_assigned_to, "zkpy.zab.x", "self._local.permit = 2"),
+    (check_member_is_not_assigned_to, "zkpy.zab.x", "del member.outbox.links[sid]"),
     (check_imports, "zkpy.state.x", "from zkpy.zab import zab"),
     (check_imports, "zkpy.state.x", "from zkpy import storage"),
     (check_imports, "zkpy.state.x", "from .. import storage"),

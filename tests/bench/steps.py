@@ -68,11 +68,11 @@ def receive_snap(world: Solo) -> None:
         SnapEvent(SnapStep.END, writer.digest),
     ]
     for event in events:
-        replica.zab.member.snaps.append(event)
+        replica.zab.member.inbox.add_snap_event(event)
         replica.handle_timer(world.now)
     while replica._received.counting is not None:
         replica.handle_timer(world.now)
-    replica.zab.member.snaps.append(SnapEvent(SnapStep.ADOPT, writer.zxid))
+    replica.zab.member.inbox.add_snap_event(SnapEvent(SnapStep.ADOPT, writer.zxid))
     replica.handle_timer(world.now)
     world.advance(60_000)
 

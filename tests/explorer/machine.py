@@ -150,8 +150,8 @@ class Machine:
         zab, batch, deadline = self.zab, self.driver.batch, self.zab.deadline()
         return Facts(
             *(zab.role, zab.leader, zab.epoch, zab.serving),
-            *(zab.member.window.last, zab.member.window.applied, zab.member.may_lead),
-            *(zab.dial, tuple(zab.member.links), len(batch.steps) if batch else 0),
+            *(zab.log.last, zab.log.applied, zab.member.may_lead),
+            *(zab.dial, tuple(zab.member.outbox.links), len(batch.steps) if batch else 0),
             None if deadline is None else deadline - self.now,
         )
 
@@ -214,7 +214,7 @@ class Machine:
 
     def on_sync(self):
         self._tell("sync_asked")
-        self.sync = self.zab.epoch, self.zab.confirm_leadership(), self.zab.member.window.committed
+        self.sync = self.zab.epoch, self.zab.confirm_leadership(), self.zab.log.committed
 
     def on_hand_over(self, successor):
         self.zab.hand_over(successor, "it was told to", self.now)
@@ -306,7 +306,7 @@ class Machine:
         """The parts of the replica that `Invariants` reads.  Many states have the same view."""
         if self.driver is None:
             return None
-        zab, member, window = self.zab, self.zab.member, self.zab.member.window
+        zab, member, window = self.zab, self.zab.member, self.zab.log
         entries = tuple((each.zxid, each.kind, each.data, each.chain) for each in window.entries)
         log = window.base, window.base_chain, entries, window.applied
         return zab.role, zab.epoch, member.accepted_epoch, member.voters.encode(), log, self.digest
@@ -320,7 +320,8 @@ def member_of(sid, view):
         role, epoch, accepted, voters, (base, chain, entries, applied), digest = view
         window, voters = Window(base, chain, starmap(Entry, entries)), VoterSet.decode(voters)
         zab = SimpleNamespace(role=role, epoch=epoch, serving=False, failover_ms=0)
-        zab.member = SimpleNamespace(accepted_epoch=accepted, window=window, voters=voters)
+        zab.log = window
+        zab.member = SimpleNamespace(accepted_epoch=accepted, voters=voters)
         member.replica = SimpleNamespace(zab=zab, zxid=applied, digest=digest)
     return member
 

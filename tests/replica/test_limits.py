@@ -492,7 +492,7 @@ def test_a_write_in_progress_counts_with_its_expanded_acls(request_):
     for _ in range(5):
         client.send(*request_)
     world.run()
-    assert world.replica.zab.member.window.last == world.log[before - 1].zxid + 1
+    assert world.replica.zab.log.last == world.log[before - 1].zxid + 1
 
 
 def test_t_size_1_the_end_of_a_session_does_not_grow_with_it():

@@ -127,7 +127,7 @@ def test_a_learners_write_waits_and_is_checked_against_all_entries(world, client
     until_elected(world)
     write = forwarding.ForwardedWrite(-1, OpCode.CREATE, 99, 1, create(PATHS[-1])[1], ())
     message = forwarding.encode(forwarding.Forward(7, [write]))
-    world.replica.zab.member.replica_messages.append((2, message))
+    world.replica.zab.member.inbox.add_replica_message(2, message)
     world.advance(100)
     assert txns.decode(world.log[-1].data)[1] == txns.ErrorTxn(ErrorCode.NODE_EXISTS)
 

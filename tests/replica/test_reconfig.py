@@ -86,8 +86,8 @@ def test_a_read_of_keys_is_answered_though_the_leader_stops_serving_clients_mean
         writer.send(OpCode.MULTI, MultiRequest([write] * 4))
     client.send(OpCode.RECONFIG, reconfig(TWO))
     writer.send(*write)
-    last = replica.zab.member.window.last
-    while replica.zab.member.window.committed < last:
+    last = replica.zab.log.last
+    while replica.zab.log.committed < last:
         world.step()
     world.disk_works = False  # the set stays a joint one
     number = replica.keys.read(RangeRequest(key=b"a"), world.now)

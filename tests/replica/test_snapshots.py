@@ -121,7 +121,7 @@ def test_a_snap_is_loaded_when_later_passes_have_counted_its_quotas(
     """The server is sent its own state, as if by a leader."""
     world, replica, loaded = with_quotas, with_quotas.replica, []
     monkeypatch.setattr(Zab, "snap_loaded", lambda zab, now: loaded.append(now))
-    writer, events = SnapshotWriter(replica.state), replica.zab.member.snaps
+    writer, events = SnapshotWriter(replica.state), replica.zab.member.inbox.snap_events
     events += (
         SnapEvent(SnapStep.BEGIN, writer.zxid),
         *(SnapEvent(SnapStep.DATA, 0, each) for each in chunks_of(writer)),

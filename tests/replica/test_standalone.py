@@ -772,7 +772,7 @@ def test_one_client_cannot_use_a_whole_pass():
 
 def test_the_last_zxid_of_an_epoch_is_followed_by_a_new_epoch(world, client):
     """ZOOKEEPER-1277: no error but a short failover, whatever is under way."""
-    log = world.replica.zab.member.window
+    log = world.replica.zab.log
     log.last = log.saved = log.committed = log.applied = log.last | 0xFFFFFFF8
     world.replica.state.zxid = log.last
     log.base, log.base_chain, log.entries[:] = log.last, log.chain, []
@@ -804,9 +804,9 @@ def test_the_disk_gets_the_next_batch_before_the_last_is_applied(world):
     (batch,) = world.pending
     following = world.replica.saved(batch.number, world.now)
     assert following is not None and following.number == batch.number + 1
-    assert world.replica.state.zxid < world.replica.zab.member.window.committed
+    assert world.replica.state.zxid < world.replica.zab.log.committed
     second.send(OpCode.GET_DATA, records.GetDataRequest("/a", False))
-    assert world.replica.state.zxid == world.replica.zab.member.window.committed
+    assert world.replica.state.zxid == world.replica.zab.log.committed
     world.run()
     assert first.reply(changed).error == 0
     assert all(each.xid != behind for each in second.replies)

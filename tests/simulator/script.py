@@ -319,7 +319,7 @@ def _show_mark(mark: Mark) -> str:
 def _show_log(member: Member) -> str:
     if not member.alive:
         return f"{member.sid}: down"
-    window = member.replica.zab.member.window
+    window = member.replica.zab.log
     return (
         f"{member.sid}: last {show(window.last)}, saved {show(window.saved)}, "
         f"committed {show(window.committed)}, applied {show(window.applied)}"

@@ -349,7 +349,7 @@ class StartsRun:
             machine = self.machines[sid]
             if not machine.alive or path in machine.replica.state.tree.nodes:
                 continue
-            if not any(path.encode() in e.data for e in machine.replica.zab.member.window.entries):
+            if not any(path.encode() in e.data for e in machine.replica.zab.log.entries):
                 raise Violation("A15", f"server {sid} has lost its data, {path}")
 
     def _check_end(self):

@@ -264,7 +264,7 @@ def test_read_only_mode_changes_neither_log_nor_epochs(window_bytes):
     server = followers_of(stage)[0]
     member = stage.ensemble.members[server]
     play(stage, "run 300ms")
-    log = member.replica.zab.member.window
+    log = member.replica.zab.log
     before = log.last, log.committed, member.replica.state.digest, member.replica.zab.member.durable
     play(stage, f"isolate {server}", "run 3s")
     raw = Raw(stage, -9, server, lambda raw: raw.connect(read_only=True))

@@ -254,8 +254,6 @@ def test_a_learner_that_waits_for_its_snapshot_does_not_count():
     phase = stage.ensemble.members[learner].replica.zab.active
     assert phase.phase in (Phase.SNAPSHOT, Phase.TAIL, Phase.PROMISING)
     play(stage, f"kill {other}", "send a set /x alone", "run 200ms")
-    assert leader_of(stage).replica.zab.member.window.committed < (
-        leader_of(stage).replica.zab.member.window.last
-    )
+    assert leader_of(stage).replica.zab.log.committed < (leader_of(stage).replica.zab.log.last)
     stage.ensemble.members[learner].slow_disk = 1
     settle(stage)

@@ -40,7 +40,7 @@ def test_three_blank_members_serve_at_once():
     play(stage, "until serving")
     assert stage.world.now < 100 * MS
     play(stage, "until equal")
-    kinds = [entry.kind for entry in zab_of(stage, 1).member.window.entries]
+    kinds = [entry.kind for entry in zab_of(stage, 1).log.entries]
     assert kinds == [EntryKind.EPOCH, EntryKind.CONFIG]
 
 
@@ -140,11 +140,11 @@ def test_a_member_never_joins_an_ensemble_founded_in_its_absence():
     )
     play(stage, "boot 3")
     third = zab_of(stage, 3)
-    identity, entries = third.member.identity, list(third.member.window.entries)
+    identity, entries = third.member.identity, list(third.log.entries)
     assert len(entries) > 3 and identity.cluster_id != zab_of(stage, 1).member.identity.cluster_id
     run(stage, 30 * SECOND)
     assert not third.serving and stage.has_leader()
-    assert (third.member.identity, third.member.window.entries) == (identity, entries)
+    assert (third.member.identity, third.log.entries) == (identity, entries)
 
 
 def test_a_blank_observer_joins_late():
@@ -162,12 +162,12 @@ def test_a_member_with_half_a_copied_log_does_not_count():
         stage = begin("client a 3", "ask a create /x one", frame_bytes=1, inflight_bytes=1)
         play(stage, *(f"ask a set /x {number}" for number in range(20)), "kill 1", "wipe 1")
         play(stage, "boot 1", f"run {step}ms", "power 1", "boot 1")
-        last, identity = zab_of(stage, 1).member.window.last, zab_of(stage, 1).member.identity
+        last, identity = zab_of(stage, 1).log.last, zab_of(stage, 1).member.identity
         if identity is not None and identity.founding:
             assert identity.cluster_id == NO_CLUSTER
-            halves += 0 < last < zab_of(stage, 3).member.window.last
+            halves += 0 < last < zab_of(stage, 3).log.last
         elif identity is not None:
-            assert last >= zab_of(stage, 3).member.window.committed
+            assert last >= zab_of(stage, 3).log.committed
     assert halves > 5
 
 
@@ -241,7 +241,7 @@ def test_a_seed_without_other_voters_changes_its_members_once_at_most(observers)
     stage = seed(voters=(1,), observers=observers)
     run(stage, 5 * SECOND)
     assert zab_of(stage, 1).member.voters.everyone() == [1, *observers]
-    kinds = [entry.kind for entry in zab_of(stage, 1).member.window.entries]
+    kinds = [entry.kind for entry in zab_of(stage, 1).log.entries]
     assert kinds.count(EntryKind.CONFIG) == (3 if observers else 1)
 
 

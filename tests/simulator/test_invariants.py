@@ -37,7 +37,7 @@ class Scene:
 
     @property
     def last(self):
-        return self.leader.replica.zab.member.window.entries[-1]
+        return self.leader.replica.zab.log.entries[-1]
 
     @property
     def next(self):
@@ -47,7 +47,7 @@ class Scene:
 
     def recovered(self, member, keep):
         """The data that a boot would find if only the first `keep` entries were there."""
-        window = member.replica.zab.member.window
+        window = member.replica.zab.log
         entries = window.entries[:keep]
         return Recovered(member.replica.zab.member.durable, entries=entries)
 

@@ -156,7 +156,7 @@ def test_forward_numbers_go_on_through_a_change_of_role():
     follower = stage.ensemble.members[server].replica
     while not follower.zab.serving:
         run(stage, MS)
-    assert follower.state.zxid < follower.zab.member.window.last, "its write is not committed yet"
+    assert follower.state.zxid < follower.zab.log.last, "its write is not committed yet"
     others = [Raw(stage, -10 - n, server, lambda raw: raw.connect()) for n in range(3)]
     for _ in range(2000):
         run(stage, MS)

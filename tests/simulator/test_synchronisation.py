@@ -31,7 +31,7 @@ def with_an_entry_on_one_follower_only(slow):
     leader_of(stage).slow_disk = 1000
     stage.ensemble.restart_mean = FOREVER
     play(stage, f"block {old}>{other}", "send a set /x two", "run 20ms", f"power {old}", "heal")
-    assert stage.ensemble.members[only].replica.zab.member.window.last & 0xFFFFFFFF == 5
+    assert stage.ensemble.members[only].replica.zab.log.last & 0xFFFFFFFF == 5
     stage.ensemble.members[old].slow_disk = 1
     stage.ensemble.members[other].slow_disk = slow
     return stage, only, other, old
@@ -110,7 +110,7 @@ def test_an_observer_logs_entries_that_arrive_before_uptodate():
     play(stage, "until equal", "run 300ms", "power 4")
     before = leader_of(stage).replica.state.zxid
     play(stage, "isolate 4", "boot 4", "run 100ms")
-    assert stage.ensemble.members[4].replica.zab.member.window.last == before
+    assert stage.ensemble.members[4].replica.zab.log.last == before
     play(stage, "heal")
     settle(stage)
 
@@ -151,8 +151,8 @@ def test_uncommitted_entries_of_a_diff_are_not_applied():
     play(stage, *(f"block {leader.sid}>{s} {s}>{leader.sid}" for s in followers_of(stage)))
     play(stage, "send a set /x lost", "run 50ms", "boot 4", "run 200ms")
     observer = stage.ensemble.members[4].replica
-    assert observer.zab.member.window.last == leader.replica.zab.member.window.last
-    assert observer.state.zxid < observer.zab.member.window.last
+    assert observer.zab.log.last == leader.replica.zab.log.last
+    assert observer.state.zxid < observer.zab.log.last
     play(stage, "run 2s", "heal", "until equal")
     printed = play(stage, "client b 4", "ask b get /x")
     assert "two" in printed[-1]
@@ -168,10 +168,10 @@ def test_a_diff_includes_entries_that_the_leaders_disk_lacks():
     leader.slow_disk = 400
     for i in range(20):
         play(stage, f"send a set /x {i}", "run 2ms")
-    window = leader.replica.zab.member.window
+    window = leader.replica.zab.log
     assert window.saved < window.committed
     play(stage, f"boot {learner}", "run 60ms")
-    log = stage.ensemble.members[learner].replica.zab.member.window
+    log = stage.ensemble.members[learner].replica.zab.log
     assert window.saved < log.last == window.last
     assert [e.zxid for e in log.entries[-20:]] == [e.zxid for e in window.entries[-20:]]
     leader.slow_disk = 1
@@ -209,7 +209,7 @@ def test_writes_go_on_while_a_large_snapshot_is_sent():
         play(stage, f"send a set /x {i}", "run 2ms")
         staging = member.replica.zab.member.staging
         if staging is not None and staging.adopting:
-            assert staging.window.last >= staging.target
+            assert staging.log.last >= staging.target
         elif staging is not None:
             staged = max(staged, staging.chunks)
             assert not member.replica.zab.serving
@@ -245,10 +245,10 @@ def test_no_snapshot_holds_entries_that_are_cut_later():
     """4837: snapshots hold committed states only, so a TRUNC never meets a newer one."""
     stage = begin("client a leader", "ask a create /x one", voters=3, snap_entries=3)
     old = leader_of(stage)
-    committed = old.replica.zab.member.window.committed
+    committed = old.replica.zab.log.committed
     play(stage, "isolate leader")
     play(stage, *(f"send a ephemeral /lost{i}" for i in range(12)), "run 3s")
-    assert old.replica.zab.member.window.last > committed
+    assert old.replica.zab.log.last > committed
     for _ in range(2):
         snapshots = snapshots_of(old)
         assert all(zxid <= committed for zxid in snapshots), snapshots

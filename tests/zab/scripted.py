@@ -90,7 +90,7 @@ class Driver:
     def sent(self, sid=None):
         """One pass: returns the messages that it sends (to `sid`), and keeps the writes."""
         self.applied += [entry.zxid for entry in self.zab.take_committed()]
-        ready = self.last = self.zab.ready(self.zab.member.window.applied, 5, self.now)
+        ready = self.last = self.zab.ready(self.zab.log.applied, 5, self.now)
         if ready.disk is not None:
             assert self.batch is None
             self.batch = ready.disk

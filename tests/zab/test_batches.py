@@ -12,59 +12,63 @@ from zkpy.zab.rounds import FAR_ROUNDS
 def test_a_client_that_writes_alone_never_waits():
     batches = Batches(4)
     for now in range(100, 110):
-        assert batches.departure(1, committed=True, now=now) == now
+        assert batches.schedule_release(1, committed=True, now=now) == now
 
 
 def test_a_batch_waits_for_the_commit_of_the_last_one_but_not_for_long():
     batches = Batches(4)
-    assert batches.departure(1, committed=True, now=100) == 100
-    assert batches.departure(1, committed=False, now=101) == 104
-    assert batches.departure(1000, committed=False, now=103) == 104
-    assert batches.departure(1000, committed=False, now=104) == 104
-    assert batches.departure(1, committed=False, now=104) == 108
+    assert batches.schedule_release(1, committed=True, now=100) == 100
+    assert batches.schedule_release(1, committed=False, now=101) == 104
+    assert batches.schedule_release(1000, committed=False, now=103) == 104
+    assert batches.schedule_release(1000, committed=False, now=104) == 104
+    assert batches.schedule_release(1, committed=False, now=104) == 108
 
 
 def test_a_batch_waits_for_most_clients_of_the_last_one_but_not_for_long():
     batches = Batches(4)
-    assert batches.departure(8, committed=True, now=100) == 100
-    assert batches.departure(0, committed=True, now=101) == NEVER
-    assert batches.departure(5, committed=True, now=102) == 105
-    assert batches.departure(6, committed=True, now=103) == 103
-    assert batches.departure(1, committed=True, now=104) == 108
-    assert batches.departure(1, committed=True, now=108) == 108
+    assert batches.schedule_release(8, committed=True, now=100) == 100
+    assert batches.schedule_release(0, committed=True, now=101) == NEVER
+    assert batches.schedule_release(5, committed=True, now=102) == 105
+    assert batches.schedule_release(6, committed=True, now=103) == 103
+    assert batches.schedule_release(1, committed=True, now=104) == 108
+    assert batches.schedule_release(1, committed=True, now=108) == 108
 
 
 def test_a_write_after_a_burst_does_not_wait_for_its_clients():
     batches = Batches(4)
-    assert batches.departure(8, committed=True, now=100) == 100
-    assert batches.departure(0, committed=True, now=101) == NEVER
-    assert batches.departure(1, committed=True, now=200) == 200
+    assert batches.schedule_release(8, committed=True, now=100) == 100
+    assert batches.schedule_release(0, committed=True, now=101) == NEVER
+    assert batches.schedule_release(1, committed=True, now=200) == 200
 
 
 def test_two_groups_of_clients_become_one_batch():
     """Otherwise they would take turns for good, with a sync for each."""
     batches = Batches(4)
-    assert batches.departure(4, committed=True, now=100) == 100
-    assert batches.departure(4, committed=False, now=101) == 104
-    assert batches.departure(4, committed=True, now=102) == 106, "those just answered come back"
-    assert batches.departure(8, committed=True, now=102) == 102
+    assert batches.schedule_release(4, committed=True, now=100) == 100
+    assert batches.schedule_release(4, committed=False, now=101) == 104
+    assert batches.schedule_release(4, committed=True, now=102) == 106, (
+        "those just answered come back"
+    )
+    assert batches.schedule_release(8, committed=True, now=102) == 102
 
 
 def test_without_patience_no_proposal_waits():
     batches = Batches(0)
-    assert batches.departure(8, committed=True, now=100) == 100
-    assert batches.departure(1, committed=False, now=100) == 100
-    assert batches.departure(1, committed=True, now=100) == 100
+    assert batches.schedule_release(8, committed=True, now=100) == 100
+    assert batches.schedule_release(1, committed=False, now=100) == 100
+    assert batches.schedule_release(1, committed=True, now=100) == 100
 
 
 @pytest.mark.parametrize(("per_ms", "waits"), [(1, False), (3, True)])
 def test_with_a_far_quorum_proposals_wait_only_while_the_leader_is_busy(per_ms, waits):
     batches = Batches(4)
     batches.is_quorum_far = True
-    departures = {now: batches.departure(per_ms, committed=False, now=now) for now in range(500)}
-    assert any(departure > now for now, departure in departures.items()) is waits
+    departures = {
+        now: batches.schedule_release(per_ms, committed=False, now=now) for now in range(500)
+    }
+    assert any(schedule_release > now for now, schedule_release in departures.items()) is waits
     for now in (1000, 1001):
-        assert batches.departure(1, committed=False, now=now) == now
+        assert batches.schedule_release(1, committed=False, now=now) == now
 
 
 def test_the_quorum_is_far_until_it_answers_a_round_within_a_millisecond():

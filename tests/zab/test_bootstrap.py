@@ -6,17 +6,17 @@ from zkpy.wire.peer import NO_CLUSTER, Standing
 from zkpy.zab.bootstrap import Beginner, Permit, explain_restore, find_restore
 from zkpy.zab.origin import id_with
 from zkpy.zab.quorum import VoterSet
-from zkpy.zab.stuck_election import Word
+from zkpy.zab.stuck_election import Report
 
 OURS, THEIRS = b"one ensemble....", b"another ensemble"
 PATIENCE = 3000
-BLANK = Word(Standing.BLANK, NO_CLUSTER, True)
-JOINING = Word(Standing.BLANK, NO_CLUSTER, False, leader=1)
-FOUNDING = Word(Standing.FOUNDING, THEIRS, False, leader=3)
-KIN = Word(Standing.MEMBER, OURS, False, leader=1)
-HOLDS = Word(Standing.MEMBER, THEIRS, True, leader=2, zxid=99, since=0)
-REPAIRED = Word(Standing.SUSPECT, NO_CLUSTER, False, leader=1)
-RUNS = Word(Standing.MEMBER, THEIRS, False, leader=3)
+BLANK = Report(Standing.BLANK, NO_CLUSTER, True)
+JOINING = Report(Standing.BLANK, NO_CLUSTER, False, leader=1)
+FOUNDING = Report(Standing.FOUNDING, THEIRS, False, leader=3)
+KIN = Report(Standing.MEMBER, OURS, False, leader=1)
+HOLDS = Report(Standing.MEMBER, THEIRS, True, leader=2, zxid=99, since=0)
+REPAIRED = Report(Standing.SUSPECT, NO_CLUSTER, False, leader=1)
+RUNS = Report(Standing.MEMBER, THEIRS, False, leader=3)
 
 
 def beginner(cluster_id, permit):
@@ -69,7 +69,7 @@ def test_a_seed_never_begins_beside_another_ensemble(words, permit, why):
 
 
 def restored(origin, standing=Standing.FOUNDING):
-    return Word(standing, id_with(origin, b""), True)
+    return Report(standing, id_with(origin, b""), True)
 
 
 @pytest.mark.parametrize("own", [b"", b"backup"])
@@ -98,10 +98,10 @@ def test_no_backup_is_restored_beside_other_data(other, why):
 @pytest.mark.parametrize(
     ("word", "waits"),
     [
-        (Word(Standing.FOUNDING, THEIRS, True), False),
-        (Word(Standing.FOUNDING, THEIRS, False, leader=1), False),
-        (Word(Standing.SUSPECT, NO_CLUSTER, True, leader=1), True),
-        (Word(Standing.MEMBER, THEIRS, False, leader=1), True),
+        (Report(Standing.FOUNDING, THEIRS, True), False),
+        (Report(Standing.FOUNDING, THEIRS, False, leader=1), False),
+        (Report(Standing.SUSPECT, NO_CLUSTER, True, leader=1), True),
+        (Report(Standing.MEMBER, THEIRS, False, leader=1), True),
     ],
 )
 def test_a_seed_waits_only_for_members_that_may_hold_other_data(word, waits):
@@ -112,6 +112,6 @@ def test_a_seed_waits_only_for_members_that_may_hold_other_data(word, waits):
     ("zxid", "since", "begins"), [(49, 0, True), (50, 1, False), (50, 0, True)]
 )
 def test_a_seed_gives_time_only_to_one_with_a_better_vote(zxid, since, begins):
-    words = {2: Word(Standing.MEMBER, THEIRS, True, 2, zxid, since), 3: BLANK}
+    words = {2: Report(Standing.MEMBER, THEIRS, True, 2, zxid, since), 3: BLANK}
     now = PATIENCE - (zxid < 50)
     assert beginner(OURS, Permit.HELD).may_begin(words, now, now) == begins

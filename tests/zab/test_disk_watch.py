@@ -9,7 +9,7 @@ from tests.zab.learners import NEW, following, propose
 from tests.zab.scripted import OPTIONS
 from zkpy.base.effects import EntryKind
 from zkpy.wire.peer import Ack, Ping
-from zkpy.zab.disk_watch import LATE_MS, TELL_MS, DiskWatch
+from zkpy.zab.disk_watch import LATE_MS, REMIND_MS, DiskWatch
 from zkpy.zab.hand_over import SLOW_MS_MAX
 from zkpy.zab.window import Window
 
@@ -33,7 +33,7 @@ def lead(others_ms, duration_ms):
         driver.zab.time_proposals(driver.now)
         acks.append((driver.now + others_ms, zxid))
         pings = [message for message in driver.sent(2) if isinstance(message, Ping)]
-        warnings += filter(None, [driver.zab.member.disk.take_warning()])
+        warnings += filter(None, [driver.zab.member.disk_watch.take_warning()])
         acked = [acks.popleft()[1] for due, _ in list(acks) if due <= driver.now]
         for sid in (2, 3):
             driver.tell(sid, *pings, *map(Ack, acked[-1:]))
@@ -47,8 +47,8 @@ def lead(others_ms, duration_ms):
 
 def test_a_leader_whose_disk_is_slow_serves_and_says_so_once_a_minute():
     driver, warnings = lead(0, SLOW_MS_MAX // 2)
-    assert driver.zab.serving and driver.zab.member.disk.is_slow
-    assert driver.zab.member.window.committed > driver.zab.member.window.saved
+    assert driver.zab.serving and driver.zab.member.disk_watch.is_slow
+    assert driver.zab.log.committed > driver.zab.log.saved
     assert len(warnings) == 1 and "slower than those of the others" in warnings[0]
 
 
@@ -67,8 +67,8 @@ def test_where_all_disks_are_slow_no_leader_hands_over():
 def test_a_disk_that_keeps_up_again_is_forgiven():
     driver, _ = lead(0, SLOW_MS_MAX // 2)
     driver.save()
-    driver.zab.member.watch_disk(driver.now + TELL_MS)
-    assert not driver.zab.member.disk.is_slow
+    driver.zab.member.watch_disk(driver.now + REMIND_MS)
+    assert not driver.zab.member.disk_watch.is_slow
 
 
 # --- the watch alone
@@ -79,7 +79,7 @@ def owing(sync_ms=SYNC_MS):
     watch, window = DiskWatch(sync_ms), Window()
     window.append(FIRST, 0, b"")
     window.committed = FIRST
-    watch.look(1, window, 0)
+    watch.check(1, window, 0)
     return watch, window
 
 
@@ -87,24 +87,24 @@ def test_a_disk_is_slow_after_a_second_and_hangs_after_sync_limit():
     watch, window = owing()
     seen = []
     for now in (LATE_MS - 1, LATE_MS, SYNC_MS, SYNC_MS + 1):
-        watch.look(1, window, now)
+        watch.check(1, window, now)
         seen.append((watch.is_slow, watch.hangs))
     assert seen == [(False, False), (True, False), (True, False), (True, True)]
 
 
 def test_a_disk_that_has_written_what_it_owed_is_not_late():
     watch, window = owing()
-    window.note_saved(FIRST, window.size)
-    watch.look(0, window, 10 * SYNC_MS)
+    window.record_saved(FIRST, window.size)
+    watch.check(0, window, 10 * SYNC_MS)
     assert not watch.is_slow and watch.take_warning() is None
 
 
 def test_the_warning_names_the_delay_and_is_repeated_after_a_minute():
     watch, window = owing()
-    watch.look(1, window, 5, stood_still=True)
+    watch.check(1, window, 5, stood_still=True)
     told = []
-    for now in (LATE_MS + 4, LATE_MS + 5, TELL_MS + LATE_MS + 4, TELL_MS + LATE_MS + 5):
-        watch.look(1, window, now)
+    for now in (LATE_MS + 4, LATE_MS + 5, REMIND_MS + LATE_MS + 4, REMIND_MS + LATE_MS + 5):
+        watch.check(1, window, now)
         told.append(watch.take_warning())
     assert told[0] is told[2] is None and f": {LATE_MS} ms" in told[1] and told[3]
 
@@ -114,9 +114,9 @@ def test_delays_are_one_series_while_they_follow_each_other_closely(sync_ms):
     watch, window = owing(sync_ms)
     gap_ms = max(sync_ms, LATE_MS)
     for now in (LATE_MS, LATE_MS + gap_ms):
-        watch.look(1, window, now)
+        watch.check(1, window, now)
     assert (watch.was_slow_for(now + sync_ms), watch.was_slow_for(now + sync_ms + 1)) == (gap_ms, 0)
-    watch.look(1, window, now + gap_ms + 1)
+    watch.check(1, window, now + gap_ms + 1)
     assert watch.was_slow_for(now + gap_ms + 1) == 0
 
 

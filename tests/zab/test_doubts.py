@@ -116,7 +116,7 @@ def test_a_member_that_has_left_its_leader_doubts_no_more():
 
 def test_the_doubts_of_the_others_alone_are_no_reason_to_leave():
     doubts = Doubts()
-    doubts.note(vote_from(follower().zab, 3, **FOLLOWS, doubts=True), 2, 3, 0)
+    doubts.record(vote_from(follower().zab, 3, **FOLLOWS, doubts=True), 2, 3, 0)
     assert not doubts.are_shared(VOTERS, 1, 0)
     doubts.set_own(True, FAILOVER_MS, 0)
     assert doubts.are_shared(VOTERS, 1, 0)
@@ -180,7 +180,7 @@ def time_of_doubt(*late_ms):
     silence, delays = Silence(FAILOVER_MS, 0), list(late_ms)
     while not silence.is_long:
         now = silence.deadline + (delays.pop(0) if delays else 0)
-        silence.look(now)
+        silence.check(now)
     return now
 
 
@@ -198,15 +198,15 @@ def test_the_time_of_a_standstill_is_no_silence(late_ms, on_time):
 def test_a_standstill_does_not_end_a_doubt():
     silence = Silence(FAILOVER_MS, 0)
     while not silence.is_long:
-        silence.look(silence.deadline)
-    silence.look(10 * FAILOVER_MS)
+        silence.check(silence.deadline)
+    silence.check(10 * FAILOVER_MS)
     assert silence.is_long
 
 
 def test_other_timers_do_not_put_off_the_next_look():
     """Otherwise a standstill that follows would seem shorter than it was."""
     silence = Silence(FAILOVER_MS, 0)
-    silence.look(1)
+    silence.check(1)
     assert silence.deadline == 2 * PULSE_MS
 
 

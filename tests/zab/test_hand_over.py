@@ -47,7 +47,7 @@ def test_a_leader_that_has_named_its_successor_does_not_tell_it_that_it_leads():
     assert hand_over(driver, 3) and of_kind(Successor, driver.sent(3)) == [Successor(3)]
     zab = driver.zab
     zab.receive_vote(3, vote_from(zab, 3, round=5), driver.now)
-    assert Role.LEADING not in [answer.role for _, answer in zab.member.votes]
+    assert Role.LEADING not in [answer.role for _, answer in zab.member.outbox._votes]
     assert zab.why_looking == "told to"
 
 

@@ -13,7 +13,7 @@ from tests.zab.voters import ELECTING, Voter
 from zkpy.wire.peer import Ack, AckEpoch, Role, SnapBegin, Standing, Trunc
 from zkpy.zab.election import JOINERS_MAX
 from zkpy.zab.quorum import VoterSet
-from zkpy.zab.stuck_election import Word, why_stuck
+from zkpy.zab.stuck_election import Report, why_stuck
 
 OLD, NEW, OBSERVER, REMOVED = 2, 5, 4, 9
 """With server 1, OLD is a quorum of the old voters only, and NEW of the new ones only."""
@@ -148,8 +148,8 @@ def leaves_a_silent_leader(sids):
 
 
 def expects_a_leader(sids):
-    words = dict.fromkeys(OTHER_VOTERS, Word(Standing.SUSPECT, CLUSTER, looks=True))
-    words |= dict.fromkeys([1, *sids], Word(Standing.MEMBER, CLUSTER, looks=True))
+    words = dict.fromkeys(OTHER_VOTERS, Report(Standing.SUSPECT, CLUSTER, looks=True))
+    words |= dict.fromkeys([1, *sids], Report(Standing.MEMBER, CLUSTER, looks=True))
     return why_stuck(JOINT, words) is None
 
 
@@ -164,15 +164,15 @@ DECISIONS = {
     goes_on_when_another_voter_looks_again: "hear_looking",
     is_in_touch: "status",
     hands_over_before_a_stop: "begin",
-    wins_at_once: "_elected",
-    wins_after_a_wait: "_elected",
+    wins_at_once: "_count_votes",
+    wins_after_a_wait: "_count_votes",
     follows_at_once: "_claimed_leader",
     leaves_a_silent_leader: "are_shared",
     expects_a_leader: "why_stuck",
 }
 NEVER_JOINT = {
     # A founding has the voters of the files.
-    "_find_founding",
+    "_update_founding",
     "_has_enough",
     "is_only_ensemble",
     "may_begin",
@@ -238,7 +238,7 @@ def test_the_only_voter_of_one_set_does_not_act_alone(old, new):
     joint = VoterSet.of(old).join(VoterSet.of(new).members, b"")
     options = replace(OPTIONS, voters=VoterSet.of([1, REMOVED]))
     driver = Driver(member(2), log_with(leaders.LOG, joint), LAST, options=options)
-    assert driver.zab.member.others == []
+    assert driver.zab.member.voters_to_ask == []
     driver.zab.decide(1, driver.now)
     leaders.call(driver, 2)
     assert not driver.zab.active.promises, "its own promise is not on its disk yet"

@@ -89,12 +89,12 @@ def test_observers_strangers_and_unsound_members_never_count(sid, standing, clus
     assert driver.zab.epoch == 0, "for the choice of an epoch"
     join(driver, 2)
     driver.save()
-    assert driver.zab.member.window.last == FIRST
-    if sid in driver.zab.member.links:
+    assert driver.zab.log.last == FIRST
+    if sid in driver.zab.member.outbox.links:
         promise(driver, sid)
         driver.tell(sid, Ack(FIRST))
     assert not driver.zab.serving
-    assert driver.zab.member.window.committed < FIRST
+    assert driver.zab.log.committed < FIRST
 
 
 @pytest.mark.parametrize("sid", [4, 99], ids=["observer", "stranger"])
@@ -104,9 +104,9 @@ def test_promises_of_those_without_a_vote_open_no_epoch(sid):
     call(driver, 2)
     join(driver, sid)
     driver.save()
-    assert driver.zab.member.window.last == LAST
+    assert driver.zab.log.last == LAST
     promise(driver, 2)
-    assert driver.zab.member.window.last == FIRST
+    assert driver.zab.log.last == FIRST
 
 
 def test_a_promise_of_an_earlier_call_does_not_count():
@@ -115,9 +115,9 @@ def test_a_promise_of_an_earlier_call_does_not_count():
     call(driver, 2)
     driver.save()
     promise(driver, 2, fresh=False)
-    assert driver.zab.member.window.last == LAST
+    assert driver.zab.log.last == LAST
     join(driver, 3)
-    assert driver.zab.member.window.last == FIRST
+    assert driver.zab.log.last == FIRST
 
 
 def test_a_promise_outlives_its_link():
@@ -133,7 +133,7 @@ def test_a_promise_outlives_its_link():
     promise(driver, 2, entries)
     driver.zab.link_down(2, driver.now)
     promise(driver, 3, entries)
-    assert driver.zab.member.window.last == FIRST
+    assert driver.zab.log.last == FIRST
 
 
 @pytest.mark.parametrize(
@@ -154,7 +154,7 @@ def test_a_leader_gives_way_to_longer_logs_until_it_is_established():
     driver = leading()
     join(driver, 2)
     driver.save()
-    assert driver.zab.member.window.last == FIRST
+    assert driver.zab.log.last == FIRST
     join(driver, 3, log_to((1, 4), (2, 4)))
     assert gave_up(driver)
 
@@ -166,7 +166,7 @@ def test_an_established_leader_cuts_longer_logs():
     longer = log_to((1, 4), (2, 4))
     marks = [(longer[-1].zxid, longer[-1].chain), (LOG[3].zxid, LOG[3].chain)]
     sent = driver.tell(3, AckEpoch(True, marks, longer[-1].zxid))
-    assert sent[0] == Trunc(LAST, LOG[-1].chain, driver.zab.member.window.last)
+    assert sent[0] == Trunc(LAST, LOG[-1].chain, driver.zab.log.last)
 
 
 def test_a_leader_without_a_quorum_gives_up_within_init_limit():
@@ -195,11 +195,11 @@ def test_the_history_is_committed_with_the_epoch_and_not_before():
     join(driver, 2)
     driver.save()
     driver.tell(2, Ack(LAST))
-    assert driver.zab.member.window.committed == LOG[3].zxid, (
+    assert driver.zab.log.committed == LOG[3].zxid, (
         "an entry of an earlier epoch needs more than a quorum"
     )
     sent = driver.tell(2, Ack(FIRST))
-    assert driver.zab.member.window.committed == FIRST and driver.applied[-1] == FIRST
+    assert driver.zab.log.committed == FIRST and driver.applied[-1] == FIRST
     assert sent == [UpToDate(FIRST), Ping(0), Commit(FIRST, FIRST, 5)]
 
 
@@ -249,9 +249,9 @@ def test_a_joined_member_counts_from_then_on():
     zxid = driver.zab.propose(EntryKind.TXN, b"x")
     driver.save()
     driver.tell(3, Ack(zxid))
-    assert driver.zab.member.window.committed == proof
+    assert driver.zab.log.committed == proof
     driver.tell(3, Joined())
-    assert driver.zab.member.window.committed == zxid
+    assert driver.zab.log.committed == zxid
 
 
 def test_only_members_are_timed():
@@ -272,16 +272,16 @@ def test_only_members_are_timed():
 
 def prove(driver, newcomer):
     """It has all entries; then the leader proposes one, which is durable on some members."""
-    before = driver.zab.member.window.last
+    before = driver.zab.log.last
     assert not told_up_to_date(driver.tell(newcomer, Ack(before)))
-    proof = driver.zab.member.window.last
+    proof = driver.zab.log.last
     assert proof == before + 1
-    assert driver.zab.member.window.entries[-1].kind == EntryKind.PROOF
+    assert driver.zab.log.entries[-1].kind == EntryKind.PROOF
     driver.save()
     assert not told_up_to_date(driver.tell(newcomer, Ack(proof))), (
         "its own acknowledgement proves nothing"
     )
-    assert driver.zab.member.window.committed == before
+    assert driver.zab.log.committed == before
     return proof
 
 
@@ -302,7 +302,7 @@ def test_any_later_entry_proves_that_it_still_leads_but_no_earlier_one():
     driver.save()
     assert not told_up_to_date(acknowledged(driver, 3, later))
     assert not told_up_to_date(acknowledged(driver, 2, under_way))
-    assert driver.zab.member.window.last == later, "a proof is already on its way"
+    assert driver.zab.log.last == later, "a proof is already on its way"
     assert told_up_to_date(acknowledged(driver, 2, later))
 
 
@@ -319,7 +319,7 @@ def test_snap_sends_a_snapshot_and_all_entries_behind_it():
     call(driver, 3)
     sent = driver.tell(3, AckEpoch(True, [], 0))
     assert driver.snapshots == [3]
-    chain = driver.zab.member.window.chain_at(FIRST)
+    chain = driver.zab.log.chain_at(FIRST)
     assert chain is not None
     voters = VOTERS.at(zxids.make(1, 2)).encode()
     assert sent == [SnapBegin(FIRST, chain, zxid, voters)]
@@ -359,7 +359,7 @@ def test_one_frame_per_learner_and_pass():
     driver.save()
     sent = driver.tell(2, Ack(zxids_of[-1]))
     assert sent == [Commit(zxids_of[-1], zxids_of[-1], 5)], "the observer gets an equal frame"
-    assert driver.zab.member.window.committed == zxids_of[-1]
+    assert driver.zab.log.committed == zxids_of[-1]
 
 
 def test_doubled_acks_of_one_learner_count_once():
@@ -377,9 +377,9 @@ def test_doubled_acks_of_one_learner_count_once():
         promise(driver, sid, log_to((1, 1), (2, 1)))
     driver.save()
     driver.tell(2, Ack(FIRST), Ack(FIRST), Ack(FIRST))
-    assert driver.zab.member.window.committed < FIRST
+    assert driver.zab.log.committed < FIRST
     driver.tell(3, Ack(FIRST))
-    assert driver.zab.member.window.committed >= FIRST
+    assert driver.zab.log.committed >= FIRST
 
 
 def test_a_founder_is_a_member_once_the_voter_set_is_committed():
@@ -393,12 +393,9 @@ def test_a_founder_is_a_member_once_the_voter_set_is_committed():
     for sid in (2, 3):
         promise(driver, sid, [])
     driver.save()
-    assert driver.zab.member.window.last == epoch_entry
+    assert driver.zab.log.last == epoch_entry
     sent = [*driver.tell(2, Ack(epoch_entry)), *driver.save()]
-    assert (
-        driver.zab.member.window.committed == epoch_entry
-        and driver.zab.member.window.last == set_entry
-    )
+    assert driver.zab.log.committed == epoch_entry and driver.zab.log.last == set_entry
     assert standing_of(driver) == Standing.FOUNDING
     assert not any(isinstance(message, UpToDate) for message in sent)
     sent = [*driver.tell(2, Ack(set_entry)), *driver.save()]
@@ -437,7 +434,7 @@ def test_a_slow_learner_costs_limited_memory():
         frames += sum(isinstance(m, Propose) for m in driver.save(3))
         driver.tell(2, Ack(zxid))
     assert 3 < frames < 12
-    assert driver.zab.member.window.held_bytes <= 2 * 20_000 + 1_000
+    assert driver.zab.log.held_bytes <= 2 * 20_000 + 1_000
     assert driver.closed == [3] and driver.zab.serving
     (warning,) = driver.zab.take_warnings()
     assert warning.startswith("server 3 is too far behind")
@@ -457,7 +454,7 @@ def test_writes_under_way_do_not_make_a_learner_too_slow():
     for zxid in sent[:15]:
         driver.tell(2, Ack(zxid))
     driver.save()
-    window = driver.zab.member.window
+    window = driver.zab.log
     assert window.applied == sent[14] and window.held_bytes > 3 * 20_000
     assert driver.closed == []
 
@@ -493,17 +490,17 @@ def test_entries_written_during_a_snapshot_are_kept_for_the_learner(windows):
     call(driver, 3)
     driver.tell(3, AckEpoch(True, [], 0))
     driver.save()
-    while driver.zab.member.window.held_bytes < windows * bytes_max and 3 not in driver.closed:
+    while driver.zab.log.held_bytes < windows * bytes_max and 3 not in driver.closed:
         zxid = driver.zab.propose(EntryKind.TXN, b"x" * 200)
         driver.save()
         driver.tell(2, Ack(zxid))
-        if driver.zab.member.window.base > FIRST:
+        if driver.zab.log.base > FIRST:
             break
     driver.zab.snapshot_end(3, 99)
     progress = driver.zab._leading.progress[3] if driver.zab._leading else None
     assert progress is not None
     driver.save()
-    while driver.closed == [] and progress.acked < driver.zab.member.window.last:
+    while driver.closed == [] and progress.acked < driver.zab.log.last:
         driver.tell(3, Ack(progress.sent))  # it is up to date long before it has caught up
         driver.save()
     assert (driver.closed == [3]) is (windows > 16)
@@ -564,7 +561,7 @@ class BatchingLeader:
     def __init__(self):
         self.driver = serving(options=replace(OPTIONS, batch_ms=4))
         self.zab = self.driver.zab
-        self.zab.ready(self.zab.member.window.applied, 5, self.driver.now)
+        self.zab.ready(self.zab.log.applied, 5, self.driver.now)
 
     def propose(self, count):
         for _ in range(count):
@@ -572,7 +569,7 @@ class BatchingLeader:
 
     def leave(self):
         """Number of entries that one pass sends to learner 2."""
-        ready = self.zab.ready(self.zab.member.window.applied, 5, self.driver.now)
+        ready = self.zab.ready(self.zab.log.applied, 5, self.driver.now)
         if ready.disk is not None:
             self.driver.batch = ready.disk
         sent = [message for sid, message in ready.peers if sid == 2]
@@ -582,7 +579,7 @@ class BatchingLeader:
         """All entries that were sent are durable on all members."""
         number, self.driver.batch = self.driver.batch.number, None
         self.zab.saved(number, self.driver.now)
-        self.zab.receive(2, Ack(self.zab.member.window.due), self.driver.now)
+        self.zab.receive(2, Ack(self.zab.log.due), self.driver.now)
 
     def let_wait(self, count):
         """Propose so many entries, which wait for more, since the last batch was larger."""
@@ -692,7 +689,7 @@ def test_a_leader_yields_to_a_later_promise_only_once_in_a_while():
     driver.zab.decide(1, driver.now)
     call(driver, 2, epoch=3)
     assert LeaderInfo(9, CLUSTER, False) in driver.save(2), "above what 3 had promised"
-    promise(driver, 2, driver.zab.member.window.entries)
+    promise(driver, 2, driver.zab.log.entries)
     driver.save()
     driver.tell(2, Ack(zxids.make(9, 1)))
     assert driver.zab.serving
@@ -800,7 +797,7 @@ def test_a_leader_that_gives_up_closes_all_links():
     driver = serving()
     driver.pass_time(2 * OPTIONS.sync_ms)
     driver.sent()
-    assert driver.closed == [2] and driver.zab.member.links == {}
+    assert driver.closed == [2] and driver.zab.member.outbox.links == {}
 
 
 def test_learners_may_call_before_the_election_is_over():
@@ -839,14 +836,14 @@ def test_a_joint_set_needs_both_quorums():
     driver.save()
     driver.tell(2, Ack(joint))
     driver.tell(3, Ack(joint))
-    assert driver.zab.member.window.committed == FIRST, "they are no quorum of the new set"
+    assert driver.zab.log.committed == FIRST, "they are no quorum of the new set"
     driver.tell(4, Ack(joint))
-    assert driver.zab.member.window.committed == joint
-    final = driver.zab.member.window.last
+    assert driver.zab.log.committed == joint
+    final = driver.zab.log.last
     assert final == joint + 1, "the new set alone follows by itself"
     driver.save()
     driver.tell(4, Ack(final))
-    assert driver.zab.member.window.committed == final and driver.zab.member.voters.voters() == [
+    assert driver.zab.log.committed == final and driver.zab.member.voters.voters() == [
         1,
         4,
     ]
@@ -880,7 +877,7 @@ def test_a_change_of_voters_may_take_the_last_zxid_of_an_epoch():
     joint = driver.zab.propose_voters(VoterSet.of([1, 2]).members)
     driver.save()
     driver.tell(2, Ack(joint))
-    assert driver.zab.member.window.last == joint + 1, "the set that follows it"
+    assert driver.zab.log.last == joint + 1, "the set that follows it"
     assert not driver.zab.serving
     driver.save()
     driver.tell(2, Ack(joint + 1))
@@ -964,7 +961,7 @@ def test_the_leaders_own_promise_counts_only_when_it_is_on_disk():
     call(driver, 2)
     number, driver.batch = driver.batch.number, None
     driver.zab.saved(number, driver.now)
-    assert driver.sent(2) == [] and driver.zab.active.promises == {}
+    assert driver.sent(2) == [] and driver.zab.active.promises == set()
 
 
 def test_a_learner_with_entries_of_this_epoch_is_not_ahead():

@@ -121,7 +121,7 @@ def test_trunc_cuts_before_anything_is_appended():
     assert driver.batch.steps[0] == Truncate(OLD[3].zxid)
     assert driver.written() == [TARGET.zxid]
     assert driver.save(2) == [Ack(TARGET.zxid)]
-    assert driver.zab.member.window.entries == NEW[:5]
+    assert driver.zab.log.entries == NEW[:5]
 
 
 def test_a_write_under_way_does_not_save_what_was_cut():
@@ -136,9 +136,9 @@ def test_a_write_under_way_does_not_save_what_was_cut():
     driver.save()
     theirs = log_to((1, 4), (3, 1), (4, 1))
     driver.tell(2, Trunc(theirs[4].zxid, theirs[4].chain, theirs[5].zxid), propose(theirs[5:]))
-    assert driver.zab.member.window.saved == theirs[4].zxid
+    assert driver.zab.log.saved == theirs[4].zxid
     assert driver.save(2)[-1] == Ack(theirs[5].zxid)
-    assert driver.zab.member.window.entries == theirs
+    assert driver.zab.log.entries == theirs
 
 
 def test_a_learner_never_cuts_committed_entries():
@@ -150,7 +150,7 @@ def test_a_learner_never_cuts_committed_entries():
 def test_a_cut_where_logs_differ_leads_to_a_snap():
     driver = promised(Driver(member(2), OLD))
     driver.tell(2, Trunc(OLD[1].zxid, OLD[1].chain ^ 1, TARGET.zxid))
-    assert gave_up(driver) and driver.zab.member.window.last == OLD[3].zxid
+    assert gave_up(driver) and driver.zab.log.last == OLD[3].zxid
     linked(driver)
     _, ack = driver.tell(2, LeaderInfo(3, CLUSTER, False))
     assert isinstance(ack, AckEpoch) and ack.marks == []
@@ -182,7 +182,7 @@ def test_a_learner_applies_what_a_quorum_has_and_acknowledges_what_its_own_disk_
 def test_only_the_next_entry_may_come(entries):
     driver = following()
     assert driver.tell(2, propose(entries)) == [] and gave_up(driver)
-    assert driver.zab.member.window.last == TARGET.zxid
+    assert driver.zab.log.last == TARGET.zxid
 
 
 def test_another_chain_leads_to_a_snap():
@@ -270,7 +270,7 @@ def test_snap_is_adopted_whole():
         SnapEvent(SnapStep.DATA, 0, b"second"),
         SnapEvent(SnapStep.END, 99),
     ]
-    assert zab.member.window.last == zxids.make(1, 2), "the old log is in force"
+    assert zab.log.last == zxids.make(1, 2), "the old log is in force"
     assert driver.save(2) == [SnapAck(2, SNAPSHOT[9].zxid)], "flow control only, no ACK"
     zab.snap_loaded(driver.now)
     assert driver.sent(2) == [] and zab.take_snap() == []
@@ -280,7 +280,7 @@ def test_snap_is_adopted_whole():
         zab.take_committed()
     assert zab.take_snap() == [SnapEvent(SnapStep.ADOPT, SNAPSHOT[6].zxid)]
     assert driver.sent(2) == [Ack(SNAPSHOT[9].zxid)]
-    assert zab.member.window.entries == SNAPSHOT[7:]
+    assert zab.log.entries == SNAPSHOT[7:]
     assert driver.applied[-1] == SNAPSHOT[7].zxid
     assert zab.member.durable is not None and zab.member.durable.generation == 2
     driver.tell(2, UpToDate(SNAPSHOT[7].zxid))
@@ -328,14 +328,14 @@ def test_no_adoption_before_the_tail_is_complete():
 def test_an_interrupted_snap_changes_nothing(cut, saved):
     """ZOOKEEPER-3642, -2872, -5094: the link is cut after every message."""
     driver = snap_wanted()
-    before = list(driver.zab.member.window.entries)
+    before = list(driver.zab.log.entries)
     driver.tell(2, *SNAP[: cut + 1])
     if saved:
         driver.save()
     driver.zab.link_down(2, driver.now)
     assert driver.zab.take_snap()[-1].step is SnapStep.ABORT
     driver.save()
-    assert driver.zab.member.window.entries == before
+    assert driver.zab.log.entries == before
     assert driver.zab.member.durable is not None and driver.zab.member.durable.generation == 1
     driver = promised(driver)
     driver.tell(2, *SNAP)
@@ -357,8 +357,8 @@ def test_an_adoption_under_way_is_awaited():
     assert driver.zab.dial is None, "no new leader until it is known which log is in force"
     driver.save()
     assert driver.events[-1] == SnapEvent(SnapStep.ADOPT, SNAPSHOT[6].zxid)
-    assert driver.zab.member.window.last == SNAPSHOT[9].zxid
-    assert driver.zab.member.window.saved == SNAPSHOT[9].zxid
+    assert driver.zab.log.last == SNAPSHOT[9].zxid
+    assert driver.zab.log.saved == SNAPSHOT[9].zxid
 
 
 def test_a_damaged_member_counts_once_it_is_synchronised():
@@ -476,16 +476,16 @@ def test_a_member_outside_the_configuration_serves_as_an_observer():
     """One that is about to join, or was removed."""
     driver = following(Driver(member(2), OLD, OLD[3].zxid))
     for voters, role in (([2, 3], Role.OBSERVING), ([1, 2, 3], Role.FOLLOWING)):
-        last = driver.zab.member.window.last
+        last = driver.zab.log.last
         data = VoterSet.of(voters).encode()
-        chain = chain_next(driver.zab.member.window.chain, last + 1, int(EntryKind.CONFIG), data)
+        chain = chain_next(driver.zab.log.chain, last + 1, int(EntryKind.CONFIG), data)
         driver.tell(2, Propose(last, 0, 0, chain, [(last + 1, int(EntryKind.CONFIG), data)]))
         driver.save()
         driver.tell(2, Commit(last + 1, 0, 0))
         driver.tell(2, Ping(1, b""))
         assert driver.zab.serving and driver.zab.role is role
         assert (driver.zab.me in driver.zab.configured.everyone()) is (role is Role.FOLLOWING)
-        assert driver.zab.member.window.applied == last + 1
+        assert driver.zab.log.applied == last + 1
 
 
 def test_a_leader_that_looks_again_is_left_at_once():
@@ -516,8 +516,8 @@ def test_a_leader_that_votes_for_another_member_is_left():
 def test_an_entry_of_an_unknown_kind_is_not_logged():
     """A later release wrote it.  Logged, it would be applied as if it meant nothing."""
     driver = following()
-    last = driver.zab.member.window.last
+    last = driver.zab.log.last
     unknown = Entry(TARGET.zxid + 1, 99, b"", chain_next(TARGET.chain, TARGET.zxid + 1, 99, b""))
     driver.tell(2, propose([unknown]))
-    assert gave_up(driver) and driver.zab.member.window.last == last
+    assert gave_up(driver) and driver.zab.log.last == last
     assert "of kind 99, which a later release of zkpy writes" in driver.zab.why_looking

@@ -278,9 +278,9 @@ INPUTS = {
 def test_an_input_asks_for_a_pass(name):
     """The replica leaves out `ready` while nothing has stirred."""
     zab = with_snapshot().zab
-    assert not zab.stirred
+    assert not zab.has_ready
     INPUTS[name](zab)
-    assert zab.stirred
+    assert zab.has_ready
 
 
 def test_a_write_can_go_to_the_disk_before_the_rest_of_its_pass():

@@ -23,7 +23,7 @@ def make(identity=None, window=None):
 
 
 def save(zab):
-    ready = zab.ready(zab.member.window.applied, 0)
+    ready = zab.ready(zab.log.applied, 0)
     assert ready.disk and not ready.peers and not ready.votes and ready.halt is None
     zab.saved(ready.disk.number, 0)
     return ready.disk
@@ -76,15 +76,15 @@ def test_a_single_server_serves_once_the_founding_is_durable():
 def test_proposals_are_a_group_commit():
     zab, _, _ = founded()
     save(zab)
-    assert zab.ready(zab.member.window.applied, 0).disk is None
+    assert zab.ready(zab.log.applied, 0).disk is None
     zab.propose(EntryKind.TXN, b"a")
-    first = zab.ready(zab.member.window.applied, 77).disk
+    first = zab.ready(zab.log.applied, 77).disk
     (step,) = first.steps
     assert isinstance(step, Append)
     assert (step.committed, step.digest_zxid, step.digest) == (zxids.make(1, 2),) * 2 + (77,)
     for data in (b"b", b"c"):
         zab.propose(EntryKind.TXN, data)
-        assert zab.ready(zab.member.window.applied, 0).disk is None, "at most one batch under way"
+        assert zab.ready(zab.log.applied, 0).disk is None, "at most one batch under way"
     assert zab.take_committed() == []
     zab.saved(first.number, 0)
     assert [e.data for e in zab.take_committed()] == [b"a"]
@@ -126,7 +126,7 @@ def test_a_new_epoch_begins_when_the_zxids_run_out():
     for number in range(10):
         if zab.serving:
             written.append(zab.propose(EntryKind.TXN, b"%d" % number))
-        batch = zab.ready(zab.member.window.applied, 0).disk
+        batch = zab.ready(zab.log.applied, 0).disk
         if batch:
             zab.saved(batch.number, 0)
         zab.take_committed()
@@ -148,7 +148,7 @@ def test_a_single_server_confirms_its_leadership_alone():
 def test_a_digest_mismatch_stops_the_only_server():
     zab, _, _ = founded()
     zab.on_digest_mismatch(0)
-    assert "no other server" in (zab.ready(zab.member.window.applied, 0).halt or "")
+    assert "no other server" in (zab.ready(zab.log.applied, 0).halt or "")
 
 
 def test_founding_can_be_forbidden():
@@ -183,9 +183,9 @@ def test_the_window_of_a_single_server_is_limited():
         zab.propose(EntryKind.TXN, b"x" * 100)
         save(zab)
         zab.take_committed()
-    zab.ready(zab.member.window.applied, 0)
-    assert len(zab.member.window.entries) < 100
-    assert zab.member.window.held_bytes <= 20_000
+    zab.ready(zab.log.applied, 0)
+    assert len(zab.log.entries) < 100
+    assert zab.log.held_bytes <= 20_000
 
 
 def test_a_member_announces_its_standing_once_it_is_on_disk():

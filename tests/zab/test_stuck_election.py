@@ -7,15 +7,15 @@ from tests.zab.voters import Voter
 from zkpy.wire.peer import Role, Standing
 from zkpy.zab.election import REMIND_MS
 from zkpy.zab.quorum import VoterSet
-from zkpy.zab.stuck_election import Word, why_stuck
+from zkpy.zab.stuck_election import Report, why_stuck
 
 X, Y, NONE = b"one ensemble....", b"another ensemble", bytes(16)
-SOUND = Word(Standing.MEMBER, X, True)
-FOUNDING = Word(Standing.FOUNDING, X, True)
-FOUNDING_Y = Word(Standing.FOUNDING, Y, True)
-DAMAGED = Word(Standing.SUSPECT, X, True)
-BLANK = Word(Standing.BLANK, NONE, True)
-FOLLOWING = Word(Standing.MEMBER, X, False)
+SOUND = Report(Standing.MEMBER, X, True)
+FOUNDING = Report(Standing.FOUNDING, X, True)
+FOUNDING_Y = Report(Standing.FOUNDING, Y, True)
+DAMAGED = Report(Standing.SUSPECT, X, True)
+BLANK = Report(Standing.BLANK, NONE, True)
+FOLLOWING = Report(Standing.MEMBER, X, False)
 
 
 @pytest.mark.parametrize(

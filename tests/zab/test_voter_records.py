@@ -92,7 +92,7 @@ def test_applied_voter_sets_are_forgotten():
     entries = log_with(driver.zab.log.entries, FIVE, VOTERS, None)
     driver.tell(2, propose(entries[-3:], committed=entries[-1].zxid))
     driver.save()
-    assert driver.zab.member.history.sets == [VOTERS.at(entries[-2].zxid)]
+    assert driver.zab.member.voter_history.sets == [VOTERS.at(entries[-2].zxid)]
 
 
 def test_a_change_of_voters_is_open_until_its_joint_set_is_applied_and_ends_with_the_next():
@@ -100,7 +100,7 @@ def test_a_change_of_voters_is_open_until_its_joint_set_is_applied_and_ends_with
     zab, new = driver.zab, VoterSet.of([1, 2]).members
     driver.sent()
     joint = zab.propose_voters(new)
-    assert zab.stirred and zab.changing_voters and zab.deciding_voters
+    assert zab.has_ready and zab.changing_voters and zab.deciding_voters
     assert zab.voters.everyone() == [1, 2, 3, 4] and not zab.may_change_voters(new)
     driver.save()
     driver.tell(2, Ack(joint))

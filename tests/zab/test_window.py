@@ -62,10 +62,10 @@ def test_a_disk_that_is_far_behind_holds_up_what_is_applied():
         sizes.append(window.size)
     window.committed = window.last
     assert window.take_committed() == [], "five entries are more than the disk may owe"
-    window.note_saved(zxids.make(1, 1), sizes[0])
+    window.record_saved(zxids.make(1, 1), sizes[0])
     assert [entry.zxid & 0xFF for entry in window.take_committed()] == [1]
     window.trim(window.last)
-    window.note_saved(zxids.make(1, 2), sizes[1])
+    window.record_saved(zxids.make(1, 2), sizes[1])
     assert [entry.zxid & 0xFF for entry in window.take_committed()] == [2, 3, 4, 5]
 
 
@@ -232,8 +232,8 @@ def test_a_trimmed_window_writes_only_what_is_due():
 def test_a_late_report_of_the_disk_takes_nothing_back():
     entries = log_of([(1, 3)])
     window = Window(0, CHAIN_START, entries, entries[-1].zxid, bytes_max=0)
-    window.note_saved(entries[0].zxid, 0)
-    window.note_saved(window.last, 0)
+    window.record_saved(entries[0].zxid, 0)
+    window.record_saved(window.last, 0)
     assert window.saved == window.ready == window.last
 
 

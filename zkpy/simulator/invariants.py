@@ -375,12 +375,12 @@ class Invariants(Watcher):
 
         The window may have dropped durable entries as soon as they were applied; the disk may still
         lack those in the window, or hold others that are about to be cut."""
-        chain = member.replica.zab.member.window.chain_at(zxid)
+        chain = member.replica.zab.log.chain_at(zxid)
         return self.disks[member.sid].log.chain_at(zxid) if chain is None else chain
 
     def _zxids_behind(self, member: Member, last: int, zxid: int) -> list[int]:
         """The member's entries behind `last`, up to `zxid`."""
-        window, on_disk = member.replica.zab.member.window, self.disks[member.sid].log.zxids
+        window, on_disk = member.replica.zab.log, self.disks[member.sid].log.zxids
         held = window.entries[window.position(last) : window.position(zxid)]
         dropped = on_disk[bisect_right(on_disk, last) : bisect_right(on_disk, window.base)]
         return dropped + [entry.zxid for entry in held]
@@ -434,7 +434,7 @@ class Invariants(Watcher):
     def _note_made(self, member: Member, seen: Seen) -> None:
         """Check entries that a leader has added since the last step; none of them has been sent
         yet."""
-        window = member.replica.zab.member.window
+        window = member.replica.zab.log
         if window.last == seen.made:
             return
         epoch = member.replica.zab.epoch
@@ -475,7 +475,7 @@ class Invariants(Watcher):
     def _check_complete(self, member: Member, first: int) -> None:
         """A6: a primary's log holds everything of earlier epochs that any member has ever
         delivered."""
-        window = member.replica.zab.member.window
+        window = member.replica.zab.log
         position = bisect_right(self._order, first)
         last = self._order[position - 1] if position else zxids.NONE
         if last > window.base and window.chain_at(last) != self._chains[last]:

@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from zkpy.base import zxid as zxids
 from zkpy.base.compiled import COMPILED
-from zkpy.base.effects import Append, Entry, Truncate
+from zkpy.base.effects import Append, Entry
 from zkpy.base.errors import ZkError
 from zkpy.replica.leader.backend import LeaderBackend
 from zkpy.replica.leader.prepare import Preparer
@@ -83,11 +83,11 @@ def _plant_3911() -> Changes:
     honest = Learning.maybe_ack
 
     def maybe_ack(self: Learning) -> None:
-        window = self.member.window
-        synced = self._target and self._acked < self._target <= window.last
-        if synced and self.member.staging is None:
+        log = self.local.log
+        synced = self._target and self._acked < self._target <= log.last
+        if synced and self.local.staging is None:
             self._acked = self._target
-            self.member.send(self.leader, Ack(self._target))
+            self.local.outbox.send(self.leader, Ack(self._target))
         else:
             honest(self)
 
@@ -102,7 +102,7 @@ def _plant_4646() -> Changes:
     def take_batch(self: Member, digest_zxid: int, digest: int) -> Any:
         batch = honest(self, digest_zxid, digest)
         if batch is not None and self.staging is None:
-            self.window.saved = self.window.last
+            self.log.saved = self.log.last
         return batch
 
     return [(Member, "take_batch", take_batch)]
@@ -113,11 +113,11 @@ def _plant_4643() -> Changes:
     """The promised epoch, stored before the entries, counts in the vote: a shorter log wins."""
 
     def own_vote(self: Election) -> Vote:
-        member = self.member
-        if not member.may_lead:
+        local = self.local
+        if not local.may_lead:
             return NOBODY
-        last = zxids.make(member.accepted_epoch, zxids.counter_of(member.window.last))
-        return Vote(False, last, member.me)
+        last = zxids.make(local.accepted_epoch, zxids.counter_of(local.log.last))
+        return Vote(False, last, local.me)
 
     def is_ahead(self: Leading, last: int) -> bool:
         return False
@@ -136,10 +136,10 @@ def _plant_early_snapshot() -> Changes:
     """A snapshot counts although the log on the same disk ends before it."""
     honest = OwnSnapshots.advance
 
-    def advance(self: OwnSnapshots, state: Any, window: Window, *arguments: Any) -> None:
-        saved, window.saved = window.saved, window.last
-        honest(self, state, window, *arguments)
-        window.saved = saved
+    def advance(self: OwnSnapshots, state: Any, log: Window, *arguments: Any) -> None:
+        saved, log.saved = log.saved, log.last
+        honest(self, state, log, *arguments)
+        log.saved = saved
 
     return [(OwnSnapshots, "advance", advance)]
 
@@ -150,11 +150,10 @@ def _plant_4712() -> Changes:
     honest = Member.truncate
 
     def truncate(self: Member, zxid: int) -> None:
-        stale = [entry for entry in self.window.entries if entry.zxid > zxid]
+        stale = [entry for entry in self.log.entries if entry.zxid > zxid]
         honest(self, zxid)
-        cut = [step for step in self._steps if isinstance(step, Truncate)]
-        if cut and stale:
-            self._steps.append(Append(stale, self.window.committed, 0, 0))
+        if stale:
+            self._disk_queue.add(Append(stale, self.log.committed, 0, 0))
 
     return [(Member, "truncate", truncate)]
 
@@ -169,8 +168,8 @@ def _plant_2845() -> Changes:
 
     def look(self: Zab, now: int) -> None:
         honest(self, now)
-        window = self.member.window
-        window.committed = max(window.committed, window.saved)
+        log = self.log
+        log.committed = max(log.committed, log.saved)
 
     return [(Zab, "_look", look)]
 
@@ -192,7 +191,7 @@ def _plant_4925() -> Changes:
 
     def send(self: Stream, *more: Any) -> list[int]:
         for progress in self._learners.values():
-            progress.sent = max(progress.sent, self._window.base)
+            progress.sent = max(progress.sent, self._log.base)
         return honest_send(self, *more)
 
     honest_after, honest_send = Window.after, Stream.send
@@ -207,7 +206,7 @@ def _plant_4925() -> Changes:
 def _plant_1113() -> Changes:
     """Every answer counts, also of observers and of blank members."""
 
-    def counted(learners: dict[int, Progress]) -> list[tuple[int, Progress]]:
+    def trusted(learners: dict[int, Progress]) -> list[tuple[int, Progress]]:
         return list(learners.items())
 
     def agreed(self: Members, values: Mapping[int, int]) -> int:
@@ -216,8 +215,8 @@ def _plant_1113() -> Changes:
         return reached[quorum] if len(reached) > quorum else 0
 
     return [
-        (zab_leader, "counted", counted),
-        (rounds, "counted", counted),
+        (zab_leader, "trusted", trusted),
+        (rounds, "trusted", trusted),
         (Members, "agreed", agreed),
     ]
 
@@ -227,8 +226,8 @@ def _plant_2959() -> Changes:
     """Promises of an epoch are counted without checking who made them."""
 
     def promise(self: Leading, sid: int) -> None:
-        self.promises[sid] = None
-        enough = len(self.promises) > len(self.member.voters.voters()) // 2
+        self.promises.add(sid)
+        enough = len(self.promises) > len(self.local.voters.voters()) // 2
         if self.phase is Phase.DISCOVERY and enough:
             self._open_epoch()
 
@@ -240,7 +239,7 @@ def _plant_amnesia() -> Changes:
     """A bug of zkpy: an established leader takes in every member. One that was wiped may have
     promised a later epoch to a newer leader, and forgotten it."""
 
-    def is_proven(self: Leading, sid: int, progress: Progress) -> bool:
+    def is_proven(self: Leading, progress: Progress) -> bool:
         return True
 
     return [(Leading, "_is_proven", is_proven)]

@@ -468,7 +468,7 @@ class Simulation:
         leader = self.ensemble.leader()
         if leader is None or not self._all_serve():
             return False
-        last = leader.replica.zab.member.window.last
+        last = leader.replica.zab.log.last
         states = [member.replica.state for member in self.ensemble.members.values()]
         return all(state.zxid == last for state in states) and (
             len({state.digest for state in states}) == 1

@@ -593,7 +593,7 @@ class Oracle:
         if leader is not None:
             return leader.sid
         fit = [m for m in self._ensemble.alive if m.replica.zab.member.may_lead]
-        best = max(fit, key=lambda m: (m.replica.zab.member.window.last, m.sid), default=None)
+        best = max(fit, key=lambda m: (m.replica.zab.log.last, m.sid), default=None)
         return best.sid if best is not None else None
 
 

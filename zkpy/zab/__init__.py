@@ -16,7 +16,7 @@ pass of the driver is
               committed was applied; `take_batch` hands out the disk's part earlier
 
 *Boot.* Read snapshot and log, load the state from the snapshot, make `Window(snapshot_zxid,
-snapshot_chain, entries, committed)` and `Zab(me, identity, window, options, rng, now,
+snapshot_chain, entries, committed)` and `Zab(me, identity, log, options, rng, now,
 suspect=...)`. The first `take_committed()` replays the entries that are known to be committed; the
 tail behind them waits for a leader.
 
@@ -46,11 +46,12 @@ before the next `take_committed`. At ABORT, drop it: the old state stays in forc
 
 The protocol   leader and learner (the three phases), looker and election, sync (DIFF, TRUNC or
                SNAP), quorum and standing (which members count), role (what roles have in common)
-Lasting state  member (what outlives a role), window (the log in memory)
+Lasting state  member (what outlives a role), window (the log in memory), staging (an incoming SNAP)
+Queues         outbox (for other members), inbox (for the replica), disk_queue (for the disk)
 Leader's parts progress (each learner), batches and stream (when and what it sends), rounds (pings),
                flow (how much is in flight), founding, hand_over
 First start    bootstrap (who may begin an ensemble), origin (the backup of a restored one)
 Trouble        silence and doubts (when a silent leader is left), retries, stuck_election,
                disk_watch
-Metrics        counts, leader_counts
+Metrics        counts, leader_metrics
 """

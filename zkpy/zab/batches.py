@@ -39,7 +39,7 @@ class Batches:
         self._counted_since = 0
         self._busy_until = 0
 
-    def departure(self, waiting: int, committed: bool, now: int) -> int:
+    def schedule_release(self, waiting: int, committed: bool, now: int) -> int:
         """When the proposals that wait leave if no more come: `now`, or later.
 
         `committed`: the last batch is committed.
@@ -54,7 +54,9 @@ class Batches:
             return self._until
         if self.is_quorum_far:
             self._count(waiting, now)
-        self._last, self._wanted, self._until = waiting, NEVER, now + self._patience_ms
+        self._last = waiting
+        self._wanted = NEVER
+        self._until = now + self._patience_ms
         return now
 
     def _count(self, proposals: int, now: int) -> None:
@@ -62,8 +64,9 @@ class Batches:
         if self._counted >= BUSY_PROPOSALS:
             if now - self._counted_since <= BUSY_MS:
                 self._busy_until = now + BUSY_MS
-            self._counted, self._counted_since = 0, now
+            self._counted = 0
+            self._counted_since = now
 
     def hurry(self) -> None:
-        """The proposals that wait leave with the next call of `departure`."""
+        """The proposals that wait leave with the next call of `schedule_release`."""
         self._wanted = 0

@@ -34,7 +34,7 @@ from zkpy.wire.peer import NO_CLUSTER
 from zkpy.zab.origin import NO_ORIGIN, origin_of
 from zkpy.zab.quorum import VoterSet
 from zkpy.zab.standing import FOUNDERS, SETTLED
-from zkpy.zab.stuck_election import Word
+from zkpy.zab.stuck_election import Report
 
 
 class Permit(IntEnum):
@@ -70,48 +70,48 @@ class Beginner:
     def is_seed(self) -> bool:
         return self.cluster_id != NO_CLUSTER
 
-    def silent(self, words: Mapping[int, Word]) -> list[int]:
-        return [sid for sid in self.others if sid not in words]
+    def silent(self, reports: Mapping[int, Report]) -> list[int]:
+        return [sid for sid in self.others if sid not in reports]
 
-    def running(self, words: Mapping[int, Word]) -> list[int]:
+    def running(self, reports: Mapping[int, Report]) -> list[int]:
         """Members of another ensemble that has a leader, or gets one."""
-        return [sid for sid in self._strangers(words) if not words[sid].looks]
+        return [sid for sid in self._strangers(reports) if not reports[sid].looks]
 
-    def holders(self, words: Mapping[int, Word], now: int) -> list[int]:
+    def holders(self, reports: Mapping[int, Report], now: int) -> list[int]:
         """Members of another ensemble without a leader, for which this seed waits.
 
         Two seeds that both held their data must not begin at the same moment: the one with the
         smaller vote gives the other one time."""
         return [
             sid
-            for sid in self._strangers(words)
-            if words[sid].looks
-            if self.permit < Permit.HELD or self._comes_after(sid, words[sid], now)
+            for sid in self._strangers(reports)
+            if reports[sid].looks
+            if self.permit < Permit.HELD or self._comes_after(sid, reports[sid], now)
         ]
 
-    def _strangers(self, words: Mapping[int, Word]) -> list[int]:
-        return [sid for sid in self.others if sid in words and self._is_strange(words[sid])]
+    def _strangers(self, reports: Mapping[int, Report]) -> list[int]:
+        return [sid for sid in self.others if sid in reports and self._is_strange(reports[sid])]
 
-    def _is_strange(self, word: Word) -> bool:
+    def _is_strange(self, report: Report) -> bool:
         """Whether that member holds, or serves, other data than this one.
 
         A member whose record is damaged does not know its ensemble, so it might hold such data
         until it has joined this one, to be repaired."""
-        if word.looks:
-            joins = word.standing in FOUNDERS
+        if report.looks:
+            joins = report.standing in FOUNDERS
         else:
-            free = word.standing in FOUNDERS or word.cluster_id == NO_CLUSTER
-            joins = free and word.leader == self.me
-        return word.cluster_id != self.cluster_id and not joins
+            free = report.standing in FOUNDERS or report.cluster_id == NO_CLUSTER
+            joins = free and report.leader == self.me
+        return report.cluster_id != self.cluster_id and not joins
 
-    def _comes_after(self, sid: int, word: Word, now: int) -> bool:
-        return (word.zxid, sid) > (self.last, self.me) and now - word.since < self.patience_ms
+    def _comes_after(self, sid: int, report: Report, now: int) -> bool:
+        return (report.zxid, sid) > (self.last, self.me) and now - report.since < self.patience_ms
 
-    def may_begin(self, words: Mapping[int, Word], waited_ms: int, now: int) -> bool:
-        silent = self.silent(words)
+    def may_begin(self, reports: Mapping[int, Report], waited_ms: int, now: int) -> bool:
+        silent = self.silent(reports)
         if not self.is_seed:
             return not silent
-        if self.running(words) or self.holders(words, now):
+        if self.running(reports) or self.holders(reports, now):
             return False
         return not silent or (waited_ms >= self.patience_ms and self._has_enough(silent))
 
@@ -119,9 +119,9 @@ class Beginner:
         there = [sid for sid in self.listed.voters() if sid not in silent]
         return self.permit >= Permit.TOLD or self.listed.won(there)
 
-    def explain(self, words: Mapping[int, Word], now: int) -> str:
+    def explain(self, reports: Mapping[int, Report], now: int) -> str:
         """Why it waits, for the operator."""
-        silent = self.silent(words)
+        silent = self.silent(reports)
         go_on = "`zkpy init` with this server's zoo.cfg or --data-dir lets it go on"
         if self.restores:
             return (
@@ -134,15 +134,19 @@ class Beginner:
                 f"there. {_unheard(silent)}"
             )
         if not self.is_seed:
-            may = f". {go_on} without" if self._has_enough(silent) else ""
-            return (
+            text = (
                 "no ensemble yet: the servers have no data, and create one when all voters are "
-                f"there. {_unheard(silent)}{may and f'{may} {_them(silent)}'}"
+                f"there. {_unheard(silent)}"
             )
-        running, holders = self.running(words), self.holders(words, now)
+            if self._has_enough(silent):
+                text += f". {go_on} without {_them(silent)}"
+            return text
+        running = self.running(reports)
+        holders = self.holders(reports, now)
         if running:
+            run = "runs" if len(running) == 1 else "run"
             return (
-                f"{_named(running)} run{'s' * (len(running) == 1)} another ensemble of the servers "
+                f"{_named(running)} {run} another ensemble of the servers "
                 "in this server's files, so this one does not serve its own data beside it. If its "
                 "data is not needed, start it with an empty data directory, and it joins them. "
                 "Otherwise stop the others, and start them with empty directories"
@@ -158,18 +162,23 @@ class Beginner:
         )
 
 
-def find_restore(own: bytes, words: Mapping[int, Word]) -> bytes:
+def find_restore(own: bytes, reports: Mapping[int, Report]) -> bytes:
     """The origin of the ensemble that a founder with the origin `own` can found with these servers.
 
     There is none without a backup, with different ones, and beside a member of an ensemble."""
-    origins = {own, *(origin_of(word.cluster_id) for word in words.values())} - {NO_ORIGIN}
-    is_free = all(word.standing in FOUNDERS for word in words.values())
-    return min(origins) if is_free and len(origins) == 1 else NO_ORIGIN
+    if any(report.standing not in FOUNDERS for report in reports.values()):
+        return NO_ORIGIN
+    origins = {origin_of(report.cluster_id) for report in reports.values()}
+    origins.add(own)
+    origins.discard(NO_ORIGIN)
+    if len(origins) != 1:
+        return NO_ORIGIN
+    return min(origins)
 
 
-def explain_restore(me: int, own: bytes, words: Mapping[int, Word]) -> str | None:
+def explain_restore(me: int, own: bytes, reports: Mapping[int, Report]) -> str | None:
     """Why a restore cannot go on without an operator; None if it can."""
-    origins = {me: own} | {sid: origin_of(word.cluster_id) for sid, word in words.items()}
+    origins = {me: own} | {sid: origin_of(report.cluster_id) for sid, report in reports.items()}
     groups: dict[bytes, list[int]] = {}
     for sid in sorted(origins):
         if origins[sid]:
@@ -180,11 +189,12 @@ def explain_restore(me: int, own: bytes, words: Mapping[int, Word]) -> str | Non
             f"({'; '.join(map(_named, groups.values()))}). Restore the same backup on all of them, "
             "or start those with the wrong one with empty data directories"
         )
-    old = [sid for sid in sorted(words) if words[sid].standing in SETTLED and not origins[sid]]
+    old = [sid for sid in sorted(reports) if reports[sid].standing in SETTLED and not origins[sid]]
     if not own or not old:
         return None
+    have = "has" if len(old) == 1 else "have"
     return (
-        f"this server has restored data, but {_named(old)} still ha{'ve' if old[1:] else 's'} the "
+        f"this server has restored data, but {_named(old)} still {have} the "
         "data of another ensemble. Stop the servers whose data is not needed, and start them with "
         "empty data directories"
     )
@@ -195,7 +205,9 @@ def _unheard(sids: list[int]) -> str:
 
 
 def _them(sids: list[int]) -> str:
-    return "it" if len(sids) == 1 else "them"
+    if len(sids) == 1:
+        return "it"
+    return "them"
 
 
 def _named(sids: list[int]) -> str:

@@ -30,8 +30,9 @@ class Counts:
     """Entries received as a learner that the leader has reported as committed."""
 
     def subtract(self, other: "Counts") -> None:
-        for each in fields(self):
-            setattr(self, each.name, getattr(self, each.name) - getattr(other, each.name))
+        for counter in fields(self):
+            name = counter.name
+            setattr(self, name, getattr(self, name) - getattr(other, name))
 
 
 @dataclass(eq=False, slots=True)
@@ -86,7 +87,8 @@ class Stopwatch:
     def start(self, zxid: int, arrived: int, now: int) -> None:
         """Start with this entry, unless it has arrived already or an earlier one is still timed."""
         if not self._zxid and arrived < zxid:
-            self._zxid, self._since = zxid, now
+            self._zxid = zxid
+            self._since = now
 
     def arrived(self, zxid: int, now: int) -> None:
         """All entries up to `zxid` have arrived."""

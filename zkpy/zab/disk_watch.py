@@ -11,12 +11,12 @@ from zkpy.zab.window import Window
 
 LATE_MS: Final = 1000
 """A healthy disk has written an entry long before."""
-TELL_MS: Final = 60_000
+REMIND_MS: Final = 60_000
 """The time between two warnings; also how long a disk counts as slow after it was late."""
 
 
 class DiskWatch:
-    """Call `look` twice a tick."""
+    """Call `check` twice a tick."""
 
     def __init__(self, sync_ms: int) -> None:
         self._sync_ms = sync_ms
@@ -29,9 +29,9 @@ class DiskWatch:
         """(number of the batch being written, time when it was first seen)."""
         self._owed = 0, 0
         """(a committed entry that the disk lacks, time when it was first seen)."""
-        self._late_at = self._late_since = self._told_at = -TELL_MS
+        self._late_at = self._late_since = self._warned_at = -REMIND_MS
 
-    def look(self, batch: int, window: Window, now: int, stood_still: bool = False) -> None:
+    def check(self, batch: int, log: Window, now: int, stood_still: bool = False) -> None:
         """`batch` is the number of the one being written, or 0.
 
         After `stood_still` all times start again, since the report that it is saved may wait."""
@@ -41,18 +41,21 @@ class DiskWatch:
         elif now - since > self._sync_ms:
             self.hangs = True
         owed, since = self._owed
-        if window.saved >= owed or stood_still:
-            self._owed = window.committed, now
+        if log.saved >= owed or stood_still:
+            self._owed = log.committed, now
         elif now - since >= LATE_MS:
-            self._note_late(now, now - since)
-        self.is_slow = now - self._late_at < TELL_MS
+            self._record_late(now, now - since)
+        self.is_slow = now - self._late_at < REMIND_MS
 
-    def _note_late(self, now: int, late_ms: int) -> None:
+    def record_saved(self) -> None:
+        self.hangs = False
+
+    def _record_late(self, now: int, late_ms: int) -> None:
         if now - self._late_at > max(self._sync_ms, LATE_MS):
             self._late_since = now
         self._late_at = now
-        if now - self._told_at >= TELL_MS:
-            self._told_at = now
+        if now - self._warned_at >= REMIND_MS:
+            self._warned_at = now
             self._warning = (
                 f"the disk of this server is much slower than those of the others: {late_ms} ms "
                 "after a quorum had a write, it was still not written here"
@@ -65,4 +68,6 @@ class DiskWatch:
 
     def was_slow_for(self, now: int) -> int:
         """For how many ms the disk has been late again and again."""
-        return self._late_at - self._late_since if now - self._late_at <= self._sync_ms else 0
+        if now - self._late_at <= self._sync_ms:
+            return self._late_at - self._late_since
+        return 0

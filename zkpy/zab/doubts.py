@@ -32,29 +32,33 @@ class Doubts:
     def set_own(self, doubts: bool, limit_ms: int, now: int) -> bool:
         """Returns whether the other members have to be told now."""
         is_due = doubts != self.is_own or now >= self._say_at
-        self.is_own, self._pulse_ms = doubts, limit_ms // PULSES
+        self.is_own = doubts
+        self._pulse_ms = limit_ms // PULSES
         if is_due:
             self._say_at = now + self._pulse_ms // 2
         return is_due
 
-    def note(self, n: Notification, leader: int, epoch: int, now: int) -> None:
-        """Note what a voter says, while this member has that leader."""
-        has_left = n.role == Role.LOOKING or n.leader != leader or n.epoch > epoch
-        if has_left or n.doubts:
-            self._deserters[n.sid] = now
+    def record(self, datagram: Notification, leader: int, epoch: int, now: int) -> None:
+        """Record what a voter says, while this member has that leader."""
+        has_left = (
+            datagram.role == Role.LOOKING or datagram.leader != leader or datagram.epoch > epoch
+        )
+        if has_left or datagram.doubts:
+            self._deserters[datagram.sid] = now
         else:
-            self._deserters.pop(n.sid, None)
+            self._deserters.pop(datagram.sid, None)
 
-    def needs_answer(self, n: Notification, gap_ms: int, now: int) -> bool:
+    def needs_answer(self, datagram: Notification, gap_ms: int, now: int) -> bool:
         """Whether the datagram is a doubt that has to be answered.  An answer may be a doubt or a
         vote, which are answered in turn, so there is at most one within `gap_ms`."""
-        if n.role == Role.LOOKING or not n.doubts:
+        if datagram.role == Role.LOOKING or not datagram.doubts:
             return False
+        answered_at = self._answered.get(datagram.sid)
+        return answered_at is None or now - answered_at >= gap_ms
+
+    def record_answer(self, sender: int, gap_ms: int, now: int) -> None:
         self._answered = {sid: at for sid, at in self._answered.items() if now - at < gap_ms}
-        if n.sid in self._answered:
-            return False
-        self._answered[n.sid] = now
-        return True
+        self._answered[sender] = now
 
     def are_shared(self, voters: VoterSet, me: int, now: int) -> bool:
         """Whether this member doubts, and a quorum has lately said the same."""

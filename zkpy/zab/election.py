@@ -13,12 +13,12 @@ Members take part in three ways:
                blank ones (among themselves); only voters are candidates, and decide
     seekers    all others: blank members once a founding is vetoed, and suspect ones.
                They vote for no candidate and wait for a member that says that it leads
-    settled    members with a leader answer with it, and change nothing
+    decided    members with a leader answer with it, and change nothing
 
 A looking member joins a leader that says that it leads and that a quorum of fresh answers names.
 After one resend period the leader's own answer is enough, so that a broken datagram path does not
 keep a member out. A returning member therefore disturbs no election, and a round number costs
-nothing.  A settled member that doubts its leader says so in its datagrams (`doubts`).
+nothing.  A decided member that doubts its leader says so in its datagrams (`doubts`).
 
 Datagrams get lost, doubled, reordered and forged. Each carries the sender's incarnation and
 sequence, and the *echo* of the receiver's incarnation. A datagram without the right echo does not
@@ -37,7 +37,7 @@ from zkpy.zab.member import Member
 from zkpy.zab.origin import origin_of
 from zkpy.zab.retries import Retries
 from zkpy.zab.standing import FOUNDERS, RECORDED, SETTLED
-from zkpy.zab.stuck_election import Word, why_stuck
+from zkpy.zab.stuck_election import Report, why_stuck
 
 FRESH_RESENDS: Final = 3
 """Answers and votes are forgotten after this many resend periods of the longest kind."""
@@ -59,7 +59,7 @@ class Vote(NamedTuple):
     leader: int
 
 
-NOBODY: Final = Vote(False, -1, NO_VOTE)
+NOBODY: Final = Vote(is_told=False, zxid=-1, leader=NO_VOTE)
 
 
 @dataclass(slots=True)
@@ -70,7 +70,7 @@ class _Ballot:
 
 @dataclass(slots=True)
 class _Claim:
-    """The leader that a settled member reports."""
+    """The leader that a decided member reports."""
 
     role: int
     leader: int
@@ -82,15 +82,15 @@ class _Claim:
 
 
 class Election:
-    """Lives as long as the process; `begin` starts a search and `settle` ends it."""
+    """Lives as long as the process; `begin` starts a search and `end` ends it."""
 
-    def __init__(self, member: Member) -> None:
-        self.member = member
+    def __init__(self, local: Member) -> None:
+        self.local = local
         self.round = 0
         self.looking = False
         self.vote = NOBODY
         self.doubts = Doubts()
-        self.retries = Retries(member.options.init_ms)
+        self.retries = Retries(local.options.init_ms)
         self._role = Role.LOOKING
         self._epoch = 0
         self._ballots: dict[int, _Ballot] = {}
@@ -101,17 +101,17 @@ class Election:
         self._interval = 0
         self._resend_at = 0
         self._finalize_at: int | None = None
-        self._last_look = -1
+        self._checked_at = -1
         self.why_stuck: str | None = None
         """Why this search cannot succeed (see `stuck_election`)."""
         self._strangers: dict[int, bytes] = {}
         """Server -> cluster id of another ensemble that was reported to the operator."""
-        self._other_tokens: dict[int, None] = {}
+        self._other_tokens: set[int] = set()
         """Members whose last datagram was ignored for its token."""
-        self._words: dict[int, tuple[Word, int]] = {}
-        """Voter -> its last word about itself since this search began, and when it came."""
-        self._said = ""
-        self._say_again_at = 0
+        self._reports: dict[int, tuple[Report, int]] = {}
+        """Voter -> its last report about itself since this search began, and when it came."""
+        self._last_alarm = ""
+        self._remind_at = 0
         self._began = 0
         """When this search began."""
         self._has_begun = False
@@ -127,16 +127,19 @@ class Election:
         leader can send, but not receive, and resigns; its followers count its vote for itself,
         elect it again, and wait for it in vain.  A leader that hears them adopts their round.
         """
-        followed = self._role not in (Role.LOOKING, Role.LEADING)
+        step = 1
+        if self._role in (Role.FOLLOWING, Role.OBSERVING):
+            step = 2
         self.looking = True
-        self._role, self._epoch = Role.LOOKING, 0
-        self.round = min(self.round + (2 if followed else 1), ROUND_MAX)
-        self._interval = self.member.options.resend_ms
-        self._words.clear()
+        self._role = Role.LOOKING
+        self._epoch = 0
+        self.round = min(self.round + step, ROUND_MAX)
+        self._interval = self.local.options.resend_ms
+        self._reports.clear()
         self.doubts.forget()
         self.why_stuck = None
         self._began = now
-        self._find_founding()
+        self._update_founding()
         self._restart(now)
 
     def _restart(self, now: int) -> None:
@@ -146,242 +149,266 @@ class Election:
         self._finalize_at = None
         self._broadcast(now)
 
-    def settle(self, role: Role, leader: int, epoch: int) -> None:
+    def end(self, role: Role, leader: int, epoch: int) -> None:
         """A leader, or its epoch, is known: only answer from here on."""
         self.looking = False
         self.why_stuck = None
-        self._role, self._epoch = role, epoch
+        self._role = role
+        self._epoch = epoch
         self.vote = self._vote_for(leader)
 
     def doubt(self, doubts: bool, limit_ms: int, now: int) -> bool:
         """Tell the others whether this member doubts its leader; returns whether a quorum does."""
-        member = self.member
+        local = self.local
         if self.doubts.set_own(doubts, limit_ms, now):
-            self._send([sid for sid in self.hearers() if sid != member.me])
-        return self.doubts.are_shared(member.voters, member.me, now)
+            self._send([sid for sid in self.hearers() if sid != local.me])
+        return self.doubts.are_shared(local.voters, local.me, now)
 
     def _own_vote(self) -> Vote:
-        return self._vote_for(self.member.me) if self.member.may_lead else NOBODY
+        if self.local.may_lead:
+            return self._vote_for(self.local.me)
+        return NOBODY
 
     def _vote_for(self, leader: int) -> Vote:
-        member = self.member
-        return Vote(member.permit > Permit.NONE and member.may_found, member.window.last, leader)
+        local = self.local
+        return Vote(local.permit > Permit.NONE and local.may_found, local.log.last, leader)
 
     def go_on(self, now: int) -> None:
         """An operator lets this member begin an ensemble now.  The shell repeats it while the
         operator's mark is there: only the first time begins the search again."""
-        is_news = self.member.permit < Permit.HELD
-        self.member.permit = Permit.HELD
+        is_news = self.local.permit < Permit.HELD
+        self.local.hold_permit()
         if self.looking and is_news:
             self._restart(now)
 
     # --- datagrams in
 
-    def receive(self, n: Notification, now: int) -> bool:
+    def receive(self, datagram: Notification, now: int) -> bool:
         """Take a datagram; whether it counts, being new and from a sender that knows this
         process."""
-        member = self.member
-        if n.sid == member.me:
+        local = self.local
+        if datagram.sid == local.me:
             return False
-        if n.echo != member.incarnation:
-            self._answer(n)
+        if datagram.echo != local.incarnation:
+            self._answer(datagram)
             return False
-        if n.role == Role.LOOKING and n.round > ROUND_MAX:
+        if datagram.role == Role.LOOKING and datagram.round > ROUND_MAX:
             # Adopting it would leave no later round: the next one could not be encoded, so one
             # datagram would have crashed this process (ZOOKEEPER-3769).
             return False
-        if self._has_other_token(n):
-            self._tell_of_token(n.sid)
-            self._meet_other_cluster(n, now)
+        if self._has_other_token(datagram):
+            self._alarm_about_token(datagram.sid)
+            self._meet_other_cluster(datagram, now)
             return False
-        peer = self._peers.get(n.sid)
-        known = peer is not None and peer.incarnation == n.incarnation
-        if peer is not None and known and n.sequence <= peer.sequence:
+        peer = self._peers.get(datagram.sid)
+        known = peer is not None and peer.incarnation == datagram.incarnation
+        if peer is not None and known and datagram.sequence <= peer.sequence:
             return False
-        self._other_tokens.pop(n.sid, None)
-        self._remember(n)
-        self._meet(n, now)
-        asks = n.role == Role.LOOKING
+        self._other_tokens.discard(datagram.sid)
+        self._remember(datagram)
+        self._meet(datagram, now)
+        asks = datagram.role == Role.LOOKING
         if self.looking:
-            asks = self._note(n, now)
-        elif self._is_kin(n) and member.voters.is_voter(n.sid):
-            self.doubts.note(n, self.vote.leader, self._epoch, now)
-        if self.doubts.needs_answer(n, member.options.resend_ms, now) or asks or not known:
-            self._answer(n)
+            asks = self._record(datagram, now)
+        elif self._is_kin(datagram) and local.voters.is_voter(datagram.sid):
+            self.doubts.record(datagram, self.vote.leader, self._epoch, now)
+        if self.doubts.needs_answer(datagram, local.options.resend_ms, now):
+            self.doubts.record_answer(datagram.sid, local.options.resend_ms, now)
+            asks = True
+        if asks or not known:
+            self._answer(datagram)
         return True
 
-    def _remember(self, n: Notification) -> None:
+    def _remember(self, datagram: Notification) -> None:
         """Remember the newest datagram. Above the limit, forget the oldest sender that no
         configuration names."""
         peers = self._peers
-        peers.pop(n.sid, None)
-        peers[n.sid] = n
+        peers.pop(datagram.sid, None)
+        peers[datagram.sid] = datagram
         named = self._named()
         joiners = [sid for sid in peers if sid not in named]
         if len(joiners) > JOINERS_MAX:
             for known in self._by_sender():
                 known.pop(joiners[0], None)
 
-    def _named(self) -> dict[int, None]:
-        member = self.member
-        return dict.fromkeys(member.voters.everyone() + member.options.voters.everyone())
+    def _named(self) -> set[int]:
+        local = self.local
+        return set(local.voters.everyone() + local.options.voters.everyone())
 
     def _by_sender(self) -> list[dict[int, Any]]:
-        return [self._peers, self._words, self._ballots, self._claims, self._strangers]
+        return [self._peers, self._reports, self._ballots, self._claims, self._strangers]
 
-    def _meet(self, n: Notification, now: int) -> None:
+    def _meet(self, datagram: Notification, now: int) -> None:
         """The first member that is not blank voids all that blank members have agreed on."""
-        member = self.member
-        before = member.may_found, member.restores
-        member.meet(n.standing, n.cluster_id)
-        word = self._word_of(n, now)
-        self._words[n.sid] = word, now
-        if self._is_stranger(word):
-            self._tell_of_stranger(n)
-        self._find_founding()
-        if self.looking and before != (member.may_found, member.restores):
+        local = self.local
+        before = local.may_found, local.restores
+        local.maybe_veto(datagram.standing, datagram.cluster_id)
+        report = self._report_of(datagram, now)
+        self._reports[datagram.sid] = report, now
+        if self._is_stranger(report):
+            self._alarm_about_stranger(datagram)
+        self._update_founding()
+        if self.looking and before != (local.may_found, local.restores):
             self._restart(now)
 
-    def _find_founding(self) -> None:
-        """Which founding this member can take part in, by what it hears at present."""
-        member = self.member
-        if member.standing not in FOUNDERS:
+    def _update_founding(self) -> None:
+        """Decide which founding this member can take part in, by what it hears at present."""
+        local = self.local
+        if local.standing not in FOUNDERS:
             return
-        words = self._heard_of_listed
-        member.restores = find_restore(member.origin, words)
-        kin = {sid: word for sid, word in words.items() if word.cluster_id == member.cluster_id}
-        is_behind = any(w.leader in kin and w.zxid > member.window.last for w in kin.values())
-        has_quorum = member.standing is Standing.FOUNDING and member.voters.won([member.me, *kin])
-        if is_behind and has_quorum and not member.resumes and self.looking:
+        reports = self._heard_of_listed
+        kin = {
+            sid: report for sid, report in reports.items() if report.cluster_id == local.cluster_id
+        }
+        is_behind = any(
+            report.leader in kin and report.zxid > local.log.last for report in kin.values()
+        )
+        has_quorum = local.standing is Standing.FOUNDING and local.voters.won([local.me, *kin])
+        resumes = is_behind and has_quorum
+        if resumes and not local.resumes and self.looking:
             # Within one round, its vote to found would come back from those that have adopted it.
             self.round = min(self.round + 1, ROUND_MAX)
-        member.resumes = is_behind and has_quorum
+        local.set_founding(find_restore(local.origin, reports), resumes=resumes)
 
     @property
-    def _heard_of_listed(self) -> dict[int, Word]:
-        listed = self.member.options.voters.everyone()
-        return {sid: word for sid, word in self._heard.items() if sid in listed}
+    def _heard_of_listed(self) -> dict[int, Report]:
+        listed = self.local.options.voters.everyone()
+        return {sid: report for sid, report in self._heard.items() if sid in listed}
 
-    def _word_of(self, n: Notification, now: int) -> Word:
-        looks = n.role == Role.LOOKING
-        before, _ = self._words.get(n.sid, (None, 0))
-        same = before is not None and (before.looks, before.cluster_id) == (looks, n.cluster_id)
-        since = before.since if before is not None and same else now
-        return Word(n.standing, n.cluster_id, looks, n.leader, n.zxid, since)
+    def _report_of(self, datagram: Notification, now: int) -> Report:
+        looks = datagram.role == Role.LOOKING
+        since = now
+        if datagram.sid in self._reports:
+            before, _ = self._reports[datagram.sid]
+            if before.looks == looks and before.cluster_id == datagram.cluster_id:
+                since = before.since
+        return Report(
+            datagram.standing, datagram.cluster_id, looks, datagram.leader, datagram.zxid, since
+        )
 
-    def _note(self, n: Notification, now: int) -> bool:
+    def _record(self, datagram: Notification, now: int) -> bool:
         """Record a vote or an answer; whether the sender needs an answer."""
-        if n.role == Role.LOOKING:
-            self._claims.pop(n.sid, None)
-            return self._may_agree(n) and self._note_ballot(n, now)
-        self._ballots.pop(n.sid, None)
-        self._note_claim(n, now)
+        if datagram.role == Role.LOOKING:
+            self._claims.pop(datagram.sid, None)
+            if not self._may_agree(datagram):
+                return False
+            return self._record_ballot(datagram, now)
+        self._ballots.pop(datagram.sid, None)
+        self._record_claim(datagram, now)
         return False
 
-    def _note_ballot(self, n: Notification, now: int) -> bool:
-        if n.round < self.round:
+    def _record_ballot(self, datagram: Notification, now: int) -> bool:
+        if datagram.round < self.round:
             return True
-        vote = Vote(n.is_told, n.zxid, n.leader)
-        later = n.round > self.round
+        vote = Vote(datagram.is_told, datagram.zxid, datagram.leader)
+        later = datagram.round > self.round
         if later:
-            self.round = n.round
+            self.round = datagram.round
             self._ballots.clear()
         # The sender may still have had a leader when this member's vote came, and dropped it.
-        has_missed = not later and n.sid not in self._ballots and vote < self.vote
-        self._ballots[n.sid] = _Ballot(vote, now)
-        self._adopt(max(vote, self._own_vote() if later else self.vote), now, later)
+        has_missed = not later and datagram.sid not in self._ballots and vote < self.vote
+        self._ballots[datagram.sid] = _Ballot(vote, now)
+        if later:
+            self._change_vote(max(vote, self._own_vote()), now, is_new_round=True)
+        else:
+            self._change_vote(max(vote, self.vote), now, is_new_round=False)
         return has_missed
 
-    def _adopt(self, vote: Vote, now: int, always: bool) -> None:
+    def _change_vote(self, vote: Vote, now: int, *, is_new_round: bool) -> None:
         changed = vote != self.vote
         if changed:
             self.vote = vote
             self._finalize_at = None
-        if changed or always:
-            self._interval = self.member.options.resend_ms
+        if changed or is_new_round:
+            self._interval = self.local.options.resend_ms
             self._broadcast(now)
 
-    def _may_agree(self, n: Notification) -> bool:
+    def _may_agree(self, datagram: Notification) -> bool:
         """Whether both members can take part in the same election.
 
         Members of one ensemble can, whatever voter sets they know. The set known here may be an old
         one, and a newer set, unknown here, may need this member. Each member decides at the count
         which votes it counts.
         """
-        if self._is_kin(n):
+        if self._is_kin(datagram):
             # A vote that is told to found beats a longer log, which it would find again and again.
-            return not (n.is_told and self.member.voters.version)
-        voters = self.member.voters
-        blank = self.member.may_found and n.standing in FOUNDERS
-        known = n.leader == NO_VOTE or voters.is_voter(n.leader)
-        return blank and known and voters.is_voter(n.sid)
+            return not (datagram.is_told and self.local.voters.version)
+        voters = self.local.voters
+        blank = self.local.may_found and datagram.standing in FOUNDERS
+        known = datagram.leader == NO_VOTE or voters.is_voter(datagram.leader)
+        return blank and known and voters.is_voter(datagram.sid)
 
-    def _is_kin(self, n: Notification) -> bool:
+    def _is_kin(self, datagram: Notification) -> bool:
         return (
-            self.member.standing in RECORDED
-            and n.standing in RECORDED
-            and n.cluster_id == self.member.cluster_id
+            self.local.standing in RECORDED
+            and datagram.standing in RECORDED
+            and datagram.cluster_id == self.local.cluster_id
         )
 
-    def _note_claim(self, n: Notification, now: int) -> None:
-        if not self._may_join(n):
-            self._claims.pop(n.sid, None)
+    def _record_claim(self, datagram: Notification, now: int) -> None:
+        if not self._may_join(datagram):
+            self._claims.pop(datagram.sid, None)
             return
-        old = self._claims.get(n.sid)
-        same = old is not None and (old.role, old.leader) == (n.role, n.leader)
-        since = old.since if old is not None and same else now
-        self._claims[n.sid] = _Claim(n.role, n.leader, n.epoch, n.round, since, now)
+        old = self._claims.get(datagram.sid)
+        since = now
+        if old is not None and old.role == datagram.role and old.leader == datagram.leader:
+            since = old.since
+        self._claims[datagram.sid] = _Claim(
+            datagram.role, datagram.leader, datagram.epoch, datagram.round, since, now
+        )
 
-    def _may_join(self, n: Notification) -> bool:
+    def _may_join(self, datagram: Notification) -> bool:
         """Members stay with their ensemble. Blank ones join any, except a founding that is
         vetoed.  Restored ones join only an ensemble from their backup."""
-        member = self.member
-        if member.standing in SETTLED and any(member.cluster_id):
-            return n.cluster_id == member.cluster_id
-        origin = origin_of(n.cluster_id)
-        if n.standing == Standing.MEMBER or n.cluster_id == member.cluster_id:
-            return not member.origin or origin == member.origin
-        agrees = member.may_found and origin == member.restores
-        return agrees and (n.is_told or self._has_all())
+        local = self.local
+        if local.standing in SETTLED and any(local.cluster_id):
+            return datagram.cluster_id == local.cluster_id
+        origin = origin_of(datagram.cluster_id)
+        if datagram.standing == Standing.MEMBER or datagram.cluster_id == local.cluster_id:
+            return not local.origin or origin == local.origin
+        agrees = local.may_found and origin == local.restores
+        return agrees and (datagram.is_told or self._has_all())
 
     # --- members of other ensembles
 
-    def _is_stranger(self, word: Word) -> bool:
+    def _is_stranger(self, report: Report) -> bool:
         """Whether that member belongs to another ensemble: neither will ever join the other."""
-        own = self.member.cluster_id
-        both = self.member.standing in SETTLED and word.standing in SETTLED
-        return both and NO_CLUSTER not in (own, word.cluster_id) and own != word.cluster_id
+        own = self.local.cluster_id
+        both = self.local.standing in SETTLED and report.standing in SETTLED
+        return both and NO_CLUSTER not in (own, report.cluster_id) and own != report.cluster_id
 
-    def _has_other_token(self, n: Notification) -> bool:
+    def _has_other_token(self, datagram: Notification) -> bool:
         """A member without data must not found or join a cluster that it is not meant for.  Once
         it has data, the cluster id or the origin keeps it apart."""
-        member, own = self.member, self.member.options.token
-        if n.token == own or NO_TOKEN in (n.token, own) or member.origin:
+        local = self.local
+        own = self.local.options.token
+        if datagram.token == own or NO_TOKEN in (datagram.token, own) or local.origin:
             return False
-        return member.standing in FOUNDERS or member.cluster_id == NO_CLUSTER
+        return local.standing in FOUNDERS or local.cluster_id == NO_CLUSTER
 
-    def _meet_other_cluster(self, n: Notification, now: int) -> None:
+    def _meet_other_cluster(self, datagram: Notification, now: int) -> None:
         """Data with another token vetoes an empty ensemble too, unless an operator has given this
         member a token.  A restored backup that waits for its ensemble vetoes in any case."""
-        member = self.member
-        if member.options.has_own_token and n.standing in SETTLED:
+        local = self.local
+        if local.options.has_own_token and datagram.standing in SETTLED:
             return
-        could_found = member.may_found
-        member.meet(n.standing, n.cluster_id)
-        if self.looking and could_found != member.may_found:
+        could_found = local.may_found
+        local.maybe_veto(datagram.standing, datagram.cluster_id)
+        if self.looking and could_found != local.may_found:
             self._restart(now)
 
-    def _tell_of_token(self, sid: int) -> None:
+    def _alarm_about_token(self, sid: int) -> None:
         if sid in self._named() and sid not in self._other_tokens:
-            self._other_tokens[sid] = None
-            self.member.alarms.append(_describe_token(sid))
+            self._other_tokens.add(sid)
+            self.local.outbox.raise_alarm(_describe_token(sid))
 
-    def _tell_of_stranger(self, n: Notification) -> None:
+    def _alarm_about_stranger(self, datagram: Notification) -> None:
         """Report it once: it sends again and again, and may share its number with one of ours."""
-        if self._strangers.get(n.sid) != n.cluster_id:
-            self._strangers[n.sid] = n.cluster_id
-            self.member.alarms.append(
-                f"{self._describe_stranger(n.sid, n.cluster_id)}, so the two cannot work together. "
+        if self._strangers.get(datagram.sid) != datagram.cluster_id:
+            self._strangers[datagram.sid] = datagram.cluster_id
+            stranger = self._describe_stranger(datagram.sid, datagram.cluster_id)
+            self.local.outbox.raise_alarm(
+                f"{stranger}, so the two cannot work together. "
                 "Check that dataDir is right on both. If one of them has no data to keep, start it "
                 "with an empty directory, and it joins the other"
             )
@@ -389,34 +416,36 @@ class Election:
     def _describe_stranger(self, sid: int, cluster_id: bytes) -> str:
         return (
             f"server {sid} belongs to another ensemble "
-            f"(cluster id {cluster_id.hex()}, this server's is {self.member.cluster_id.hex()})"
+            f"(cluster id {cluster_id.hex()}, this server's is {self.local.cluster_id.hex()})"
         )
 
     @property
     def silent(self) -> list[int]:
         """Voters from which nothing has come lately, while this member looks for a leader."""
-        member = self.member
-        others = [sid for sid in member.voters.voters() if sid != member.me]
-        return [sid for sid in others if sid not in self._words] if self.looking else []
+        if not self.looking:
+            return []
+        others = [sid for sid in self.local.voters.voters() if sid != self.local.me]
+        return [sid for sid in others if sid not in self._reports]
 
     @property
     def strangers(self) -> str | None:
         """Members of other ensembles that answer while this one looks for a leader."""
         if not self.looking:
             return None
-        words = [(sid, self._words[sid][0]) for sid in sorted(self._words)]
+        reports = [(sid, self._reports[sid][0]) for sid in sorted(self._reports)]
         texts = [
-            self._describe_stranger(sid, word.cluster_id)
-            for sid, word in words
-            if self._is_stranger(word)
+            self._describe_stranger(sid, report.cluster_id)
+            for sid, report in reports
+            if self._is_stranger(report)
         ]
         return "; ".join(texts) or None
 
     @property
     def other_tokens(self) -> str | None:
         """Members that this one ignores for their token while it looks for a leader."""
-        sids = sorted(self._other_tokens) if self.looking else []
-        return "; ".join(map(_describe_token, sids)) or None
+        if not self.looking or not self._other_tokens:
+            return None
+        return "; ".join(_describe_token(sid) for sid in sorted(self._other_tokens))
 
     # --- time
 
@@ -427,46 +456,50 @@ class Election:
         if self._finalize_at is not None:
             times.append(self._finalize_at)
         for claim in self._claims.values():
-            times.append(claim.since + self.member.options.resend_ms)
+            times.append(claim.since + self.local.options.resend_ms)
         # A claim's time may have passed without a decision; then only a resend brings news.
-        return min([time for time in times if time > self._last_look] or [self._resend_at])
+        return min([time for time in times if time > self._checked_at], default=self._resend_at)
 
     def handle_timer(self, now: int) -> None:
         if self.looking and now >= self._resend_at:
-            cap = self.member.options.resend_cap_ms
+            cap = self.local.options.resend_cap_ms
             self._interval = min(2 * self._interval, cap)
-            before = self.member.may_found, self.member.restores
+            before = self.local.may_found, self.local.restores
             self._forget(now)
-            self._find_founding()
-            if before == (self.member.may_found, self.member.restores):
+            self._update_founding()
+            if before == (self.local.may_found, self.local.restores):
                 self._broadcast(now)
             else:
                 self._restart(now)
-            self._judge(now)
+            self._alarm_if_stuck(now)
 
     def _forget(self, now: int) -> None:
-        oldest = now - FRESH_RESENDS * self.member.options.resend_cap_ms
-        self._words = {s: word for s, word in self._words.items() if word[1] >= oldest}
-        self._ballots = {s: b for s, b in self._ballots.items() if b.at >= oldest}
-        self._claims = {s: c for s, c in self._claims.items() if c.at >= oldest}
+        oldest = now - FRESH_RESENDS * self.local.options.resend_cap_ms
+        self._reports = {
+            sid: (report, at) for sid, (report, at) in self._reports.items() if at >= oldest
+        }
+        self._ballots = {
+            sid: ballot for sid, ballot in self._ballots.items() if ballot.at >= oldest
+        }
+        self._claims = {sid: claim for sid, claim in self._claims.items() if claim.at >= oldest}
 
-    def _judge(self, now: int) -> None:
+    def _alarm_if_stuck(self, now: int) -> None:
         """Report that no leader can be elected, and repeat it from time to time.
 
         A blank member does not: it knows only a configuration file, which may name more voters than
         the ensemble has so far.
         """
-        member = self.member
+        local = self.local
         self.why_stuck = None
-        if member.standing in FOUNDERS:
-            self.why_stuck = explain_restore(member.me, member.origin, self._heard_of_listed)
-        if member.standing is not Standing.BLANK and self.why_stuck is None:
-            me = Word(member.standing, member.cluster_id, True)
-            self.why_stuck = why_stuck(member.voters, {**self._heard, member.me: me})
-        if self.why_stuck and (self.why_stuck != self._said or now >= self._say_again_at):
-            member.alarms.append(self.why_stuck)
-            self._said = self.why_stuck
-            self._say_again_at = now + REMIND_MS
+        if local.standing in FOUNDERS:
+            self.why_stuck = explain_restore(local.me, local.origin, self._heard_of_listed)
+        if local.standing is not Standing.BLANK and self.why_stuck is None:
+            me = Report(local.standing, local.cluster_id, looks=True)
+            self.why_stuck = why_stuck(local.voters, {**self._heard, local.me: me})
+        if self.why_stuck and (self.why_stuck != self._last_alarm or now >= self._remind_at):
+            local.outbox.raise_alarm(self.why_stuck)
+            self._last_alarm = self.why_stuck
+            self._remind_at = now + REMIND_MS
 
     # --- decisions
 
@@ -474,19 +507,25 @@ class Election:
         """The member to lead as or to follow, once there is one."""
         if not self.looking:
             return None
-        self._last_look = now
+        self._checked_at = now
         claimed = self._claimed_leader(now)
         if claimed is not None:
             return claimed
-        elected = self._elected(now)
+        elected = self._count_votes(now)
         if elected is None or not self._may_try(elected, now):
             return None
-        return elected if self._may_begin(now) else None
+        if not self._may_begin(now):
+            return None
+        if self.local.voters_to_ask and self._beginner().is_seed:
+            self._has_begun = True
+        return elected
 
     def epoch_of(self, leader: int) -> int:
         """The epoch that this leader has named; 0 if it has named none."""
         claim = self._claims.get(leader)
-        return 0 if claim is None else claim.epoch
+        if claim is None:
+            return 0
+        return claim.epoch
 
     def _may_try(self, leader: int, now: int) -> bool:
         return self.retries.allows(leader, self.epoch_of(leader), now)
@@ -494,21 +533,21 @@ class Election:
     # --- beginning an ensemble
 
     def _beginner(self) -> Beginner:
-        member = self.member
+        local = self.local
         return Beginner(
-            member.me,
-            member.window.last,
-            NO_CLUSTER if member.may_found else member.cluster_id,
-            member.options.voters,
-            member.others,
-            member.permit,
-            member.options.founding_wait_ms,
-            bool(member.restores),
+            local.me,
+            local.log.last,
+            NO_CLUSTER if local.may_found else local.cluster_id,
+            local.options.voters,
+            local.voters_to_ask,
+            local.permit,
+            local.options.founding_wait_ms,
+            bool(local.restores),
         )
 
     @property
-    def _heard(self) -> dict[int, Word]:
-        return {sid: word for sid, (word, _) in self._words.items()}
+    def _heard(self) -> dict[int, Report]:
+        return {sid: report for sid, (report, _) in self._reports.items()}
 
     def _has_all(self) -> bool:
         """Whether all voters in the files have answered."""
@@ -516,23 +555,22 @@ class Election:
 
     def _may_begin(self, now: int) -> bool:
         """Whether this member may lead, or follow, as the election has decided."""
-        member = self.member
-        if self._has_begun or not member.others:
+        local = self.local
+        if self._has_begun or not local.voters_to_ask:
             return True
-        if member.may_found and self.vote.is_told:
+        if local.may_found and self.vote.is_told:
             return True
-        beginner = self._beginner()
-        may = beginner.may_begin(self._heard, now - self._began, now)
-        self._has_begun = may and beginner.is_seed
-        return may
+        return self._beginner().may_begin(self._heard, now - self._began, now)
 
     def why_waiting(self, now: int) -> str | None:
         """Why this member does not begin an ensemble, for the operator."""
-        if not self.looking or self._has_begun or not self.member.others:
+        if not self.looking or self._has_begun or not self.local.voters_to_ask:
             return None
-        beginner, heard = self._beginner(), self._heard
-        may = beginner.may_begin(heard, now - self._began, now)
-        return None if may else beginner.explain(heard, now)
+        beginner = self._beginner()
+        heard = self._heard
+        if beginner.may_begin(heard, now - self._began, now):
+            return None
+        return beginner.explain(heard, now)
 
     def ask_others(self, now: int) -> None:
         """A seed that leads goes on asking the voters that its log does not name.
@@ -541,18 +579,22 @@ class Election:
         the other end.
         """
         if self._has_begun and now >= self._ask_at:
-            self._ask_at = now + self.member.options.resend_cap_ms
-            self.member.votes += [(sid, self._notification(0)) for sid in self.member.others]
+            self._ask_at = now + self.local.options.resend_cap_ms
+            for sid in self.local.voters_to_ask:
+                self.local.outbox.send_vote(sid, self._make_datagram(echo=0))
 
     def find_rival(self, now: int) -> str | None:
         """Why a seed that leads has to stop: there is another ensemble of the same servers."""
-        if not self._has_begun or not self.member.others:
+        if not self._has_begun or not self.local.voters_to_ask:
             return None
         beginner = self._beginner()
         if not beginner.running(self._heard):
             return None
-        self._has_begun = False
         return beginner.explain(self._heard, now)
+
+    def yield_to_rival(self) -> None:
+        """This seed has to ask the other voters before it begins again."""
+        self._has_begun = False
 
     def _claimed_leader(self, now: int) -> int | None:
         """A member that says that it leads, the one with the latest epoch first."""
@@ -562,44 +604,47 @@ class Election:
             if claim.role == Role.LEADING and claim.leader == sid and self._may_try(sid, now)
         ]
         for _, sid in sorted(claims, reverse=True):
-            waited = now - self._claims[sid].since >= self.member.options.resend_ms
-            if waited or self.member.voters.won(self._followers_of(sid)):
+            waited = now - self._claims[sid].since >= self.local.options.resend_ms
+            if waited or self.local.voters.won(self._followers_of(sid)):
                 return sid
         return None
 
-    def _followers_of(self, leader: int) -> dict[int, None]:
-        return dict.fromkeys(sid for sid, c in self._claims.items() if c.leader == leader)
+    def _followers_of(self, leader: int) -> set[int]:
+        return {sid for sid, claim in self._claims.items() if claim.leader == leader}
 
-    def _elected(self, now: int) -> int | None:
+    def _count_votes(self, now: int) -> int | None:
         """The winner by votes. Only voters count them; other members wait for a leader's answer."""
-        member = self.member
+        local = self.local
         candidate = self.vote.leader
-        if candidate == NO_VOTE or not member.stands:
+        if candidate == NO_VOTE or not local.acts_as_voter:
             return None
         ballots = [sid for sid, ballot in self._ballots.items() if ballot.vote == self.vote]
-        agreeing = dict.fromkeys([member.me, *ballots, *self._already_following()])
-        if not member.voters.won(agreeing):
+        agreeing = {local.me, *ballots, *self._already_following()}
+        if not local.voters.won(agreeing):
             self._finalize_at = None
             return None
         # The only voter is unanimous about the first candidate that it hears. Without the wait, it
         # would follow that one, see it adopt a better vote, and begin one round after another.
-        is_hasty = candidate != member.me and member.voters.alone(member.me)
-        if member.voters.unanimous(agreeing) and not is_hasty:
+        is_hasty = candidate != local.me and local.voters.alone(local.me)
+        if local.voters.unanimous(agreeing) and not is_hasty:
             return candidate
         if self._finalize_at is None:
-            self._finalize_at = now + member.options.finalize_ms
-        return candidate if now >= self._finalize_at else None
+            self._finalize_at = now + local.options.finalize_ms
+        if now >= self._finalize_at:
+            return candidate
+        return None
 
     def _already_following(self) -> list[int]:
-        """Voters that elected this member in this round and settled before it did.
+        """Voters that elected this member in this round and decided before it did.
 
         Losing schedule without them: 1 and 2 elect 3 and follow it; 3, still waiting for a better
-        vote, hears that they are settled, which removes their ballots, and looks until they give
+        vote, hears that they have decided, which removes their ballots, and looks until they give
         up. Votes of other rounds, or with an epoch that is in this member's log, do not count:
         followers that have not yet noticed that their leader resigned, or restarted (its rounds,
         too), would put it back at once.
         """
-        me, past = self.member.me, zxids.epoch_of(self.member.window.last)
+        me = self.local.me
+        past = zxids.epoch_of(self.local.log.last)
         if self.vote.leader != me:
             return []
         return [
@@ -612,9 +657,9 @@ class Election:
     # --- datagrams out
 
     def _broadcast(self, now: int) -> None:
-        jitter = self.member.rng.randrange(self._interval // 4 + 1)
+        jitter = self.local.rng.randrange(self._interval // 4 + 1)
         self._resend_at = now + self._interval + jitter
-        self._send(sid for sid in self.hearers() if sid != self.member.me)
+        self._send(sid for sid in self.hearers() if sid != self.local.me)
 
     def hearers(self) -> list[int]:
         """Voters, all members of the configuration file, and every reported leader.
@@ -623,27 +668,29 @@ class Election:
         leader itself must be asked whether it leads.
         """
         named = [claim.leader for claim in self._claims.values() if claim.leader != NO_VOTE]
-        configured = self.member.options.voters.everyone()
-        return sorted({*self.member.voters.voters(), *configured, *named})
+        configured = self.local.options.voters.everyone()
+        return sorted({*self.local.voters.voters(), *configured, *named})
 
     def _send(self, sids: Iterable[int]) -> None:
         for sid in sids:
-            peer = self._peers.get(sid)
-            self.member.votes.append((sid, self._notification(peer.incarnation if peer else 0)))
+            echo = 0
+            if sid in self._peers:
+                echo = self._peers[sid].incarnation
+            self.local.outbox.send_vote(sid, self._make_datagram(echo))
 
-    def _answer(self, n: Notification) -> None:
-        self.member.votes.append((n.sid, self._notification(n.incarnation)))
+    def _answer(self, datagram: Notification) -> None:
+        self.local.outbox.send_vote(datagram.sid, self._make_datagram(datagram.incarnation))
 
-    def _notification(self, echo: int) -> Notification:
-        member = self.member
+    def _make_datagram(self, echo: int) -> Notification:
+        local = self.local
         self._sequence += 1
-        standing, cluster_id = member.announced
+        standing, cluster_id = local.announced
         return Notification(
             self._role,
             standing,
             cluster_id,
-            member.me,
-            member.incarnation,
+            local.me,
+            local.incarnation,
             self._sequence,
             echo,
             self.round,
@@ -652,7 +699,7 @@ class Election:
             self._epoch,
             self.doubts.is_own,
             self.vote.is_told,
-            member.options.token,
+            local.options.token,
         )
 
 

@@ -12,29 +12,32 @@ from zkpy.zab.standing import FOUNDERS, RECORDED
 
 
 class Founding:
-    def __init__(self, member: Member, learners: dict[int, Progress], now: int) -> None:
-        self._member = member
+    def __init__(self, local: Member, learners: dict[int, Progress], now: int) -> None:
+        self._local = local
         self._learners = learners
         self.is_open = False
-        """This leader founds an ensemble and is not established yet, so blank learners count."""
-        self.due: int | None = now + member.options.founding_wait_ms
+        """This leader founds an ensemble, so it trusts blank learners until it is established."""
+        self.due: int | None = now + local.options.founding_wait_ms
         """Until when it waits for missing voters; None once a timer has seen that time pass."""
-        self._restores = member.may_found and len(member.restores) > 0
+        self._restores = local.may_found and len(local.restores) > 0
         """Whether this member was elected to found an ensemble from a backup."""
 
     @property
     def is_vetoed(self) -> bool:
-        member = self._member
-        return not member.may_found and (member.standing is Standing.BLANK or self._restores)
+        local = self._local
+        return not local.may_found and (local.standing is Standing.BLANK or self._restores)
 
-    def find_kin(self, cluster_id: bytes) -> dict[int, None]:
+    def find_kin(self, cluster_id: bytes) -> set[int]:
         """This member, and callers with a record of the same ensemble."""
-        if self._member.standing not in RECORDED:
-            return {}
-        same = [(sid, p) for sid, p in self._learners.items() if p.cluster_id == cluster_id]
-        return dict.fromkeys([self._member.me, *[sid for sid, p in same if p.standing in RECORDED]])
+        if self._local.standing not in RECORDED:
+            return set()
+        kin = {self._local.me}
+        for sid, progress in self._learners.items():
+            if progress.cluster_id == cluster_id and progress.standing in RECORDED:
+                kin.add(sid)
+        return kin
 
-    def may_begin(self, kin: dict[int, None], now: int) -> bool:
+    def may_begin(self, kin: set[int], now: int) -> bool:
         """Whether to found an ensemble: a blank quorum, no veto, and no member to wait for.
 
         The cluster id is always a new one. With the id of an earlier attempt, a member of that
@@ -45,43 +48,55 @@ class Founding:
         have its voter set, and then refuse.  Losing schedule otherwise: 1 and 3 have that set, and
         4 gives the attempt up with 2 and 3; neither attempt has three of the four voters any more.
         """
-        member = self._member
-        if not member.may_found:
+        local = self._local
+        if not local.may_found:
             return False
-        callers = [sid for sid, p in self._learners.items() if p.standing in FOUNDERS]
-        present = dict.fromkeys([member.me, *callers])
-        willing = [member.me, *[sid for sid in callers if sid not in kin]]
-        is_due = self.due is None or now >= self.due
-        waited = member.voters.unanimous(present) or (member.permit > Permit.NONE and is_due)
-        return member.voters.won(willing) and waited
+        callers = {sid for sid, progress in self._learners.items() if progress.standing in FOUNDERS}
+        willing = (callers - kin) | {local.me}
+        if not local.voters.won(willing):
+            return False
+        if local.voters.unanimous(callers | {local.me}):
+            return True
+        has_waited = self.due is None or now >= self.due
+        return local.permit > Permit.NONE and has_waited
 
     def begin(self) -> bytes:
         """Returns the cluster id of the new ensemble."""
         self.is_open = True
-        unique, origin = self._member.rng.randbytes(len(NO_CLUSTER)), self._member.restores
-        return id_with(origin, unique) if origin else unique
+        unique = self._local.rng.randbytes(len(NO_CLUSTER))
+        origin = self._local.restores
+        if origin:
+            return id_with(origin, unique)
+        return unique
 
-    def is_only_ensemble(self, full: dict[int, None]) -> bool:
+    def handle_timer(self, now: int) -> None:
+        if self.due is not None and now >= self.due:
+            self.due = None
+
+    @property
+    def lacks_permit(self) -> bool:
+        """Whether this leader is a seed that no operator has made, and has not served yet."""
+        return self._local.permit == Permit.NONE and len(self._local.voters_to_ask) > 0
+
+    def is_only_ensemble(self, joined: set[int]) -> bool:
         """A seed that no operator has made serves once a majority of its files has joined it.
 
         Losing schedule otherwise: 1 and 3 have each served alone, and cannot reach each other.
         Both hear that 2 is blank, and serve."""
-        member = self._member
-        if member.permit == Permit.NONE and member.others:
-            if not member.options.voters.won(full):
-                return False
-            member.permit = Permit.HELD
+        if self.lacks_permit:
+            return self._local.options.voters.won(joined)
         return True
 
 
-def is_kin(progress: Progress, cluster_id: bytes) -> bool:
+def may_join(progress: Progress, cluster_id: bytes) -> bool:
     """Members of another ensemble are never taken in, since their data would be lost."""
-    free = progress.standing in FOUNDERS
-    return free or progress.cluster_id in (cluster_id, NO_CLUSTER)
+    if progress.standing in FOUNDERS:
+        return True
+    return progress.cluster_id in (cluster_id, NO_CLUSTER)
 
 
 def is_late_copy(progress: Progress, cluster_id: bytes) -> bool:
     """Whether the learner may be a restored one that has missed the founding.  Its epoch comes
     from its clock, and is no promise."""
     is_restored = len(origin_of(cluster_id)) > 0
-    return is_restored and progress.standing in FOUNDERS and not progress.counts
+    return is_restored and progress.standing in FOUNDERS and not progress.is_trusted

@@ -13,10 +13,10 @@ MUCH_SLOWER: Final = 4
 
 
 class HandOver:
-    def __init__(self, member: Member, learners: dict[int, Progress]) -> None:
-        self._member = member
+    def __init__(self, local: Member, learners: dict[int, Progress]) -> None:
+        self._local = local
         self._learners = learners
-        self.resigns: str | None = None
+        self.why_resigning: str | None = None
         """Why the leader will give up, once its learners have been sent all entries. If it had
         entries that they lack, they would start one search for a leader after another."""
         self.until: int | None = None
@@ -27,14 +27,14 @@ class HandOver:
 
     def resign(self, why: str, now: int) -> None:
         """Give up at the end of this pass, and give other members time to take over."""
-        self.resigns = why
-        self._member.back_at = now + self._member.options.init_ms
+        self.why_resigning = why
+        self._local.suspend_candidacy(until=now + self._local.options.init_ms)
 
     def resign_if_slow(self, own_ms: int, now: int) -> None:
         """Resign if this server's disk has been slow for long, and another voter's is not."""
-        if self._member.disk.was_slow_for(now) < SLOW_MS_MAX:
+        if self._local.disk_watch.was_slow_for(now) < SLOW_MS_MAX:
             return
-        for sid in find_successors(self._learners, self._member.voters):
+        for sid in find_successors(self._learners, self._local.voters):
             watch = self._learners[sid].watch
             if watch is not None and watch.last_ms * MUCH_SLOWER < own_ms:
                 self.resign(f"this server's disk is much slower than that of server {sid}", now)
@@ -43,27 +43,32 @@ class HandOver:
     def begin(self, successor: int | None, why: str, now: int) -> bool:
         """Returns whether there is such a successor.  A leader that names none is about to stop, so
         the others must be a quorum."""
-        voters = self._member.voters
+        voters = self._local.voters
         able = find_successors(self._learners, voters)
-        is_possible = voters.won(able) if successor is None else successor in able
-        if is_possible:
-            self._successor, self._why = successor, why
-            self.until = now + self._member.options.hand_over_ms
-        return is_possible
+        if successor is None and not voters.won(able):
+            return False
+        if successor is not None and successor not in able:
+            return False
+        self._successor = successor
+        self._why = why
+        self.until = now + self._local.options.hand_over_ms
+        return True
 
     def maybe_step_down(self, until: int, now: int) -> None:
         """Resign once a successor has the whole log, or the time is up.  A successor that lacks
         entries of this member would have to give up its leadership."""
-        member, window, successor = self._member, self._member.window, self._successor
-        successors = find_successors(self._learners, member.voters)
+        local = self._local
+        log = self._local.log
+        successor = self._successor
+        successors = find_successors(self._learners, local.voters)
         able = [sid for sid in successors if successor in (None, sid)]
-        has_all = any(self._learners[sid].acked == window.last for sid in able)
-        is_ready = has_all and window.committed == window.last
-        if able and not is_ready and now < until:
+        has_all = any(self._learners[sid].acked == log.last for sid in able)
+        is_complete = has_all and log.committed == log.last
+        if able and not is_complete and now < until:
             return
-        self.resigns = self._why
-        if is_ready:
-            member.back_at = now + member.options.hand_over_ms
-        if is_ready and successor is not None:
+        self.why_resigning = self._why
+        if is_complete:
+            local.suspend_candidacy(until=now + local.options.hand_over_ms)
+        if is_complete and successor is not None:
             for sid in self._learners:
-                member.send(sid, Successor(successor))
+                local.outbox.send(sid, Successor(successor))

@@ -10,13 +10,12 @@ from zkpy.zab.silence import Hearing
 class Looking(ActiveRole):
     """The election outlives it, since its rounds go on."""
 
-    def __init__(
-        self, member: Member, election: Election, callers: dict[int, FollowerInfo]
-    ) -> None:
-        super().__init__(member, Hearing())
+    def __init__(self, local: Member, election: Election, callers: dict[int, FollowerInfo]) -> None:
+        super().__init__(local, Hearing())
         self.callers = callers
         self._election = election
-        self._window, self._able = member.window, member.is_able
+        self._log = local.log
+        self._able = local.is_able
 
     @property
     def role(self) -> Role:
@@ -26,9 +25,9 @@ class Looking(ActiveRole):
     def is_over(self) -> bool:
         """Whether this member's vote is outdated: it has another log, or became a candidate, or is
         none any more."""
-        member = self.member
-        same = member.window is self._window and member.is_able == self._able
-        return not same and not member.adopting
+        local = self.local
+        same = local.log is self._log and local.is_able == self._able
+        return not same and not local.adopting
 
     def fail(self, reason: str) -> None:
         """Nothing to do: there is no leader to give up."""
@@ -39,7 +38,7 @@ class Looking(ActiveRole):
             self.callers[sid] = message
         else:
             self.link_down(sid)
-            self.member.close(sid)
+            self.local.outbox.close(sid)
 
     def link_down(self, sid: int) -> None:
         self.callers.pop(sid, None)

@@ -1,7 +1,7 @@
-"""State of a member that outlives its roles: log, identity, voter sets, links, work for the disk.
+"""State of a member that outlives its roles: its log, its identity and its voter sets.
 
 Roles come and go as whole objects (`role.ActiveRole`). No message that depends
-on a write is queued: a role checks what is durable (`window.saved`, `durable`) and derives its
+on a write is queued: a role checks what is durable (`log.saved`, `durable`) and derives its
 messages from that, so that no order of events can send one too early.
 """
 
@@ -12,10 +12,8 @@ from typing import Final
 
 from zkpy.base import zxid as zxids
 from zkpy.base.effects import (
-    Append,
     BeginGeneration,
     DiskBatch,
-    DiskStep,
     EndGeneration,
     Entry,
     EntryKind,
@@ -23,16 +21,19 @@ from zkpy.base.effects import (
     Identity,
     SnapEvent,
     SnapStep,
-    Truncate,
     WriteIdentity,
 )
 from zkpy.wire.errors import RemoteProtocolError
 from zkpy.wire.peer import NO_CLUSTER, NO_TOKEN, Ping, Standing
 from zkpy.zab.bootstrap import Permit
 from zkpy.zab.counts import Timings
+from zkpy.zab.disk_queue import DiskQueue, PendingBatch
 from zkpy.zab.disk_watch import DiskWatch
+from zkpy.zab.inbox import Inbox
 from zkpy.zab.origin import NO_ORIGIN, origin_of
+from zkpy.zab.outbox import Outbox
 from zkpy.zab.quorum import VoterHistory, VoterSet
+from zkpy.zab.staging import Staging
 from zkpy.zab.standing import FOUNDERS, RECORDED, SETTLED
 from zkpy.zab.window import Window
 
@@ -114,56 +115,17 @@ class ZabOptions:
         return max(self.failover_ms, self.resend_cap_ms)
 
 
-class Staging:
-    """A SNAP coming in: a log and a generation beside those in force.
-
-    Losing schedule if it replaced the old log at once: the quorum {L, B, C} acknowledged w; B drops
-    its log for L's snapshot, and C dies before B has the tail again: w is on L alone (rule D8).
-    """
-
-    def __init__(self, window: Window, voters: VoterSet, generation: int, target: int) -> None:
-        self.window = window
-        self.history = VoterHistory([voters])
-        self.generation = generation
-        self.target = target
-        self.digests: dict[int, int] = {}
-        self.chunks = self.chunks_saved = 0
-        self.loaded = False
-        self.adopting = False
-
-
-class _Batch:
-    """State that becomes durable with the batch being written."""
-
-    def __init__(
-        self,
-        number: int,
-        window: Window,
-        last: int,
-        size: int,
-        identity: Identity | None,
-        staging: Staging | None,
-        staging_last: int,
-        chunks: int,
-    ) -> None:
-        self.number = number
-        self.window = window
-        self.last = last
-        self.size = size
-        self.identity = identity
-        self.staging = staging
-        self.staging_last = staging_last
-        self.chunks = chunks
-
-
 class Member:
-    """The part of a Zab that outlives its roles."""
+    """The part of a Zab that outlives its roles.  Only its own methods assign to its attributes.
+
+    Roles and their parts call it `local`, since they deal with other members too.
+    """
 
     def __init__(
         self,
         me: int,
         identity: Identity | None,
-        window: Window,
+        log: Window,
         options: ZabOptions,
         rng: random.Random,
         suspect: bool,
@@ -173,18 +135,18 @@ class Member:
         self.options = options
         self.rng = rng
         self.incarnation = rng.getrandbits(63) | 1
-        self.window = window
+        self.log = log
         self.identity = identity
         """The identity record as it should be; `durable` is the one on disk."""
         self.durable = identity
         recorded = identity.accepted_epoch if identity else 0
-        self.accepted_epoch = max(recorded, zxids.epoch_of(window.last))
+        self.accepted_epoch = max(recorded, zxids.epoch_of(log.last))
         """The highest epoch promised. A member without a record has it in memory only."""
         self.highest_epoch = self.accepted_epoch
         """The highest epoch that any member is known to have promised."""
-        recovered = recovered_voters(identity, window.base, window.entries)
-        self.history = VoterHistory(recovered or [options.voters])
-        self._recorded = _versions_in(identity)
+        recovered = recovered_voters(identity, log.base, log.entries)
+        self.voter_history = VoterHistory(recovered or [options.voters])
+        self._recorded_versions = _versions_in(identity)
         """zxids of the two voter sets in the identity record."""
         self.suspect = suspect
         self.wants_snapshot = suspect
@@ -198,51 +160,41 @@ class Member:
         """
         self.restores = NO_ORIGIN
         """The origin of the ensemble that this member can found from a backup, with the servers
-        that it hears at present.  The election sets it."""
+        that it hears at present."""
         self.resumes = False
         """This member hears a quorum of its unfinished founding, and one of them has got further.
-        It helps to complete that founding, and begins no other.  The election sets it."""
+        It helps to complete that founding, and begins no other."""
         self.yield_at = 0
-        self.links: dict[int, None] = {}
-        self.out: list[tuple[int, object]] = []
-        self.out_replica_messages: list[tuple[int, object]] = []
-        """Sent behind all other messages of a pass, so that no answer overtakes its commit."""
-        self.votes: list[tuple[int, object]] = []
-        self.alarms: list[str] = []
-        """The election's reports for the operator."""
-        self.closes: list[int] = []
-        self.replica_messages: list[tuple[int, bytes]] = []
-        self.pings: list[tuple[int, Ping]] = []
-        self.snaps: list[SnapEvent] = []
+        """From this time on, a leader may step down for a later epoch again."""
         self.digests: dict[int, int] = {}
-        self.halt: str | None = None
-        self.warning: str | None = None
-        """A line for the operator's log."""
+        """zxid -> the leader's digest, for entries that are not applied yet."""
         self.make_ping: Callable[[int], Ping] = Ping
         self.staging: Staging | None = None
-        self._steps: list[DiskStep] = []
-        self._batch: _Batch | None = None
-        self.disk = DiskWatch(options.sync_ms)
+        self.inbox = Inbox()
+        self.outbox = Outbox()
+        self._disk_queue = DiskQueue()
+        self.disk_watch = DiskWatch(options.sync_ms)
         self.back_at = 0
         """Until this time, in ms, the member is no candidate, since it has resigned; 0: it is
         one."""
-        self._number = 0
         self.timings = Timings()
 
     # --- identity and standing
 
     @property
     def voters(self) -> VoterSet:
-        return self.history.in_force
+        return self.voter_history.in_force
 
     @property
     def configured(self) -> VoterSet:
         """The voter set in force at the last applied entry; version 0 before the log has one."""
-        return self.history.at(self.window.applied)
+        return self.voter_history.at(self.log.applied)
 
     @property
     def standing(self) -> Standing:
-        return Standing.SUSPECT if self.suspect else _standing_in(self.identity)
+        if self.suspect:
+            return Standing.SUSPECT
+        return _standing_in(self.identity)
 
     @property
     def cluster_id(self) -> bytes:
@@ -261,8 +213,10 @@ class Member:
         before the record is on disk, and is blank again. 1 votes for 3, which may not found an
         ensemble with a blank member: no leader is ever elected.
         """
-        standing = Standing.SUSPECT if self.suspect else _standing_in(self.durable)
-        return standing, _cluster_id_in(self.durable)
+        cluster_id = _cluster_id_in(self.durable)
+        if self.suspect:
+            return Standing.SUSPECT, cluster_id
+        return _standing_in(self.durable), cluster_id
 
     @property
     def may_found(self) -> bool:
@@ -272,10 +226,13 @@ class Member:
         A voter set in the log says that a founding got so far that its members may have served
         clients: such a founding can only be resumed.
         """
-        blank = self.standing in FOUNDERS
-        unset = self.voters.version == 0 and not self.resumes
-        may_be_empty = self.options.autocreate and not self.vetoed and not self.origin
-        return blank and unset and (may_be_empty or self.restores != NO_ORIGIN)
+        if self.standing not in FOUNDERS:
+            return False
+        if self.voters.version != 0 or self.resumes:
+            return False
+        if self.restores != NO_ORIGIN:
+            return True
+        return self.options.autocreate and not self.vetoed and not self.origin
 
     @property
     def lacks_backup(self) -> bool:
@@ -284,71 +241,98 @@ class Member:
         Losing schedule if it could lead: A has the backup, and dies when B and C have only promised
         its epoch.  B and C complete the founding without the data, and A takes their empty tree.
         """
-        if self.standing not in FOUNDERS or not (self.restores or self.origin):
+        if self.standing not in FOUNDERS:
             return False
-        return not self.origin or self.window.base == zxids.NONE
+        if self.origin:
+            return self.log.base == zxids.NONE
+        return self.restores != NO_ORIGIN
 
     @property
-    def others(self) -> list[int]:
+    def voters_to_ask(self) -> list[int]:
         """Voters in the files that this member has to ask before it begins an ensemble: see
-        `bootstrap`.  None if it cannot begin one."""
+        `bootstrap`.  The list is empty if it cannot begin one."""
         if self.may_found:
             known = [self.me]
         elif self.standing is Standing.MEMBER and self.voters.alone(self.me):
-            decided = self.options.keeps_members and self.voters.decided > 0
-            known = self.options.voters.voters() if decided else self.voters.voters()
+            if self.options.keeps_members and self.voters.decided > 0:
+                return []
+            known = self.voters.voters()
         else:
             return []
         return [sid for sid in self.options.voters.weighty() if sid not in known]
 
     @property
-    def stands(self) -> bool:
+    def acts_as_voter(self) -> bool:
         """Whether this member takes part in elections as a voter.
 
         It does so even if an uncommitted set leaves it out. Losing schedule otherwise: {1..5}
         become {4}; 4 lacks the last entries, so it resigns before the longer logs of the others,
         and they, no longer voters, never lead to bring it up to date.
         """
-        sets = self.history.sets
-        committed = self.voters.version <= self.window.committed
-        named = any(voters.is_voter(self.me) for voters in (sets[-1:] if committed else sets))
-        return named and (self.standing in RECORDED or self.may_found)
+        if self.standing not in RECORDED and not self.may_found:
+            return False
+        if self.voters.version <= self.log.committed:
+            return self.voters.is_voter(self.me)
+        return any(voters.is_voter(self.me) for voters in self.voter_history.sets)
 
     @property
     def may_lead(self) -> bool:
         """Whether this member is a useful candidate."""
-        return self.stands and self.is_able and not self.lacks_backup
+        return self.acts_as_voter and self.is_able and not self.lacks_backup
 
     @property
     def is_able(self) -> bool:
         """Whether its state is sound, its disk works, and it has not just resigned."""
-        return not (self.wants_snapshot or self.disk.hangs or self.back_at)
+        return not (self.wants_snapshot or self.disk_watch.hangs or self.back_at)
 
     @property
     def is_recorded(self) -> bool:
         """Whether the identity record on disk is up to date."""
         return self.identity is self.durable
 
-    def meet(self, standing: int, cluster_id: bytes) -> None:
+    # --- what the roles and the election find out
+
+    def maybe_veto(self, standing: int, cluster_id: bytes) -> None:
         """A member with data vetoes empty ensembles for as long as this process lives."""
         if standing in SETTLED or origin_of(cluster_id):
             self.vetoed = True
 
-    # --- links
+    def record_promise_of_other(self, epoch: int) -> None:
+        self.highest_epoch = max(self.highest_epoch, epoch)
 
-    def send(self, sid: int, message: object) -> None:
-        if sid in self.links:
-            self.out.append((sid, message))
+    def record_yield(self, now: int) -> None:
+        """This leader steps down for a member that has promised a later epoch."""
+        self.yield_at = now + self.options.yield_ms
 
-    def close(self, sid: int) -> None:
-        if sid in self.links:
-            del self.links[sid]
-            self.closes.append(sid)
-            self.forget_messages(sid)
+    def set_founding(self, restores: bytes, *, resumes: bool) -> None:
+        self.restores = restores
+        self.resumes = resumes
 
-    def forget_messages(self, sid: int) -> None:
-        self.out = [item for item in self.out if item[0] != sid]
-        self.out_replica_messages = [item for item in self.out_replica_messages if item[0] != sid]
+    def hold_permit(self) -> None:
+        self.permit = Permit.HELD
+
+    def ask_for_snapshot(self) -> None:
+        self.wants_snapshot = True
+
+    def suspend_candidacy(self, until: int) -> None:
+        self.back_at = until
+
+    def resume_candidacy(self) -> None:
+        self.back_at = 0
+
+    # --- for the replica
+
+    def fill_pings_by(self, make_ping: Callable[[int], Ping]) -> None:
+        self.make_ping = make_ping
+
+    def expect_digest(self, zxid: int, digest: int) -> None:
+        if self.staging is not None:
+            self.staging.digests[zxid] = digest
+        else:
+            self.digests[zxid] = digest
+
+    def forget_digests(self, applied: int) -> None:
+        self.digests = {zxid: digest for zxid, digest in self.digests.items() if zxid > applied}
 
     # --- identity
 
@@ -361,16 +345,21 @@ class Member:
     ) -> None:
         """Change the given fields of the identity record; the voter sets come from the log."""
         old = self.identity or self._blank_identity()
-        epoch = old.accepted_epoch if accepted_epoch is None else accepted_epoch
-        assert epoch >= old.accepted_epoch, "a promise cannot be taken back"
-        self.accepted_epoch = max(self.accepted_epoch, epoch)
+        if cluster_id is None:
+            cluster_id = old.cluster_id
+        if founding is None:
+            founding = old.founding
+        if accepted_epoch is None:
+            accepted_epoch = old.accepted_epoch
+        assert accepted_epoch >= old.accepted_epoch, "a promise cannot be taken back"
+        self.accepted_epoch = max(self.accepted_epoch, accepted_epoch)
         self._put_identity(
             Identity(
-                old.cluster_id if cluster_id is None else cluster_id,
+                cluster_id,
                 self.me,
-                old.founding if founding is None else founding,
-                epoch,
-                self.history.at(self.window.committed).encode(),
+                founding,
+                accepted_epoch,
+                self.voter_history.at(self.log.committed).encode(),
                 self.voters.encode(),
                 old.generation,
             )
@@ -379,13 +368,20 @@ class Member:
     def _blank_identity(self) -> Identity:
         """A record that says no more than a missing one: the member still counts as blank."""
         voters = self.options.voters.encode()
-        return Identity(NO_CLUSTER, self.me, True, 0, voters, voters)
+        return Identity(
+            NO_CLUSTER,
+            self.me,
+            founding=True,
+            accepted_epoch=0,
+            voters=voters,
+            proposed_voters=voters,
+        )
 
     def _put_identity(self, identity: Identity) -> None:
         self.identity = identity
-        self._recorded = _versions_in(identity)
-        self._flush()
-        self._steps.append(WriteIdentity(identity))
+        self._recorded_versions = _versions_in(identity)
+        self._disk_queue.add_entries(self.growing_log)
+        self._disk_queue.add(WriteIdentity(identity))
 
     def become_joiner(self, cluster_id: bytes) -> None:
         """Keep a record that counts as blank until this member is synchronised.
@@ -399,8 +395,9 @@ class Member:
         self.vetoed = True
         if self.identity is not None and self.origin:
             # The epoch of a restored copy comes from a clock.  No leader of this ensemble knows it.
-            self.identity, self.accepted_epoch = replace(self.identity, accepted_epoch=0), 0
-            self.warning = (
+            self.identity = replace(self.identity, accepted_epoch=0)
+            self.accepted_epoch = 0
+            self.outbox.warn(
                 "an ensemble from the same backup runs already: its data replaces the copy here"
             )
         if self.identity is None or self.cluster_id != NO_CLUSTER:
@@ -408,47 +405,53 @@ class Member:
 
     def _record_voters(self) -> None:
         """Record the voter sets committed and last proposed, if there is a record."""
-        if self.identity is not None and not self.staging and self._versions() != self._recorded:
+        if self.identity is None or self.staging is not None:
+            return
+        if self._versions() != self._recorded_versions:
             self.write_identity()
 
     def _versions(self) -> tuple[int, int]:
-        return self.history.at(self.window.committed).version, self.voters.version
+        return self.voter_history.at(self.log.committed).version, self.voters.version
 
     # --- the log
 
     def append_own(self, kind: int, data: bytes) -> int:
         """Append a leader's entry, due at once: a record with its voter set is written behind
         it."""
-        zxid = self.window.append_next(kind, data)
-        self.window.release()
+        zxid = self.log.append_next(kind, data)
+        self.log.release()
         if kind == CONFIG:
-            self._add_voters(self.history, zxid, data)
+            self._add_voters(zxid, data)
         return zxid
 
     def append_received(self, entries: Sequence[tuple[int, int, bytes]]) -> None:
         """Append entries of a leader; RemoteProtocolError if they do not follow the log (A10)."""
-        window, history = self._active()
+        log = self.growing_log
         for zxid, kind, data in entries:
-            if not zxids.follows(window.last, zxid):
+            if not zxids.follows(log.last, zxid):
                 raise RemoteProtocolError(
-                    f"{zxids.show(zxid)} cannot follow {zxids.show(window.last)}"
+                    f"{zxids.show(zxid)} cannot follow {zxids.show(log.last)}"
                 )
             if kind > KIND_MAX:
                 raise RemoteProtocolError(
                     f"entry {zxids.show(zxid)} is of kind {kind}, which a later release of zkpy "
                     "writes: update this server"
                 )
-            window.append(zxid, kind, data)
+            log.append(zxid, kind, data)
             if kind == CONFIG:
-                self._add_voters(history, zxid, data)
+                self._add_voters(zxid, data)
 
-    def _active(self) -> tuple[Window, VoterHistory]:
-        """The log that grows: that of a SNAP while one comes in."""
-        if self.staging:
-            return self.staging.window, self.staging.history
-        return self.window, self.history
+    @property
+    def growing_log(self) -> Window:
+        """The log that takes new entries: that of a SNAP while one comes in."""
+        if self.staging is not None:
+            return self.staging.log
+        return self.log
 
-    def _add_voters(self, history: VoterHistory, zxid: int, data: bytes) -> None:
+    def _add_voters(self, zxid: int, data: bytes) -> None:
+        history = self.voter_history
+        if self.staging is not None:
+            history = self.staging.voter_history
         try:
             history.add(VoterSet.decode(data).at(zxid))
         except ValueError as error:
@@ -456,40 +459,43 @@ class Member:
         self._record_voters()
 
     def truncate(self, zxid: int) -> None:
-        self._flush()
-        self.window.truncate(zxid)
-        self.history.truncate(zxid)
-        if self._batch:
-            self._batch.last = min(self._batch.last, zxid)
-        self._steps.append(Truncate(zxid))
+        self._disk_queue.add_entries(self.growing_log)
+        self.log.truncate(zxid)
+        self.voter_history.truncate(zxid)
+        self._disk_queue.add_truncation(zxid)
         self._record_voters()
 
     def commit(self, zxid: int) -> None:
         """Commit entries up to `zxid`; a voter set among them is recorded as committed."""
-        window, _ = self._active()
-        if zxid > window.committed:
-            window.committed = zxid
+        log = self.growing_log
+        if zxid > log.committed:
+            log.committed = zxid
             self._record_voters()
 
     # --- a SNAP coming in
 
-    def begin_staging(self, window: Window, voters: VoterSet, target: int) -> None:
+    def begin_staging(self, log: Window, voters: VoterSet, target: int) -> None:
         assert self.staging is None, "a search for a leader ends the last SNAP"
-        self._flush()
-        generation = (self.identity.generation if self.identity else 1) + 1
-        self.staging = Staging(window, voters, generation, target)
-        self._steps.append(BeginGeneration(generation, window.base, window.base_chain))
-        self.snaps.append(SnapEvent(SnapStep.BEGIN, window.base))
+        self._disk_queue.add_entries(self.growing_log)
+        old = self.identity or self._blank_identity()
+        generation = old.generation + 1
+        self.staging = Staging(log, voters, generation, target)
+        self._disk_queue.add(BeginGeneration(generation, log.base, log.base_chain))
+        self.inbox.add_snap_event(SnapEvent(SnapStep.BEGIN, log.base))
 
     def stage_chunk(self, data: bytes) -> None:
         assert self.staging
         self.staging.chunks += 1
-        self._steps.append(GenerationChunk(data))
-        self.snaps.append(SnapEvent(SnapStep.DATA, 0, data))
+        self._disk_queue.add(GenerationChunk(data))
+        self.inbox.add_snap_event(SnapEvent(SnapStep.DATA, 0, data))
 
     def stage_end(self, digest: int) -> None:
-        self._steps.append(EndGeneration(digest))
-        self.snaps.append(SnapEvent(SnapStep.END, digest))
+        self._disk_queue.add(EndGeneration(digest))
+        self.inbox.add_snap_event(SnapEvent(SnapStep.END, digest))
+
+    def mark_staging_loaded(self) -> None:
+        assert self.staging
+        self.staging.loaded = True
 
     def abandon_staging(self) -> None:
         """Keep the old log and state in force, as if no SNAP had come.
@@ -499,75 +505,40 @@ class Member:
         """
         if self.staging is None or self.staging.adopting:
             return
-        self.snaps.append(SnapEvent(SnapStep.ABORT))
+        self.inbox.add_snap_event(SnapEvent(SnapStep.ABORT))
         self.staging = None
         if self.identity is not None:
-            self._steps.append(WriteIdentity(self.identity))
+            self._disk_queue.add(WriteIdentity(self.identity))
 
     def adopt(self) -> None:
         """Name the new generation in the identity record, which puts it in force."""
         staging = self.staging
         assert staging and not staging.adopting
         staging.adopting = True
-        self._flush()
+        self._disk_queue.add_entries(self.growing_log)
         old = self.identity or self._blank_identity()
-        committed = staging.history.at(staging.window.committed).encode()
-        proposed = staging.history.in_force.encode()
+        committed = staging.voter_history.at(staging.log.committed).encode()
+        proposed = staging.voter_history.in_force.encode()
         self._put_identity(
             replace(old, voters=committed, proposed_voters=proposed, generation=staging.generation)
         )
 
     def _finish_adoption(self, staging: Staging) -> None:
-        self.snaps.append(SnapEvent(SnapStep.ADOPT, staging.window.base))
-        self.window, self.history, self.digests = staging.window, staging.history, staging.digests
+        self.inbox.add_snap_event(SnapEvent(SnapStep.ADOPT, staging.log.base))
+        self.log = staging.log
+        self.voter_history = staging.voter_history
+        self.digests = staging.digests
         self.staging = None
         self.suspect = self.wants_snapshot = False
         self._record_voters()
 
     # --- the disk
 
-    def _flush(self, digest_zxid: int = 0, digest: int = 0) -> None:
-        """Turn the appended entries into a step, before the next step of another kind.
-
-        It has the commit watermark of this moment. With a later one, entries that a following
-        Truncate removes would look committed after a crash between the two steps.
-        """
-        window, _ = self._active()
-        if not window.has_unflushed:
-            return
-        entries = window.take_unflushed()
-        last = self._steps[-1] if self._steps else None
-        if isinstance(last, Append):
-            last.entries += entries
-            last.committed, last.digest_zxid, last.digest = window.committed, digest_zxid, digest
-        else:
-            self._steps.append(Append(entries, window.committed, digest_zxid, digest))
-
     def take_batch(self, digest_zxid: int, digest: int) -> DiskBatch | None:
         """All steps so far as one batch (group commit); None while a batch is being written."""
-        if self._batch is not None:
-            return None
-        if self.staging is None:
-            self._flush(digest_zxid, digest)
-        else:
-            self._flush()
-        if not self._steps:
-            return None
-        self._number += 1
-        batch = DiskBatch(self._number, self._steps)
-        self._steps = []
-        staging = self.staging
-        self._batch = _Batch(
-            self._number,
-            self.window,
-            self.window.due,
-            self.window.size,
-            self.identity,
-            staging,
-            staging.window.last if staging else 0,
-            staging.chunks if staging else 0,
+        return self._disk_queue.take_batch(
+            self.log, self.identity, self.staging, digest_zxid, digest
         )
-        return batch
 
     def handle_timer(self, now: int) -> None:
         self.watch_disk(now)
@@ -575,28 +546,24 @@ class Member:
             self.back_at = 0
 
     def watch_disk(self, now: int, stood_still: bool = False) -> None:
-        number = self._batch.number if self._batch is not None else 0
-        self.disk.look(number, self.window, now, stood_still)
+        self.disk_watch.check(self._disk_queue.pending_number, self.log, now, stood_still)
 
     def saved(self, number: int) -> None:
         """The batch is durable; only after this may anything depend on it."""
-        batch = self._batch
-        assert batch is not None and batch.number == number, "an unknown batch was saved"
-        self._batch = None
-        self.disk.hangs = False
+        batch = self._disk_queue.finish_batch(number)
+        self.disk_watch.record_saved()
         self.durable = batch.identity
-        batch.window.note_saved(batch.last, batch.size)
+        batch.log.record_saved(batch.last, batch.size)
         if batch.staging is not None:
             self._staging_saved(batch, batch.staging)
 
-    def _staging_saved(self, batch: _Batch, staging: Staging) -> None:
-        staging.window.note_saved(batch.staging_last, staging.window.size)
+    def _staging_saved(self, batch: PendingBatch, staging: Staging) -> None:
+        staging.log.record_saved(batch.staging_last, staging.log.size)
         staging.chunks_saved = batch.chunks
-        if staging is self.staging and staging.adopting and self._names(staging):
+        if staging is not self.staging or not staging.adopting:
+            return
+        if self.durable is not None and self.durable.generation == staging.generation:
             self._finish_adoption(staging)
-
-    def _names(self, staging: Staging) -> bool:
-        return self.durable is not None and self.durable.generation == staging.generation
 
     @property
     def adopting(self) -> bool:
@@ -606,11 +573,15 @@ class Member:
 def _standing_in(identity: Identity | None) -> Standing:
     if identity is None or identity.cluster_id == NO_CLUSTER:
         return Standing.BLANK
-    return Standing.FOUNDING if identity.founding else Standing.MEMBER
+    if identity.founding:
+        return Standing.FOUNDING
+    return Standing.MEMBER
 
 
 def _cluster_id_in(identity: Identity | None) -> bytes:
-    return identity.cluster_id if identity is not None else NO_CLUSTER
+    if identity is not None:
+        return identity.cluster_id
+    return NO_CLUSTER
 
 
 def _versions_in(identity: Identity | None) -> tuple[int, int]:
@@ -627,7 +598,9 @@ def recovered_voters(
 
     The newest is in force. The list is empty before there is a record.
     """
-    sets = [_recorded_voters(identity, base)] if identity else []
+    sets = []
+    if identity is not None:
+        sets.append(_recorded_voters(identity, base))
     for entry in entries:
         if entry.kind == CONFIG and (not sets or entry.zxid > sets[-1].version):
             sets.append(VoterSet.decode(entry.data).at(entry.zxid))
@@ -642,4 +615,6 @@ def _recorded_voters(identity: Identity, base: int) -> VoterSet:
     """
     committed = VoterSet.decode(identity.voters)
     proposed = VoterSet.decode(identity.proposed_voters)
-    return proposed if committed.version < proposed.version <= base else committed
+    if committed.version < proposed.version <= base:
+        return proposed
+    return committed

@@ -15,7 +15,9 @@ _BYTES: Final = 6
 
 
 def origin_of(cluster_id: bytes) -> bytes:
-    return cluster_id[-_BYTES:] if cluster_id[_BYTES:-_BYTES] == _TAG else NO_ORIGIN
+    if cluster_id[_BYTES:-_BYTES] == _TAG:
+        return cluster_id[-_BYTES:]
+    return NO_ORIGIN
 
 
 def origin_for(backup: bytes) -> bytes:

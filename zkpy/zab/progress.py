@@ -36,7 +36,7 @@ STAGES: Final[dict[tuple[Stage, Stage], str]] = {
 
 
 def _no_terms() -> Terms:
-    return Terms(0, False, False)
+    return Terms(0, keeps_clients=False, is_cut_off=False)
 
 
 def _no_chunks() -> list[int]:
@@ -54,19 +54,20 @@ class Progress:
     """When its last bytes came."""
     flow: Flow
     """The frames that it has not acknowledged, by their last zxids."""
-    counts: bool = False
-    """Whether its promises and acks count, if it is a voter (A13)."""
-    member: bool = False
-    """The record that makes it a full member is durable."""
+    is_trusted: bool = False
+    """Its data is sound (A13).  This does not make it a voter: an observer can be trusted, too.
+    Promises and ACKs count only if they are those of a trusted voter."""
+    has_joined: bool = False
+    """The record that gives it the standing MEMBER is durable."""
     stage: Stage = Stage.CALLED
     marks: list[Mark] = field(default_factory=list)
     target: int = 0
     """The learner is up to date once it has acknowledged this entry."""
     sent: int = 0
     acked: int = 0
-    told: int = 0
-    """Commit watermark that it was told."""
-    since: int = 0
+    commit_sent: int = 0
+    """The last commit watermark that it was sent."""
+    last_at_call: int = 0
     """The leader's last entry when the learner called."""
     up_to_date: bool = False
     caught_up: bool = False
@@ -94,11 +95,11 @@ class Progress:
         self.stage = stage
 
 
-def counted(learners: dict[int, Progress]) -> list[tuple[int, Progress]]:
-    return [(sid, progress) for sid, progress in learners.items() if progress.counts]
+def trusted(learners: dict[int, Progress]) -> list[tuple[int, Progress]]:
+    return [(sid, progress) for sid, progress in learners.items() if progress.is_trusted]
 
 
 def find_successors(learners: dict[int, Progress], voters: VoterSet) -> list[int]:
-    """The voters that could lead in the leader's place, since they count and are up to date."""
-    ready = [sid for sid, progress in counted(learners) if progress.up_to_date]
-    return sorted(filter(voters.is_voter, ready))
+    """The trusted voters that are up to date, and so could lead in the leader's place."""
+    up_to_date = [sid for sid, progress in trusted(learners) if progress.up_to_date]
+    return sorted(filter(voters.is_voter, up_to_date))

@@ -48,22 +48,35 @@ class Members:
         """The greatest value that a quorum has reached; a voter without a value counts as 0."""
         reached = [_agreed_in(group, values) for group in self._groups]
         reached.sort()
-        return reached[(len(reached) - 1) // 2] if reached else 0
+        if reached:
+            return reached[(len(reached) - 1) // 2]
+        return 0
 
     def won(self, yes: Container[int]) -> bool:
         """Whether these servers are a quorum."""
-        return 2 * sum(_won_in(group, yes) for group in self._groups) > len(self._groups)
+        groups_won = 0
+        for group in self._groups:
+            if _won_in(group, yes):
+                groups_won += 1
+        return 2 * groups_won > len(self._groups)
+
+    def unanimous(self, yes: Container[int]) -> bool:
+        return all(sid in yes for sid, voter in self.voters.items() if voter.weight)
 
 
 def _agreed_in(weights: dict[int, int], values: dict[int, int]) -> int:
     """The greatest value that more than half of the weight has reached; no value is negative."""
     agreed = 0
     for candidate in weights:
-        value, balance = values.get(candidate, 0), 0
+        value = values.get(candidate, 0)
+        balance = 0
         if value <= agreed:
             continue
         for sid, weight in weights.items():
-            balance += weight if values.get(sid, 0) >= value else -weight
+            if values.get(sid, 0) >= value:
+                balance += weight
+            else:
+                balance -= weight
         if balance > 0:
             agreed = value
     return agreed
@@ -99,7 +112,10 @@ class VoterSet:
 
     def voters(self) -> list[int]:
         """Server ids of all voters, ascending."""
-        return sorted({**self.members.voters, **(self.joining.voters if self.joining else {})})
+        sids = set(self.members.voters)
+        if self.joining is not None:
+            sids.update(self.joining.voters)
+        return sorted(sids)
 
     def weighty(self) -> list[int]:
         """Server ids of the voters with any weight, ascending; for a set that is not joint."""
@@ -107,8 +123,11 @@ class VoterSet:
 
     def everyone(self) -> list[int]:
         """Server ids of voters and observers, ascending."""
-        observers = self.members.observers + (self.joining.observers if self.joining else ())
-        return sorted({*self.voters(), *observers})
+        sids = set(self.voters())
+        sids.update(self.members.observers)
+        if self.joining is not None:
+            sids.update(self.joining.observers)
+        return sorted(sids)
 
     def is_voter(self, sid: int) -> bool:
         return sid in self.members.voters or (
@@ -117,8 +136,7 @@ class VoterSet:
 
     def unanimous(self, yes: Container[int]) -> bool:
         """Whether every voter with any weight is among these servers."""
-        sets = [self.members] + ([self.joining] if self.joining else [])
-        return all(sid in yes for one in sets for sid, voter in one.voters.items() if voter.weight)
+        return self.members.unanimous(yes) and (self.joining is None or self.joining.unanimous(yes))
 
     def alone(self, sid: int) -> bool:
         """Whether this one server is a quorum."""
@@ -127,7 +145,9 @@ class VoterSet:
     def agreed(self, values: dict[int, int]) -> int:
         """The greatest value that a quorum, of both sets if joint, has reached."""
         reached = self.members.agreed(values)
-        return min(reached, self.joining.agreed(values)) if self.joining else reached
+        if self.joining:
+            return min(reached, self.joining.agreed(values))
+        return reached
 
     def won(self, yes: Container[int]) -> bool:
         """Whether these servers are a quorum, of both sets if joint."""
@@ -147,10 +167,11 @@ class VoterSet:
         return VoterSet(self.joining, None, 0, self.note, self.version)
 
     def encode(self) -> bytes:
-        numbers = FORMAT_VERSION, self.version, self.decided, len(self.note)
-        head = _HEAD.pack(*numbers) + self.note
-        tail = b"\1" + _encode_members(self.joining) if self.joining else b"\0"
-        return head + _encode_members(self.members) + tail
+        data = _HEAD.pack(FORMAT_VERSION, self.version, self.decided, len(self.note))
+        data += self.note + _encode_members(self.members)
+        if self.joining is None:
+            return data + b"\0"
+        return data + b"\1" + _encode_members(self.joining)
 
     @classmethod
     def decode(cls, data: bytes) -> Self:
@@ -166,7 +187,10 @@ class VoterSet:
         pos = start + note_length
         note = data[start:pos]
         members, pos = _decode_members(data, pos)
-        joining, end = _decode_members(data, pos + 1) if data[pos] else (None, pos + 1)
+        joining = None
+        end = pos + 1
+        if data[pos]:
+            joining, end = _decode_members(data, end)
         if end != len(data):
             raise ValueError("voter set of the wrong length")
         return cls(members, joining, version, note, decided)
@@ -194,7 +218,8 @@ def _decode_head(data: bytes) -> tuple[int, int, int, int]:
 
 def _encode_members(members: Members) -> bytes:
     parts = [_COUNTS.pack(len(members.voters), len(members.observers))]
-    parts += [_VOTER.pack(sid, v.weight, v.group) for sid, v in sorted(members.voters.items())]
+    for sid, voter in sorted(members.voters.items()):
+        parts.append(_VOTER.pack(sid, voter.weight, voter.group))
     parts += [_OBSERVER.pack(sid) for sid in members.observers]
     return b"".join(parts)
 
@@ -234,7 +259,10 @@ class VoterHistory:
 
     def at(self, zxid: int) -> VoterSet:
         """The newest set proposed up to `zxid`."""
-        return next((s for s in reversed(self.sets) if s.version <= zxid), self.sets[0])
+        for voters in reversed(self.sets):
+            if voters.version <= zxid:
+                return voters
+        return self.sets[0]
 
     def truncate(self, zxid: int) -> None:
         while len(self.sets) > 1 and self.sets[-1].version > zxid:

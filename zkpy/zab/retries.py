@@ -34,15 +34,19 @@ class Retries:
         return now >= self.next_at or (leader, epoch) != self._leadership
 
     def begin(self, leader: int, epoch: int, now: int) -> None:
-        is_retry = (leader, epoch) == self._leadership and now < self._ends_at
-        self._count = self._count + 1 if is_retry else 0
-        longer = min(max(2 * self._pause_ms, FIRST_PAUSE_MS), self._pause_ms_max)
-        self._pause_ms = longer if self._count >= FREE_RETRIES else 0
+        if (leader, epoch) == self._leadership and now < self._ends_at:
+            self._count += 1
+        else:
+            self._count = 0
+        if self._count >= FREE_RETRIES:
+            self._pause_ms = min(max(2 * self._pause_ms, FIRST_PAUSE_MS), self._pause_ms_max)
+        else:
+            self._pause_ms = 0
         self._leadership = leader, epoch
         self.next_at = now + self._pause_ms
         self._ends_at = now + 2 * self._pause_ms_max
 
-    def note_serving(self, epoch: int) -> None:
+    def record_serving(self, epoch: int) -> None:
         """The election has succeeded, so the next one is no retry."""
         self._leadership = self._leadership[0], epoch
 
@@ -52,9 +56,10 @@ class Retries:
 
     def take_warning(self, why: str, now: int) -> str | None:
         """Call it after `begin`.  `why` is the reason for which the last attempt has ended."""
-        if self._count <= FREE_RETRIES or (
-            self._count > FREE_RETRIES + 1 and now < self._remind_at
-        ):
+        if self._count <= FREE_RETRIES:
+            return None
+        has_warned = self._count > FREE_RETRIES + 1
+        if has_warned and now < self._remind_at:
             return None
         self._remind_at = now + REMIND_MS
         return (

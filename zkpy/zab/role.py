@@ -14,8 +14,8 @@ from zkpy.zab.silence import Hearing
 class ActiveRole:
     """The present role of a member."""
 
-    def __init__(self, member: Member, hearing: Hearing) -> None:
-        self.member = member
+    def __init__(self, local: Member, hearing: Hearing) -> None:
+        self.local = local
         self.hearing = hearing
         self.epoch = 0
         """Epoch of the leader; 0 while it is not known."""
@@ -84,14 +84,14 @@ class ActiveRole:
 
     # --- one pass
 
-    def depart(self, now: int) -> None:
+    def release_batch(self, now: int) -> None:
         """Decide which entries are written and sent; without a leadership, all are."""
 
     def flush(self, digest_zxid: int, digest: int, now: int) -> list[int]:
         """Send the learners what they lack; returns those that need a snapshot."""
-        window = self.member.window
-        if window.held_bytes > window.bytes_max:
-            window.trim(window.applied)
+        log = self.local.log
+        if log.held_bytes > log.bytes_max:
+            log.trim(log.applied)
         return []
 
     # --- facts

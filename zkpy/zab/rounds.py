@@ -11,7 +11,7 @@ from typing import Final
 
 from zkpy.wire.peer import Ping, Terms
 from zkpy.zab.member import Member
-from zkpy.zab.progress import Progress, counted
+from zkpy.zab.progress import Progress, trusted
 from zkpy.zab.silence import Hearing
 
 FAR_ROUNDS: Final = 8
@@ -19,9 +19,9 @@ FAR_ROUNDS: Final = 8
 
 
 class Rounds(Hearing):
-    def __init__(self, member: Member, learners: dict[int, Progress], now: int) -> None:
+    def __init__(self, local: Member, learners: dict[int, Progress], now: int) -> None:
         super().__init__()
-        self._member = member
+        self._local = local
         self._learners = learners
         self.round = 0
         self.wanted = 0
@@ -44,16 +44,18 @@ class Rounds(Hearing):
         """Begin a round, and measure it unless an earlier one is still being measured."""
         self.begin()
         if self.confirmed == self.round:  # this member is a quorum alone
-            self._timed_round, self._slow_rounds = None, 0
+            self._timed_round = None
+            self._slow_rounds = 0
         elif self._timed_round is None:
-            self._timed_round, self._timed_since = self.round, now
+            self._timed_round = self.round
+            self._timed_since = now
 
     def begin(self) -> None:
         self.round += 1
         if self._learners:
-            ping = self._member.make_ping(self.round)
+            ping = self._local.make_ping(self.round)
             for sid in self._learners:
-                self._member.send(sid, ping)
+                self._local.outbox.send(sid, ping)
         self._confirm()
 
     def take_answer(self, sid: int, ping: Ping, now: int) -> bool:
@@ -62,7 +64,7 @@ class Rounds(Hearing):
         if not progress.answered <= ping.round <= self.round:
             return False
         progress.answered = ping.round
-        self._member.pings.append((sid, ping))
+        self._local.inbox.add_ping(sid, ping)
         self._confirm()
         if self._timed_round is not None and self.confirmed >= self._timed_round:
             self._timed_round = None
@@ -74,15 +76,15 @@ class Rounds(Hearing):
 
     def _confirm(self) -> None:
         """Find the last round that a quorum answered: it had promised no later epoch before."""
-        answers = {sid: progress.answered for sid, progress in counted(self._learners)}
-        self.confirmed = self._member.voters.agreed(answers | {self._member.me: self.round})
+        answers = {sid: progress.answered for sid, progress in trusted(self._learners)}
+        self.confirmed = self._local.voters.agreed(answers | {self._local.me: self.round})
         if self.paused and self.confirmed >= self._resumed_round:
             self.paused = False
 
     def confirm(self) -> int:
         """A round that begins after this call; all callers in a pass share it."""
         self.wanted = self.round + 1
-        if self._member.voters.alone(self._member.me):
+        if self._local.voters.alone(self._local.me):
             self.begin()
         return self.wanted
 
@@ -93,16 +95,19 @@ class Rounds(Hearing):
 
     def heard_by_quorum(self, now: int) -> int:
         """When a quorum, this member included, was last heard from."""
-        heard = {sid: progress.heard for sid, progress in counted(self._learners)}
-        return self._member.voters.agreed(heard | {self._member.me: now})
+        heard = {sid: progress.heard for sid, progress in trusted(self._learners)}
+        return self._local.voters.agreed(heard | {self._local.me: now})
 
-    def watch_quorum(self, is_established: bool, now: int) -> None:
+    def watch_quorum(self, now: int, *, is_established: bool) -> None:
         """Ping the learners, and answer no client while they may be electing another leader."""
         silence = self.silence
         if silence is None or (now < self.pulse_at and now < silence.deadline):
             return
-        silence.hear(self.heard_by_quorum(now) if is_established else now)
-        silence.look(now)
+        if is_established:
+            silence.hear(self.heard_by_quorum(now))
+        else:
+            silence.hear(now)
+        silence.check(now)
         # After a standstill, the messages that were read first may be old ones.
         stood_still = now - self.pulse_at > silence.limit_ms // 2
         self.pulse_at = now + silence.pulse_ms
@@ -112,7 +117,7 @@ class Rounds(Hearing):
         if silence.is_long != self.is_cut_off:
             self.is_cut_off = silence.is_long
             if silence.is_long:
-                self._member.warning = (
+                self._local.outbox.warn(
                     f"no quorum has answered for failoverTimeout ({self.failover_ms} ms): clients "
                     "wait until one does"
                 )
@@ -123,20 +128,25 @@ class Rounds(Hearing):
 
         A learner that has been silent for half of syncLimit may keep no clients.  It may still hear
         this leader, and cannot know otherwise that their sessions are running out."""
-        said = [
-            each.failover_ms for each in self._learners.values() if each.failover_ms is not None
+        of_learners = [
+            progress.failover_ms
+            for progress in self._learners.values()
+            if progress.failover_ms is not None
         ]
-        if not said:
+        if not of_learners:
             return
-        settings = [self._member.options.failover_ms, *said]
-        failover_ms = max(settings) if min(settings) > 0 else 0
+        settings = [self._local.options.failover_ms, *of_learners]
+        failover_ms = 0
+        if min(settings) > 0:
+            failover_ms = max(settings)
         if failover_ms != self.failover_ms:
             self.set_limit(failover_ms, now)
-            self.pulse_at, self.is_cut_off = now, False
-        lately = now - self._member.options.sync_ms // 2
+            self.pulse_at = now
+            self.is_cut_off = False
+        lately = now - self._local.options.sync_ms // 2
         for sid, progress in self._learners.items():
-            keeps_clients = self._member.options.keeps_clients and progress.heard >= lately
+            keeps_clients = self._local.options.keeps_clients and progress.heard >= lately
             terms = Terms(failover_ms, keeps_clients, self.is_cut_off)
             if progress.failover_ms is not None and progress.terms != terms:
                 progress.terms = terms
-                self._member.send(sid, terms)
+                self._local.outbox.send(sid, terms)

@@ -12,7 +12,7 @@ PULSES: Final = 6
 
 
 class Silence:
-    """Call `hear` for each sign of life, and `look` at `deadline`."""
+    """Call `hear` for each sign of life, and `check` at `deadline`."""
 
     def __init__(self, limit_ms: int, now: int) -> None:
         self.limit_ms = limit_ms
@@ -29,7 +29,7 @@ class Silence:
             self.is_long = False
             self.deadline = at + 2 * self.pulse_ms
 
-    def look(self, now: int) -> None:
+    def check(self, now: int) -> None:
         if now < self.deadline:
             return
         late_ms = now - self.deadline
@@ -37,7 +37,9 @@ class Silence:
             self._since += late_ms + self.pulse_ms // 2
         end = self._since + self.limit_ms
         self.is_long = now >= end
-        self.deadline = now + self.pulse_ms if self.is_long else min(now + self.pulse_ms, end)
+        self.deadline = now + self.pulse_ms
+        if not self.is_long:
+            self.deadline = min(self.deadline, end)
 
 
 class Hearing:

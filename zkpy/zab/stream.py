@@ -1,9 +1,9 @@
 """What a leader sends its learners: snapshots, entries and commits.
 
-Messages to a learner are derived from cursors (`Progress.sent`, `told`) once per pass, in one frame
-per learner. No message is queued per proposal, so a slow learner costs no memory beyond the window.
-Synchronisation and broadcast are the same stream, so no proposal can fall into a gap between them
-(ZOOKEEPER-3023, -4394).
+Messages to a learner are derived from cursors (`Progress.sent`, `commit_sent`) once per pass, in
+one frame per learner. No message is queued per proposal, so a slow learner costs no memory beyond
+the window. Synchronisation and broadcast are the same stream, so no proposal can fall into a gap
+between them (ZOOKEEPER-3023, -4394).
 """
 
 from typing import Final
@@ -25,24 +25,25 @@ small entries, or one with a value of a megabyte.  Its ACK causes the next pass.
 class Stream:
     """The frames to all learners of one leader."""
 
-    def __init__(self, member: Member, learners: dict[int, Progress]) -> None:
-        self._member = member
+    def __init__(self, local: Member, learners: dict[int, Progress]) -> None:
+        self._local = local
         self._learners = learners
-        self._window = member.window
+        self._log = local.log
         self._frames: dict[int, tuple[Propose, int]] = {}
         """In this pass: cursor -> frame with the entries behind it, size for the flow control."""
 
     def begin_snapshot(self, sid: int) -> None:
         """At the end of a pass, when the state is exactly at `applied`."""
-        member, progress = self._member, self._learners[sid]
-        window = member.window
-        chain = window.chain_at(window.applied)
+        local = self._local
+        progress = self._learners[sid]
+        log = local.log
+        chain = log.chain_at(log.applied)
         assert chain is not None
         progress.snapshot_begun = True
-        progress.sent = window.applied
-        progress.target = window.last
-        voters = member.history.at(window.applied).encode()
-        member.send(sid, SnapBegin(window.applied, chain, window.last, voters))
+        progress.sent = log.applied
+        progress.target = log.last
+        voters = local.voter_history.at(log.applied).encode()
+        local.outbox.send(sid, SnapBegin(log.applied, chain, log.last, voters))
 
     def snapshot_room(self, sid: int) -> int | None:
         progress = self._learners.get(sid)
@@ -50,16 +51,16 @@ class Stream:
             return None
         # The learner has no clients yet, so a long queue on its link does no harm.
         unacked = progress.chunk_ends[-1] - progress.snapshot_bytes_acked
-        return max(0, self._member.options.inflight_bytes_max - unacked)
+        return max(0, self._local.options.inflight_bytes_max - unacked)
 
     def snapshot_chunk(self, sid: int, data: bytes) -> None:
         ends = self._learners[sid].chunk_ends
         ends.append(ends[-1] + len(data))
-        self._member.send(sid, SnapChunk(data))
+        self._local.outbox.send(sid, SnapChunk(data))
 
     def snapshot_end(self, sid: int, digest: int) -> None:
         self._learners[sid].enter(Stage.STREAMING)
-        self._member.send(sid, SnapEnd(digest))
+        self._local.outbox.send(sid, SnapEnd(digest))
 
     def send(self, digest_zxid: int, digest: int, is_last: bool, now: int) -> list[int]:
         """Send the learners what they lack.  Returns those that are too slow: they need a SNAP.
@@ -70,7 +71,7 @@ class Stream:
         for sid, progress in self._learners.items():
             if progress.stage is not Stage.STREAMING:
                 continue
-            if progress.sent < self._window.base:
+            if progress.sent < self._log.base:
                 slow.append(sid)
             else:
                 self._feed(sid, progress, digest_zxid, digest, is_last, now)
@@ -79,23 +80,25 @@ class Stream:
     def _feed(
         self, sid: int, progress: Progress, digest_zxid: int, digest: int, is_last: bool, now: int
     ) -> None:
-        window, flow = self._window, progress.flow
+        log = self._log
+        flow = progress.flow
         most = flow.inflight_bytes + BYTES_PER_PASS
         if is_last:
-            most = self._member.options.inflight_bytes_max
-        while progress.sent < window.due and flow.inflight_bytes < most:
+            most = self._local.options.inflight_bytes_max
+        while progress.sent < log.due and flow.inflight_bytes < most:
             if flow.is_full and not is_last:
-                next_entry = window.after(progress.sent, 1)
+                next_entry = log.after(progress.sent, 1)
                 if not flow.admits(bytes_of(next_entry)):
                     break
             self._send_entries(sid, progress, digest_zxid, digest, now)
-        progress.caught_up |= progress.sent >= window.due
-        committed = min(window.committed, progress.sent)
-        if committed > progress.told:
-            progress.told = committed
+        if progress.sent >= log.due:
+            progress.caught_up = True
+        committed = min(log.committed, progress.sent)
+        if committed > progress.commit_sent:
+            progress.commit_sent = committed
             if digest_zxid > committed:
                 digest_zxid = digest = 0
-            self._member.send(sid, Commit(committed, digest_zxid, digest))
+            self._local.outbox.send(sid, Commit(committed, digest_zxid, digest))
 
     def _send_entries(
         self, sid: int, progress: Progress, digest_zxid: int, digest: int, now: int
@@ -106,14 +109,14 @@ class Stream:
             self._frames[progress.sent] = made
         frame, size = made
         progress.sent = frame.entries[-1][0]
-        progress.told = max(progress.told, frame.committed)
+        progress.commit_sent = max(progress.commit_sent, frame.committed)
         progress.flow.add(progress.sent, size, now)
-        self._member.send(sid, frame)
+        self._local.outbox.send(sid, frame)
 
     def _make_frame(self, sent: int, digest_zxid: int, digest: int) -> tuple[Propose, int]:
-        window = self._window
-        entries = window.after(sent, self._member.options.frame_bytes_max)
-        committed = min(window.committed, entries[-1].zxid)
+        log = self._log
+        entries = log.after(sent, self._local.options.frame_bytes_max)
+        committed = min(log.committed, entries[-1].zxid)
         if digest_zxid > committed:
             digest_zxid = digest = 0
         rows = [(entry.zxid, entry.kind, entry.data) for entry in entries]
@@ -131,20 +134,25 @@ class Stream:
         way, so with five of them a learner would be dropped 8 MiB behind the commits.
         Only the hindmost learner is given up: the window is not full because of the others.
         """
-        window, learners = self._window, self._learners
-        if window.held_bytes <= window.bytes_max:
+        log = self._log
+        learners = self._learners
+        if log.held_bytes <= log.bytes_max:
             return
         if not learners:  # the rest would cost a single server 0.7 % of a write
-            window.trim(window.applied)
+            log.trim(log.applied)
             return
-        needed, stages = window.applied, (Stage.SNAPSHOT, Stage.STREAMING)
-        reading = [each for each in learners.values() if each.stage in stages]
-        behind = [each for each in reading if window.base <= each.sent < needed]
-        hindmost = min([each.sent for each in behind], default=needed)
+        needed = log.applied
+        behind = []
+        for progress in learners.values():
+            is_reading = progress.stage in (Stage.SNAPSHOT, Stage.STREAMING)
+            if is_reading and log.base <= progress.sent < needed:
+                behind.append(progress)
+        hindmost = min([progress.sent for progress in behind], default=needed)
         for progress in behind:
-            receives = progress.stage is Stage.SNAPSHOT
-            catches_up = receives or (progress.snapshot_begun and not progress.caught_up)
-            patience = PATIENCE_CATCHING_UP if catches_up else PATIENCE
-            if progress.sent > hindmost or window.has_room(patience):
+            patience = PATIENCE
+            is_after_snapshot = progress.snapshot_begun and not progress.caught_up
+            if progress.stage is Stage.SNAPSHOT or is_after_snapshot:
+                patience = PATIENCE_CATCHING_UP
+            if progress.sent > hindmost or log.has_room(patience):
                 needed = min(needed, progress.sent)
-        window.trim(needed)
+        log.trim(needed)

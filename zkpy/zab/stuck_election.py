@@ -3,7 +3,7 @@
 The input is what voters say about themselves in their datagrams; the result is None, or why no
 leader can be elected. Pure: no time, no messages.
 
-The verdict needs the word of *every* voter, since one that is merely slow or away may still
+The verdict needs a report of *every* voter, since one that is merely slow or away may still
 complete the quorum. And none of them may have a leader, since the voter set known here may be an
 old one. Meanwhile the members wait and do not exit: as soon as one more sound member is there, they
 elect a leader with it.
@@ -25,8 +25,8 @@ _FAULTS = {
 
 
 @dataclass(frozen=True, slots=True)
-class Word:
-    """One voter's word about itself."""
+class Report:
+    """One voter's report about itself."""
 
     standing: int
     cluster_id: bytes
@@ -40,35 +40,37 @@ class Word:
     """When the voter began to say so."""
 
 
-def why_stuck(voters: VoterSet, words: Mapping[int, Word]) -> str | None:
+def why_stuck(voters: VoterSet, reports: Mapping[int, Report]) -> str | None:
     """Why none of these voters can ever be elected; None if one can, or if there is doubt.
 
-    `words` includes this member. Blank members that have met only blank ones may found an ensemble,
-    so the verdict needs one that is or was a member.
+    `reports` includes this member. Blank members that have met only blank ones may found an
+    ensemble, so the verdict needs one that is or was a member.
     """
     sids = sorted(voters.voters())
-    if not sids or not all(sid in words and words[sid].looks for sid in sids):
+    if not sids or not all(sid in reports and reports[sid].looks for sid in sids):
         return None
-    if not any(words[sid].standing in SETTLED for sid in sids):
+    if not any(reports[sid].standing in SETTLED for sid in sids):
         return None
-    sound = [_kin(words, sids, words[sid]) for sid in sids if words[sid].standing in RECORDED]
+    sound = [_kin(reports, sids, reports[sid]) for sid in sids if reports[sid].standing in RECORDED]
     if any(voters.won(kin) for kin in sound):
         return None
-    return _explain(sids, max(sound, key=len, default=[]), words)
+    return _explain(sids, max(sound, key=len, default=[]), reports)
 
 
-def _kin(words: Mapping[int, Word], sids: list[int], one: Word) -> list[int]:
+def _kin(reports: Mapping[int, Report], sids: list[int], one: Report) -> list[int]:
     """Members of one ensemble whose vote counts."""
     return [
         sid
         for sid in sids
-        if words[sid].standing in RECORDED and words[sid].cluster_id == one.cluster_id
+        if reports[sid].standing in RECORDED and reports[sid].cluster_id == one.cluster_id
     ]
 
 
-def _explain(sids: list[int], sound: list[int], words: Mapping[int, Word]) -> str:
+def _explain(sids: list[int], sound: list[int], reports: Mapping[int, Report]) -> str:
     faults = [
-        f"server {sid} {_FAULTS[Standing(words[sid].standing)]}" for sid in sids if sid not in sound
+        f"server {sid} {_FAULTS[Standing(reports[sid].standing)]}"
+        for sid in sids
+        if sid not in sound
     ]
     whole = " and ".join(f"server {sid}" for sid in sound) or "none"
     return (

@@ -39,9 +39,12 @@ def plan_sync(marks: Sequence[Mark], log: Window) -> Plan:
     last = marks[0][0]
     for zxid, chain in marks:
         common = _common_point(zxid, chain, marks[-1][0], log)
-        if common is not None:
-            way = Way.DIFF if common[0] == last else Way.TRUNC
-            return Plan(way, *common)
+        if common is None:
+            continue
+        common_zxid, common_chain = common
+        if common_zxid == last:
+            return Plan(Way.DIFF, common_zxid, common_chain)
+        return Plan(Way.TRUNC, common_zxid, common_chain)
     return Plan(Way.SNAP)
 
 
@@ -49,7 +52,9 @@ def _common_point(zxid: int, chain: int, floor: int, log: Window) -> Mark | None
     """The newest entry at or before a mark, of the mark's epoch, that both logs hold."""
     known = log.chain_at(zxid)
     if known is not None:
-        return (zxid, chain) if known == chain else None
+        if known == chain:
+            return (zxid, chain)
+        return None
     before = log.last_before(zxid)
     if before < floor or not _same_epoch(before, zxid):
         return None
@@ -59,5 +64,5 @@ def _common_point(zxid: int, chain: int, floor: int, log: Window) -> Mark | None
 
 
 def _same_epoch(before: int, zxid: int) -> bool:
-    """Whether both are of one epoch, and in order: a window's base may lie beyond the second."""
+    """Whether both are of one epoch, and in order: a log's base may lie beyond the second."""
     return before <= zxid and zxids.epoch_of(before) == zxids.epoch_of(zxid)

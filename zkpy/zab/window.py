@@ -133,10 +133,11 @@ class Window:
         """Bytes of all entries since the very first one."""
         return self._dropped_bytes + self.held_bytes
 
-    def note_saved(self, zxid: int, size: int) -> None:
+    def record_saved(self, zxid: int, size: int) -> None:
         """Entries up to `zxid` are durable, at which the log had that `size`."""
         if zxid > self.saved:
-            self.saved, self._saved_bytes = zxid, size
+            self.saved = zxid
+            self._saved_bytes = size
 
     # --- finding
 
@@ -164,13 +165,16 @@ class Window:
     def last_before(self, zxid: int) -> int:
         """The last entry held up to `zxid`; `base` if there is none."""
         position = self.position(zxid)
-        return self.entries[position - 1].zxid if position else self.base
+        if position:
+            return self.entries[position - 1].zxid
+        return self.base
 
     def after(self, zxid: int, bytes_max: int) -> list[Entry]:
         """Entries behind `zxid` that are due, up to about `bytes_max`, and at least one."""
         start = end = self.position(zxid)
         size = 0
-        entries, until = self.entries, self._due_until - self._dropped
+        entries = self.entries
+        until = self._due_until - self._dropped
         while end < until and size < bytes_max:
             size += len(entries[end].data) + ENTRY_OVERHEAD_BYTES
             end += 1
@@ -203,12 +207,17 @@ class Window:
         until = self.ready
         if until <= self.applied:
             return []
-        start, end = self.position(self.applied), self.position(until)
+        start = self.position(self.applied)
+        end = self.position(until)
         if end - start > count:
             end = start + count
             until = self.entries[end - 1].zxid
         self.applied = until
         return self.entries[start:end]
+
+    def return_committed(self, zxid: int) -> None:
+        """The entries behind `zxid` were taken, but not applied."""
+        self.applied = zxid
 
     def truncate(self, zxid: int) -> None:
         """Drop the entries behind `zxid`, which is held or is `base`.
@@ -223,9 +232,13 @@ class Window:
         while self._firsts and self._firsts[-1] > zxid:
             del self._firsts[-1], self._starts[-1]
         self.last = zxid
-        self.chain = self.entries[-1].chain if keep else self.base_chain
+        if keep:
+            self.chain = self.entries[-1].chain
+        else:
+            self.chain = self.base_chain
         if self.saved > zxid:
-            self.saved, self._saved_bytes = zxid, self.size
+            self.saved = zxid
+            self._saved_bytes = self.size
         self._flushed = min(self._flushed, self._dropped + keep)
         self.release()
 

@@ -12,13 +12,14 @@ from typing import Final
 from zkpy.base.effects import DiskBatch, Entry, Identity, SnapEvent, SnapStep
 from zkpy.base.steps import earlier
 from zkpy.base.zxid import COUNTER_MAX
-from zkpy.wire.peer import Notification, Ping, ReplicaMessage, Role, Standing
+from zkpy.wire.peer import Notification, Ping, Role, Standing
 from zkpy.zab.counts import Counts, Timings
 from zkpy.zab.election import Election
 from zkpy.zab.leader import Leading, Phase
 from zkpy.zab.learner import Learning
 from zkpy.zab.looker import Looking
 from zkpy.zab.member import CONFIG, Member, ZabOptions
+from zkpy.zab.outbox import ZabReady
 from zkpy.zab.progress import Progress, find_successors
 from zkpy.zab.quorum import Members, VoterSet
 from zkpy.zab.role import ActiveRole
@@ -62,31 +63,6 @@ class ZabStatus:
     silent: list[int]
     why_waiting: str | None
     timings: Timings
-
-
-class ZabReady:
-    """The effects of one pass.  An effect that depends on a disk write comes only after `saved`."""
-
-    def __init__(
-        self,
-        disk: DiskBatch | None,
-        peers: list[tuple[int, object]],
-        votes: list[tuple[int, object]],
-        peer_closes: list[int],
-        snapshots: list[int],
-        halt: str | None,
-        alarm: str | None,
-    ) -> None:
-        self.disk = disk
-        self.peers = peers
-        self.votes = votes
-        self.peer_closes = peer_closes
-        self.snapshots = snapshots
-        """Learners that need a snapshot of the present state; begin it now."""
-        self.halt = halt
-        self.alarm = alarm
-        """A problem that the operator has to know: no leader can be elected (see `stuck_election`),
-        or a member of another ensemble was met."""
 
 
 class Zab:
@@ -139,18 +115,18 @@ class Zab:
         self._looking_since = now
         self._idle_since: int | None = None
         """Since when this member has not served for want of a leader; None while it serves."""
-        self.stirred = True
+        self.has_ready = True
         """An input came since the last `ready`. Without one there is nothing to write or send,
         except proposals that wait for others."""
         self._look(now)
-        self._settle(now)
+        self._finish_input(now)
 
     # --- facts
 
     @property
     def log(self) -> Window:
         """Only to be read.  A SNAP replaces it."""
-        return self.member.window
+        return self.member.log
 
     @property
     def voters(self) -> VoterSet:
@@ -183,11 +159,13 @@ class Zab:
     @property
     def dial(self) -> int | None:
         """The member to which the shell has to keep a link."""
-        return None if self.leader == self.me else self.leader
+        if self.leader == self.me:
+            return None
+        return self.leader
 
     @property
     def has_links(self) -> bool:
-        return bool(self.member.links)
+        return bool(self.member.outbox.links)
 
     @property
     def keeps_clients(self) -> bool:
@@ -199,7 +177,9 @@ class Zab:
 
     @property
     def _progress(self) -> dict[int, Progress]:
-        return self.active.progress if isinstance(self.active, Leading) else {}
+        if isinstance(self.active, Leading):
+            return self.active.progress
+        return {}
 
     @property
     def learners(self) -> list[int]:
@@ -210,7 +190,11 @@ class Zab:
     def lags(self) -> dict[int, int]:
         """A leader's learners that are up to date -> entries that each has not acknowledged."""
         last = self.log.last
-        return {sid: last - each.acked for sid, each in self._progress.items() if each.up_to_date}
+        return {
+            sid: last - progress.acked
+            for sid, progress in self._progress.items()
+            if progress.up_to_date
+        }
 
     @property
     def successors(self) -> list[int]:
@@ -219,19 +203,27 @@ class Zab:
     def count_unanswered(self, sid: int) -> int:
         """A leader's rounds of pings that a linked learner has yet to answer."""
         progress = self._progress.get(sid)
-        return 0 if progress is None else self._leading.rounds.round - progress.answered
+        if progress is None:
+            return 0
+        return self._leading.rounds.round - progress.answered
 
     def status(self, now: int) -> ZabStatus:
-        member, election, hearing, log = self.member, self.election, self.active.hearing, self.log
-        leads = self.role is Role.LEADING
-        has_links = not leads or member.voters.won([self.me, *self._progress])
-        unsaved = max(0, log.position(log.committed) - log.position(log.saved))
+        member = self.member
+        election = self.election
+        hearing = self.active.hearing
+        log = self.log
+        if self.role is Role.LEADING:
+            has_links = member.voters.won([self.me, *self._progress])
+            lag = max(self.lags.values(), default=0)
+        else:
+            has_links = True
+            lag = max(0, log.position(log.committed) - log.position(log.saved))
         why = election.other_tokens or election.why_stuck or election.why_waiting(now)
         return ZabStatus(
             is_in_touch=has_links and not (hearing.doubts or hearing.is_cut_off),
-            lag=max(self.lags.values(), default=0) if leads else unsaved,
+            lag=lag,
             is_blank=member.standing is Standing.BLANK,
-            has_slow_disk=member.disk.is_slow,
+            has_slow_disk=member.disk_watch.is_slow,
             silent=list(election.silent),
             why_waiting=why or election.strangers,
             timings=member.timings,
@@ -255,7 +247,7 @@ class Zab:
         """At the end of a pass, before `ready`."""
         active = self.active
         if isinstance(active, Leading) and active.phase is Phase.BROADCAST:
-            active.counts.time_proposals(now)
+            active.metrics.time_proposals(now)
 
     # --- for the replica of a leader
 
@@ -273,14 +265,14 @@ class Zab:
         """
         assert self.serving, "only a serving leader proposes"
         leading = self._leading
-        self.stirred = True
-        # Without calls for transactions, which are the hot path.
+        self.has_ready = True
         if kind:
             zxid = leading.propose(kind, data)
         else:
-            zxid = leading.window.append_next(kind, data, meaning)
+            # Transactions are the hot path, so they go to the log directly.
+            zxid = leading.log.append_next(kind, data, meaning)
         if zxid & COUNTER_MAX >= self._entries_max:
-            leading.fill_up()
+            leading.exhaust_epoch()
             self.serving = False
         return zxid
 
@@ -288,13 +280,13 @@ class Zab:
     def changing_voters(self) -> bool:
         """Whether a change of voters is under way; there is one at a time."""
         voters = self.member.voters
-        return voters.joint or voters.version > self.member.window.applied
+        return voters.joint or voters.version > self.member.log.applied
 
     @property
     def deciding_voters(self) -> bool:
         """Whether the outcome of that change is open; once decided, it completes by itself."""
         voters = self.member.voters
-        return voters.joint and voters.version > self.member.window.applied
+        return voters.joint and voters.version > self.member.log.applied
 
     def may_change_voters(self, new: Members) -> bool:
         """Whether `propose_voters` may be called. If not, answer NEW_CONFIG_NO_QUORUM, or
@@ -310,7 +302,7 @@ class Zab:
         """
         assert self.may_change_voters(new)
         leading = self._leading
-        self.stirred = True
+        self.has_ready = True
         zxid = leading.propose(CONFIG, self.voters.join(new, note).encode())
         self.serving = leading.serving
         return zxid
@@ -319,16 +311,20 @@ class Zab:
         """A token: `confirmed >= token` once a quorum has answered a round that began after this
         call.  Tokens end with the leadership."""
         assert self.serving
-        self.stirred = True
+        self.has_ready = True
         return self._leading.rounds.confirm()
 
     @property
     def confirmed(self) -> int:
-        return self.active.rounds.confirmed if isinstance(self.active, Leading) else 0
+        if isinstance(self.active, Leading):
+            return self.active.rounds.confirmed
+        return 0
 
     def snapshot_room(self, sid: int) -> int | None:
         """Number of bytes that a learner's snapshot has room for; None: drop that snapshot."""
-        return self.active.stream.snapshot_room(sid) if isinstance(self.active, Leading) else None
+        if isinstance(self.active, Leading):
+            return self.active.stream.snapshot_room(sid)
+        return None
 
     def snapshot_delivered(self, sid: int) -> int | None:
         """The bytes of its snapshot that a learner has acknowledged; None if it gets none."""
@@ -340,12 +336,12 @@ class Zab:
         return progress.snapshot_bytes_acked
 
     def snapshot_chunk(self, sid: int, data: bytes) -> None:
-        self.stirred = True
+        self.has_ready = True
         self._leading.stream.snapshot_chunk(sid, data)
 
     def snapshot_end(self, sid: int, digest: int) -> None:
         """The snapshot is complete; `digest` is that of its state."""
-        self.stirred = True
+        self.has_ready = True
         self._leading.stream.snapshot_end(sid, digest)
 
     # --- inputs
@@ -353,46 +349,43 @@ class Zab:
     def go_on(self, now: int) -> None:
         """An operator lets this member begin an ensemble now (see `bootstrap`)."""
         self.election.go_on(now)
-        self._settle(now)
+        self._finish_input(now)
 
     def receive(self, sid: int, message: object, now: int) -> None:
         """A message of the link with `sid`."""
-        if sid in self.member.links:
+        if sid in self.member.outbox.links:
             self.active.receive(sid, message, now)
-            self._settle(now)
+            self._finish_input(now)
 
     def hear_bytes(self, sid: int, now: int) -> None:
         """A part of a message has arrived from `sid`.  That ends a silence, and so may put off an
         election.  It confirms nothing: only the answer to a round of pings does."""
-        if sid in self.member.links:
+        if sid in self.member.outbox.links:
             self.active.hear_bytes(sid, now)
-            self._settle(now)
+            self._finish_input(now)
 
     def link_up(self, sid: int, now: int) -> None:
-        self.member.links[sid] = None
+        self.member.outbox.link_up(sid)
         self.active.link_up(sid, now)
-        self._settle(now)
+        self._finish_input(now)
 
     def link_down(self, sid: int, now: int) -> None:
-        member = self.member
-        if sid in member.closes:
-            member.closes.remove(sid)
-        if sid in member.links:
-            del member.links[sid]
-            member.forget_messages(sid)
+        was_linked = sid in self.member.outbox.links
+        self.member.outbox.link_down(sid)
+        if was_linked:
             self.active.link_down(sid)
-            self._settle(now)
+            self._finish_input(now)
 
     def drop_link(self, sid: int, why: str, now: int) -> None:
         """The replica cannot decode a message that came by `send`."""
         self.active.drop(sid, why)
-        self._settle(now)
+        self._finish_input(now)
 
     def resign(self, why: str, now: int) -> None:
         """Give up a leadership with the next `ready`, and give other members time to take over."""
         if isinstance(self.active, Leading):
-            self.active.leaving.resign(why, now)
-        self._settle(now)
+            self.active.hand_over.resign(why, now)
+        self._finish_input(now)
 
     def hand_over(self, successor: int | None, why: str, now: int) -> bool:
         """Propose nothing more, and give up a leadership as soon as that voter, or any with None,
@@ -401,9 +394,9 @@ class Zab:
         Returns False, and changes nothing, if this member does not lead or has no such voter."""
         active = self.active
         if isinstance(active, Leading) and active.serving:
-            active.serving = not active.leaving.begin(successor, why, now)
-        self._settle(now)
-        return isinstance(active, Leading) and active.leaving.until is not None
+            active.serving = not active.hand_over.begin(successor, why, now)
+        self._finish_input(now)
+        return isinstance(active, Leading) and active.hand_over.until is not None
 
     def receive_vote(self, sid: int, notification: Notification, now: int) -> None:
         """An election datagram. `sid` is the sender as the transport identified it."""
@@ -412,47 +405,49 @@ class Zab:
         if self.active.is_over:
             # A leader that has just handed over would answer that it leads, and its successor
             # would follow it again.
-            self._settle(now)
-        news = self.election.receive(notification, now)
-        later = notification.round - self.election.round
-        if news and notification.role == Role.LOOKING and later >= 0:
-            self.active.hear_looking(notification, later > 0)
-        rival = self.election.find_rival(now) if self.role is Role.LEADING else None
-        if rival:
-            self.active.fail(rival)
-        self._settle(now)
+            self._finish_input(now)
+        is_news = self.election.receive(notification, now)
+        rounds_ahead = notification.round - self.election.round
+        if is_news and notification.role == Role.LOOKING and rounds_ahead >= 0:
+            self.active.hear_looking(notification, again=rounds_ahead > 0)
+        if self.role is Role.LEADING:
+            rival = self.election.find_rival(now)
+            if rival is not None:
+                self.election.yield_to_rival()
+                self.active.fail(rival)
+        self._finish_input(now)
 
     def saved(self, number: int, now: int) -> None:
         """The batch handed out by `ready` is durable."""
         self.member.saved(number)
         self.active.saved(now)
-        self._settle(now)
+        self._finish_input(now)
 
     def snap_loaded(self, now: int) -> None:
         """The snapshot that came in is decoded, and its digest is right."""
         self.active.snap_loaded()
-        self._settle(now)
+        self._finish_input(now)
 
     def on_digest_mismatch(self, now: int) -> None:
         """The state here is wrong: stop serving and ask for a SNAP (A12).
 
         The log is sound, so the member still votes and acknowledges, but it is no candidate.
         """
-        self.member.wants_snapshot = True
+        self.member.ask_for_snapshot()
         if self.member.voters.alone(self.member.me):
-            self.member.halt = (
+            self.member.outbox.halt(
                 "the data does not match its digest, and there is no other server to copy it from"
             )
         else:
             self.active.fail("the data here does not match its digest")
-        self._settle(now)
+        self._finish_input(now)
 
     def handle_timer(self, now: int) -> None:
         self.member.handle_timer(now)
         self.active.handle_timer(now)
         if self.role is Role.LEADING:
             self.election.ask_others(now)
-        self._settle(now)
+        self._finish_input(now)
 
     def deadline(self) -> int | None:
         """When `handle_timer` is due next; 0: at once.
@@ -468,7 +463,7 @@ class Zab:
         """This process stood still (SIGSTOP, a long apply); call it before the next input."""
         self.member.watch_disk(now, stood_still=True)
         self.active.stood_still(now)
-        self._settle(now)
+        self._finish_input(now)
 
     # --- roles
 
@@ -482,10 +477,12 @@ class Zab:
         if leader == self.member.me:
             self._lead(now)
         else:
-            for sid in list(self.member.links):
-                self.member.close(sid)  # those were dialed by others; a learner dials its leader
+            for sid in list(self.member.outbox.links):
+                self.member.outbox.close(
+                    sid
+                )  # those were dialed by others; a learner dials its leader
             self._enter(Learning(self.member, leader, now), leader, now)
-        self._settle(now)
+        self._finish_input(now)
 
     def _lead(self, now: int) -> None:
         callers = self.active.callers
@@ -499,9 +496,12 @@ class Zab:
         self.member.timings.election.add(now - self._looking_since)
         retries = self.election.retries
         retries.begin(leader, self.election.epoch_of(leader), now)
-        self.member.warning = retries.take_warning(self.why_looking, now) or self.member.warning
-        self.active, self.leader = active, leader
-        self._show()
+        warning = retries.take_warning(self.why_looking, now)
+        if warning is not None:
+            self.member.outbox.warn(warning)
+        self.active = active
+        self.leader = leader
+        self._publish_role()
 
     def _look(self, now: int) -> None:
         """Look for a leader. Unfinished work of the last role is discarded."""
@@ -510,23 +510,23 @@ class Zab:
         self._looking_since = now
         if self._idle_since is None:
             self._idle_since = now
-        member, callers = self.member, self.active.callers
+        member = self.member
+        callers = self.active.callers
         member.abandon_staging()
         self.active = Looking(member, self.election, callers)
-        self.member.window.release()
+        self.member.log.release()
         self.leader = None
-        self._show()
-        for sid in list(member.links):
+        self._publish_role()
+        for sid in list(member.outbox.links):
             if sid not in callers:
-                member.close(sid)
-        member.replica_messages.clear()
-        member.pings.clear()
+                member.outbox.close(sid)
+        member.inbox.discard_messages()
         if self.options.elects and not member.adopting:
             self.election.begin(now)
 
-    def _settle(self, now: int) -> None:
+    def _finish_input(self, now: int) -> None:
         """After any input: carry out its consequences, and update the public attributes."""
-        self.stirred = True
+        self.has_ready = True
         active = self.active
         if active.hearing.doubts or self._doubts.is_own:
             self._weigh_doubts(now)
@@ -537,21 +537,27 @@ class Zab:
                 self.lost = Lost(self.leader, now, self.why_looking)
                 self.keep_until = active.keep_until
             self._look(now)
-        leader = self.election.decide(now) if self.role is Role.LOOKING else None
-        if leader is not None:
-            self.decide(leader, now)
-            return
-        self._show()
+        if self.role is Role.LOOKING:
+            leader = self.election.decide(now)
+            if leader is not None:
+                self.decide(leader, now)
+                return
+        self._publish_role()
         if self.serving and self._idle_since is not None:
-            idle_ms, self._idle_since, self.keep_until = now - self._idle_since, None, None
-            self.member.timings.unavailable.add(idle_ms)
-            if self.role is Role.LEADING:
-                self.member.timings.leader_unavailable.add(idle_ms)
-            self.active.time_return(now)
-            if 0 < self._served_epoch < self.epoch:
-                self._counts.leader_changes += 1
-            self._served_epoch = self.epoch
-            self.election.retries.note_serving(self.epoch)
+            self._record_return(now - self._idle_since, now)
+
+    def _record_return(self, idle_ms: int, now: int) -> None:
+        """This member serves again."""
+        self._idle_since = None
+        self.keep_until = None
+        self.member.timings.unavailable.add(idle_ms)
+        if self.role is Role.LEADING:
+            self.member.timings.leader_unavailable.add(idle_ms)
+        self.active.time_return(now)
+        if 0 < self._served_epoch < self.epoch:
+            self._counts.leader_changes += 1
+        self._served_epoch = self.epoch
+        self.election.retries.record_serving(self.epoch)
 
     def _weigh_doubts(self, now: int) -> None:
         """Leave a silent leader if a quorum does."""
@@ -561,17 +567,19 @@ class Zab:
         if self.election.doubt(active.hearing.doubts, active.hearing.failover_ms, now):
             active.fail("a majority has not heard the leader within failoverTimeout")
 
-    def _show(self) -> None:
+    def _publish_role(self) -> None:
         """Update the public attributes, and what the election answers."""
         active = self.active
         self.serving = active.serving
         self.paused = active.hearing.paused
-        old, new = self.role, active.role
+        old = self.role
+        new = active.role
         if new is not old or active.epoch != self.epoch:
             assert new is old or (old, new) in MOVES, f"from {old} to {new}"
-            self.role, self.epoch = new, active.epoch
+            self.role = new
+            self.epoch = active.epoch
             if self.leader is not None:
-                self.election.settle(new, self.leader, self.epoch)
+                self.election.end(new, self.leader, self.epoch)
 
     # --- for the replica
 
@@ -579,60 +587,59 @@ class Zab:
         """Take the next committed entries, in order, each once: apply them all.  Fewer than `count`
         means that no more are ready."""
         member = self.member
-        assert not (member.snaps and any(each.step is SnapStep.ADOPT for each in member.snaps)), (
-            "take_snap comes first: these entries are for the new state"
-        )
-        member.history.forget(member.window.applied)  # what is taken now may still be returned
-        return member.window.take_committed(count)
+        for event in member.inbox.snap_events:
+            assert event.step is not SnapStep.ADOPT, "take_snap has to come before take_committed"
+        member.voter_history.forget(member.log.applied)  # what is taken now may still be returned
+        return member.log.take_committed(count)
 
     def return_committed(self, zxid: int) -> None:
         """The entries behind `zxid` that were taken are applied later: they come again."""
-        self.member.window.applied = zxid
+        self.member.log.return_committed(zxid)
 
     def send(self, sid: int, data: bytes) -> bool:
         """Send to the replica at the other end of a link, behind this pass's frames.
 
         False if no link can carry it; then treat it as lost.
         """
-        if sid not in self.member.links or not self.active.carries(sid):
+        if sid not in self.member.outbox.links or not self.active.carries(sid):
             return False
-        self.stirred = True
-        self.member.out_replica_messages.append((sid, ReplicaMessage(data)))
+        self.has_ready = True
+        self.member.outbox.send_to_replica(sid, data)
         return True
 
     def take_replica_messages(self) -> list[tuple[int, bytes]]:
         """Messages that replicas sent by `send`: (server id, data), FIFO per sender."""
-        messages, self.member.replica_messages = self.member.replica_messages, []
-        return messages
+        return self.member.inbox.take_replica_messages()
 
     def take_pings(self) -> list[tuple[int, Ping]]:
         """The pings that have come, each with its sender."""
-        pings, self.member.pings = self.member.pings, []
-        return pings
+        return self.member.inbox.take_pings()
 
     def take_snap(self) -> list[SnapEvent]:
         """A SNAP coming in; call it before `take_committed`."""
-        snaps, self.member.snaps = self.member.snaps, []
-        return snaps
+        return self.member.inbox.take_snap_events()
 
     def take_digest(self, zxid: int) -> int | None:
         """The leader's digest at this entry, if it has sent one: see `on_digest_mismatch`."""
         digests = self.member.digests
-        return digests.pop(zxid, None) if digests else None
+        if not digests:
+            return None
+        return digests.pop(zxid, None)
 
     def take_warnings(self) -> list[str]:
         """Lines for the operator's log, each once."""
-        warning, self.member.warning = self.member.warning, None
-        return [each for each in (self.member.disk.take_warning(), warning) if each is not None]
+        warnings = (self.member.disk_watch.take_warning(), self.member.outbox.take_warning())
+        return [warning for warning in warnings if warning is not None]
 
     def fill_pings_by(self, make_ping: Callable[[int], Ping]) -> None:
         """The function returns the ping of a round, with the fields that the replica fills in."""
-        self.member.make_ping = make_ping
+        self.member.fill_pings_by(make_ping)
 
     def hurry(self, enough: int) -> bool:
         """Let a leader's new proposals leave with the next batch if they are `enough` and the last
         batch is committed; returns whether they do."""
-        active, log = self.active, self.member.window
+        active = self.active
+        log = self.member.log
         if not isinstance(active, Leading) or log.gathered < enough or log.committed < log.due:
             return False
         active.batches.hurry()
@@ -641,24 +648,20 @@ class Zab:
     def take_batch(self, digest_zxid: int, digest: int, now: int) -> DiskBatch | None:
         """The writes that are due, before the other effects of `ready`; None while a batch is
         written."""
-        self.active.depart(now)
+        self.active.release_batch(now)
         member = self.member
-        return None if member.halt else member.take_batch(digest_zxid, digest)
+        if member.outbox.why_halted:
+            return None
+        return member.take_batch(digest_zxid, digest)
 
     def ready(self, digest_zxid: int, digest: int, now: int = 0) -> ZabReady:
         """What to write and send, once all entries of `take_committed` are applied, up to
         `digest_zxid`."""
         member = self.member
-        self.active.depart(now)
+        self.active.release_batch(now)
         snapshots = self.active.flush(digest_zxid, digest, now)
         if member.digests:
-            member.digests = {z: d for z, d in member.digests.items() if z > digest_zxid}
-        votes, member.votes = member.votes, []
-        peers = member.out + member.out_replica_messages
-        member.out, member.out_replica_messages = [], []
-        closes, member.closes = member.closes, []
+            member.forget_digests(digest_zxid)
         disk = member.take_batch(digest_zxid, digest)
-        alarm = "; ".join(member.alarms) if member.alarms else None
-        member.alarms.clear()
-        self.stirred = False
-        return ZabReady(disk, peers, votes, closes, snapshots, member.halt, alarm)
+        self.has_ready = False
+        return member.outbox.take_ready(disk, snapshots)

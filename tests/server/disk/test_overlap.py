@@ -29,7 +29,7 @@ class Crowd:
         clients = [world.connect() for _ in range(count + 1)]
         clients[0].create("/a")
         world.replica.zab.active.batches = Batches(Limits().batch_ms)
-        self.window = world.replica.zab.member.window
+        self.window = world.replica.zab.log
         self.now = world.now * 1_000_000
         monkeypatch.setattr(driver, "monotonic_ns", lambda: self.now)
         monkeypatch.setattr(driver, "monotonic_ms", lambda: self.now // 1_000_000)
