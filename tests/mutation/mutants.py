@@ -13,7 +13,8 @@ PROBES = "zkpy_probes"
 ORDERS = {ast.Lt: "<", ast.LtE: "<=", ast.Gt: ">", ast.GtE: ">="}
 SHIFTED = {"<": "<=", "<=": "<", ">": ">=", ">=": ">"}
 LOGS = re.compile(
-    r"(\w+\.)*_?(log|logger|LOG)(\.\w+)?\(|[\w.]*\.(debug|info|warn|warning|exception)\("
+    r"(\w+\.)*_?(log|logger|LOG)(\.(log|error|critical))?\("
+    r"|[\w.]*\.(debug|info|warn|warning|exception)\("
 )
 NO_WIRING = re.compile(r"isinstance|len|min|max|int|str|bool|cast|super")
 """The arguments of these functions are not mutated."""
