@@ -304,3 +304,29 @@ def test_preallocation_needs_space_but_no_support(tmp_path, monkeypatch, code):
     else:
         file.preallocate(100)
         assert file.read(0, 200) == bytes(100)
+
+
+CHANGES = {
+    "open": lambda fs: fs.open("data/file"),
+    "create": lambda fs: fs.open("data/new", create=True),
+    "mkdir": lambda fs: fs.mkdir("data/new"),
+    "rename": lambda fs: fs.rename("data/file", "data/new"),
+    "unlink": lambda fs: fs.unlink("data/file"),
+    "rmdir": lambda fs: fs.rmdir("data/folder"),
+}
+
+
+@pytest.mark.parametrize("change", CHANGES)
+def test_a_directory_that_replaces_a_locked_one_stays_unchanged(change, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    fs = OsFileSystem()
+    fs.mkdir("data")
+    lock = fs.lock_dir("data")
+    os.rename("data", "data.bak")
+    os.makedirs("data/folder")
+    (tmp_path / "data/file").touch()
+    with pytest.raises(OSError, match="was replaced"):
+        CHANGES[change](fs)
+    assert fs.listdir("data") == ["file", "folder"]
+    lock.close()
+    fs.unlink("data/file")

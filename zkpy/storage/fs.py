@@ -452,6 +452,15 @@ class OsFile:
 class OsLock:
     _fd: int
 
+    def is_replaced(self, path: str) -> bool:
+        """Whether the lock is held, and its path now names another file."""
+        if self._fd < 0:
+            return False
+        try:
+            return not os.path.samestat(os.fstat(self._fd), os.stat(path))
+        except FileNotFoundError:
+            return False
+
     def close(self) -> None:
         """Release the lock.  The file stays: removing it would race with the next server."""
         if self._fd < 0:
@@ -467,12 +476,21 @@ class OsFileSystem:
     read_only: bool = False
     """Open files to read only, which needs no permission to write."""
     _lacks: dict[str, str] = attrs.field(factory=dict, init=False)
+    _locked_dirs: dict[str, OsLock] = attrs.field(factory=dict, init=False)
 
     @property
     def lacks(self) -> Sequence[str]:
         return tuple(self._lacks.values())
 
+    def _refuse_replaced(self, path: str) -> None:
+        """An operator may put other data in the place of a running server's directory.  The
+        server's next snapshot would spoil that data."""
+        for directory, lock in self._locked_dirs.items():
+            if path.startswith(f"{directory}/") and lock.is_replaced(directory):
+                raise OSError(errno.ESTALE, "the directory was replaced while in use", directory)
+
     def open(self, path: str, *, create: bool = False) -> File:
+        self._refuse_replaced(path)
         mode = os.O_RDONLY if self.read_only else os.O_RDWR
         flags = mode | os.O_CLOEXEC | (os.O_CREAT | os.O_EXCL if create else 0)
         fd = os.open(path, flags, 0o640)
@@ -490,15 +508,18 @@ class OsFileSystem:
         return sorted(os.listdir(path))
 
     def mkdir(self, path: str) -> None:
+        self._refuse_replaced(path)
         os.mkdir(path, 0o750)
         fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC)
         _give_to_owner(fd, path)
         os.close(fd)
 
     def rename(self, old: str, new: str) -> None:
+        self._refuse_replaced(new)
         os.rename(old, new)
 
     def unlink(self, path: str) -> None:
+        self._refuse_replaced(path)
         fd = open_large(path)
         if fd is None:
             os.unlink(path)
@@ -515,6 +536,7 @@ class OsFileSystem:
                 shrink(fd)
 
     def rmdir(self, path: str) -> None:
+        self._refuse_replaced(path)
         os.rmdir(path)
 
     def sync_dir(self, path: str) -> None:
@@ -574,7 +596,8 @@ class OsFileSystem:
                 if error.errno not in _CANNOT_LOCK_DIR:
                     raise
                 return None
-        return OsLock(fd)
+        self._locked_dirs[path] = OsLock(fd)
+        return self._locked_dirs[path]
 
     def entropy(self, length: int) -> bytes:
         return os.urandom(length)
