@@ -4,6 +4,7 @@ import errno
 import itertools
 import os
 import shutil
+import subprocess
 from contextlib import closing
 from pathlib import Path
 
@@ -201,7 +202,7 @@ def test_data_beside_member_is_moved_into_it(kind):
     BESIDE_THE_DATA[kind]()
     start_etcd()
     assert_whole(prepare())
-    assert os.listdir(ROOT) == ["member"] and os.listdir(MEMBER / "wal") == []
+    assert os.listdir(ROOT) == ["member"] and os.listdir(MEMBER / "wal") == ["zkpy.wal"]
     assert not peek(str(DATABASE)).markers
     assert (MEMBER / "from-etcd/snap/db").is_file() == (kind == "etcd's data")
 
@@ -246,6 +247,23 @@ def test_the_data_of_a_running_server_is_not_moved():
     assert DATABASE.is_file()
 
 
+def test_the_advice_for_a_member_on_another_volume_finishes_the_move(monkeypatch):
+    def rename(_, old, new):
+        if ("/member/" in old) != ("/member/" in new):
+            raise OSError(errno.EXDEV, "another mount")
+        os.rename(old, new)
+
+    leave_0_3_0()
+    monkeypatch.setattr(OsFileSystem, "rename", rename)
+    for _ in range(2):
+        with pytest.raises(ConfigError, match="another volume") as refusal:
+            prepare()
+    subprocess.run(str(refusal.value).split("`")[1].split(), cwd=ROOT, check=True)
+    assert_whole(prepare())
+    assert os.listdir(ROOT) == ["member"]
+    assert not (DATABASE / "has-member").exists(), "after the way back, 0.3.0 would start empty"
+
+
 def test_markers_without_data_keep_their_meaning():
     command("init", "one.cfg")
     assert "initialize" in peek(prepare().data_dir).markers
@@ -286,6 +304,25 @@ def test_a_log_whose_member_was_moved_away_is_kept():
     assert_refused("move that log away too", "--wal-dir=home/wal")
 
 
+@pytest.mark.parametrize("part", ["snap", "snap/db", "snap/db/*"])
+def test_no_empty_cluster_begins_in_half_of_member(part):
+    leave_0_3_0()
+    start_etcd()
+    subprocess.run(["sh", "-ec", f"rm -r {part}"], cwd=MEMBER, check=True)
+    assert_refused("was moved or emptied")
+    command("restore", "saved", "--name=b", f"--data-dir={DATA}")
+    start_etcd()
+
+
+def test_a_deleted_wal_directory_returns():
+    leave_0_3_0()
+    start_etcd()
+    shutil.rmtree(MEMBER / "wal")
+    start_etcd()
+    assert_whole(prepare())
+    assert [path.read_bytes() for path in MEMBER.glob("wal/*.wal")] == [b""]
+
+
 def test_the_log_of_etcd_without_its_database_is_refused():
     unpack(term=2)
     DATABASE.unlink()
@@ -320,7 +357,7 @@ def test_a_data_dir_within_member_is_served_as_it_is(path):
 )
 def test_each_command_takes_a_copy_of_any_level(words, path):
     command("restore", "saved", "--name=b", f"--data-dir={DATA}")
-    assert os.listdir(ROOT) == ["member"] and (MEMBER / "wal").is_dir()
+    assert os.listdir(ROOT) == ["member"] and any(MEMBER.glob("wal/*.wal"))
     shutil.copytree(path, "copy", copy_function=os.link)
     command(*words.split())
 

@@ -1,7 +1,7 @@
 """Finds the data in a directory of `zkpy etcd`, for every command that is given one.
 
-    --data-dir/member/snap/db/   all that `zkpy.storage.datadir` describes
-    --data-dir/member/wal/       empty; start scripts look for it
+    --data-dir/member/snap/db/       all that `zkpy.storage.datadir` describes
+    --data-dir/member/wal/zkpy.wal   empty; start scripts look for such a file
 
 etcd's runbooks move, copy and delete `member`, so nothing lies beside it.  The data has the name of
 etcd's database for two reasons: a copy of that path is a copy of the data, and etcd and earlier
@@ -18,7 +18,7 @@ from zkpy.base.errors import ConfigError
 from zkpy.config.config import Config
 
 MEMBER: Final = "member"
-WAL: Final = "member/wal"
+WAL_FILE: Final = "member/wal/zkpy.wal"
 DATABASE: Final = "member/snap/db"
 NEW_DATABASE: Final = "member/snap/db.new"
 """Holds the data while etcdutl's file still has the name `DATABASE`."""

@@ -78,7 +78,7 @@ def restore(config: Config, backup: Backup, now_ms: int, options: RestoreOptions
         if options.is_for_etcd:
             token = f"{options.token}\n" if options.token else None
             markers.change(config.data_dir, {markers.TOKEN: token})
-            member_directory.make_wal_directory(config.data_dir)
+            member_directory.make_wal_file(config.data_dir)
 
 
 def check_clock(backup: Backup, now_ms: int) -> None:

@@ -128,5 +128,5 @@ def _acquire(
         stack.enter_context(taken.pop_all())
     for note in recovered.notes:
         log.warning("%s: %s", config.data_dir, note)
-    member_directory.make_wal_directory(config.data_dir)
+    member_directory.make_wal_file(config.data_dir)
     return Resources(*ports, space, storage, replica, len(recovered.entries), plan, opened_ns)

@@ -11,8 +11,8 @@ The order of the steps makes a crash harmless, whichever release starts next:
 4. Move the other files, and remove `MOVING`.
 """
 
+import errno
 import logging
-import os
 from contextlib import closing
 from pathlib import Path
 from typing import Final
@@ -20,7 +20,7 @@ from typing import Final
 from zkpy.base.effects import Identity
 from zkpy.base.errors import ConfigError
 from zkpy.config import Config
-from zkpy.config.member_directory import DATABASE, MEMBER, MOVING, holds_data, is_half_moved
+from zkpy.config.member_directory import DATABASE, MOVING, WAL_FILE, holds_data, is_half_moved
 from zkpy.start import markers
 from zkpy.start.data import find_server_id, open_storage
 from zkpy.start.markers import DISK
@@ -32,7 +32,7 @@ from zkpy.storage.fs import join, make_dirs, parent, write_new
 log = logging.getLogger("zkpy.server")
 
 _HAS_MEMBER: Final = "has-member"
-_NOTES: Final = ("member/wal/zkpy.wal", DATABASE)
+_NOTES: Final = (WAL_FILE, DATABASE)
 _NOTE_BEGINS: Final = b"This file is no database and no backup"
 
 
@@ -70,7 +70,6 @@ def move_into_member(config: Config) -> None:
     """Raises ConfigError or StorageError before any change if the data could not be served."""
     root = config.data_dir
     database = join(root, DATABASE)
-    _refuse_other_volume(root)
     storage, recovered = open_storage(config)
     with closing(storage):
         if holds_data(database):
@@ -111,21 +110,20 @@ def drop_unfinished(config: Config) -> None:
             _remove(join(root, name))
 
 
-def _refuse_other_volume(root: str) -> None:
-    member = join(root, MEMBER)
-    if os.path.exists(member) and os.stat(member).st_dev != os.stat(root).st_dev:
-        raise ConfigError(
-            f"{member} is on another volume than the data beside it, so the server cannot move "
-            f"that data in one step. Make {join(root, DATABASE)} an empty directory, and move "
-            f"everything but `member` from {root} into it"
-        )
-
-
 def _move_files(root: str) -> None:
     database = join(root, DATABASE)
-    for name in [*list_server_files(DISK, root), *markers.read(root)]:
-        if name != LOCK_NAME:
+    names = [name for name in list_server_files(DISK, root) if name != LOCK_NAME]
+    names += markers.read(root)
+    try:
+        for name in names:
             move(join(root, name), join(database, name))
+    except OSError as why:
+        if why.errno != errno.EXDEV:
+            raise
+        raise ConfigError(
+            f"{root}: the server cannot move its data to another volume. Run "
+            f"`mv {' '.join(names)} {DATABASE}` in that directory, and start the server again"
+        ) from why
     _remove(join(root, LOCK_NAME))
     _remove(join(root, MOVING))
     log.info("%s: the data is now in %s, where releases before 0.4.0 do not look", root, DATABASE)

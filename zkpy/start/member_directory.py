@@ -14,7 +14,7 @@ from zkpy.config.member_directory import (
     DATABASE,
     MEMBER,
     NEW_DATABASE,
-    WAL,
+    WAL_FILE,
     find_data,
     holds_data,
     named_directory,
@@ -22,7 +22,7 @@ from zkpy.config.member_directory import (
 from zkpy.start import markers
 from zkpy.start.markers import DISK
 from zkpy.storage.datadir import DataDir, list_server_files
-from zkpy.storage.fs import join, make_dirs, parent
+from zkpy.storage.fs import join, make_dirs, parent, write_new
 from zkpy.storage.identity import IDENTITY_NAME
 
 log = logging.getLogger("zkpy.server")
@@ -66,14 +66,28 @@ def refuse_stray_data(config: Config) -> None:
         )
 
 
-def make_wal_directory(data_dir: str) -> None:
-    """Some start scripts tell a used disk from a new one by `member/wal`."""
+def refuse_lost_database(root: str, place: str) -> None:
+    """Refuse to begin a cluster in half of `member`.  etcd can rebuild its database from its log,
+    so an operator who takes only `snap` away does not expect an empty store."""
+    if DISK.exists(join(root, WAL_FILE)) and not list_server_files(DISK, place):
+        raise ConfigError(
+            f"{join(root, DATABASE)} was moved or emptied, and `member/wal` holds no data. Bring "
+            "it back, or move all of `member` away to start without data"
+        )
+
+
+def make_wal_file(data_dir: str) -> None:
+    """Some start scripts tell a used disk from a new one by `member/wal` or its files."""
     if not data_dir.endswith(f"/{DATABASE}"):
         return
+    path = data_dir.removesuffix(DATABASE) + WAL_FILE
+    if DISK.exists(path):
+        return
     try:
-        make_dirs(DISK, data_dir.removesuffix(DATABASE) + WAL)
+        make_dirs(DISK, parent(path))
+        write_new(DISK, path, (b"",))
     except OSError as why:  # a server has to start on a full disk
-        log.warning("%s is missing, so scripts may take this member for new: %s", WAL, why)
+        log.warning("%s is missing, so scripts may take this member for new: %s", path, why)
 
 
 def list_etcd_files(root: str) -> list[Path]:

@@ -66,7 +66,7 @@ class RestoredCluster:
 def read_restored(data_dir: str, log_dir: str) -> RestoredCluster | None:
     """None unless etcdutl has restored the directory, and no etcd has run on it since."""
     home = Path(data_dir, MEMBER)
-    logs = [*home.glob("wal/*.wal")] or [*Path(log_dir).glob("*.wal")]
+    logs = [*home.glob("wal/[0-9]*.wal")] or [*Path(log_dir).glob("*.wal")]
     if len(logs) != 1 or not any(home.glob("snap/*.snap")):
         return None
     try:

@@ -88,8 +88,10 @@ def _find_start(
             force_new_cluster(config)
             return _find_start(root, load, is_forced, wants_snapshot)
         else:
-            procedure.require_plan(outcome)
+            plan = procedure.require_plan(outcome)
             break
+    if plan.may_found:
+        member_directory.refuse_lost_database(root, place)
     if conversion is not None:
         rehearse(config)
         conversion.write()
