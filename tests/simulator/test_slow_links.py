@@ -121,6 +121,20 @@ def test_a_long_outage_disconnects_a_long_session_at_about_synclimit(server):
     assert 9 * SECOND < time_until(stage, lambda: stage.clients["a"].server is None) < 11.5 * SECOND
 
 
+@pytest.mark.parametrize("failover_ms", [0, 1200])
+def test_a_slow_disk_does_not_count_as_a_slow_link(failover_ms):
+    """The follower returns during writes of 1 MB a second, and each of its syncs takes a second."""
+    stage = begin_apart(1, failover_ms=failover_ms, fsync=MS)
+    play(stage, f"kill {FOLLOWER}", f"boot {FOLLOWER}")
+    follower = stage.ensemble.members[FOLLOWER]
+    follower.slow_disk = 1000
+    for _ in range(60):
+        send_write(stage, "w", 50_000)
+        run(stage, 50 * MS)
+    assert follower.replica.serving
+    assert follower.replica.zxid == leader_of(stage).replica.zxid
+
+
 def begin_snapshot(round_trip_ms, bandwidth):
     """The follower has lost its disk, and fetches 2 MB in 100 chunks."""
     stage = begin_apart(round_trip_ms, window_bytes=200_000, snapshot_slice_nodes=1)

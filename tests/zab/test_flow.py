@@ -41,3 +41,14 @@ def test_after_a_pause_a_link_has_to_prove_its_speed_again():
     assert flow.limit == BYTES_MAX
     flow.add(2, 100, now=2 * QUEUE_MS)
     assert flow.limit == START_BYTES
+
+
+def test_delivered_messages_free_the_link_but_not_the_receivers_memory():
+    flow = Flow(3_000_000)
+    for position in (1, 2, 3):
+        assert flow.admits(1_000_000)
+        flow.add(position, 1_000_000, now=0)
+        flow.record_delivery(position, now=0)
+    assert not flow.admits(1)
+    flow.acknowledge(1, now=0)
+    assert flow.receiver_room == 1_000_000 and flow.admits(1_000_000)

@@ -99,7 +99,7 @@ class Leading(ActiveRole):
         self._release_at = 0
         """When the waiting proposals are released."""
         self.batches = Batches(options.batch_ms)
-        self.stream = Stream(local, self.progress)
+        self.stream = Stream(local, self.progress, self.rounds)
         self.founding = Founding(local, self.progress, now)
         self.hand_over = HandOver(local, self.progress)
         self.metrics = LeaderMetrics(local, self.progress)

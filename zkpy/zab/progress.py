@@ -74,6 +74,9 @@ class Progress:
     """At some time it had been sent all entries."""
     answered: int = 0
     """The last ping round that it answered."""
+    delivery_round: int | None = None
+    """Its answer to this round will show that the entries up to `delivery_zxid` have arrived."""
+    delivery_zxid: int = 0
     snapshot_begun: bool = False
     """SnapBegin is sent."""
     chunk_ends: list[int] = field(default_factory=_no_chunks)

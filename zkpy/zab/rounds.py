@@ -58,12 +58,22 @@ class Rounds(Hearing):
                 self._local.outbox.send(sid, ping)
         self._confirm()
 
+    def ask_about_delivery(self, progress: Progress) -> None:
+        """Find out whether the frames sent to a learner are still on its link (`flow`)."""
+        if progress.delivery_round is None and progress.flow.receiver_room > 0:
+            self.begin()
+            progress.delivery_round = self.round
+            progress.delivery_zxid = progress.sent
+
     def take_answer(self, sid: int, ping: Ping, now: int) -> bool:
         """Returns False for the answer to a round that cannot be next."""
         progress = self._learners[sid]
         if not progress.answered <= ping.round <= self.round:
             return False
         progress.answered = ping.round
+        if progress.delivery_round is not None and ping.round >= progress.delivery_round:
+            progress.delivery_round = None
+            progress.flow.record_delivery(progress.delivery_zxid, now)
         self._local.inbox.add_ping(sid, ping)
         self._confirm()
         if self._timed_round is not None and self.confirmed >= self._timed_round:

@@ -11,6 +11,7 @@ from typing import Final
 from zkpy.wire.peer import Commit, Propose, SnapBegin, SnapChunk, SnapEnd
 from zkpy.zab.member import Member
 from zkpy.zab.progress import Progress, Stage
+from zkpy.zab.rounds import Rounds
 from zkpy.zab.window import bytes_of
 
 PATIENCE: Final = 3
@@ -25,9 +26,10 @@ small entries, or one with a value of a megabyte.  Its ACK causes the next pass.
 class Stream:
     """The frames to all learners of one leader."""
 
-    def __init__(self, local: Member, learners: dict[int, Progress]) -> None:
+    def __init__(self, local: Member, learners: dict[int, Progress], rounds: Rounds) -> None:
         self._local = local
         self._learners = learners
+        self._rounds = rounds
         self._log = local.log
         self._frames: dict[int, tuple[Propose, int]] = {}
         """In this pass: cursor -> frame with the entries behind it, size for the flow control."""
@@ -84,11 +86,12 @@ class Stream:
         flow = progress.flow
         most = flow.inflight_bytes + BYTES_PER_PASS
         if is_last:
-            most = self._local.options.inflight_bytes_max
+            most = flow.inflight_bytes + flow.receiver_room
         while progress.sent < log.due and flow.inflight_bytes < most:
             if flow.is_full and not is_last:
                 next_entry = log.after(progress.sent, 1)
                 if not flow.admits(bytes_of(next_entry)):
+                    self._rounds.ask_about_delivery(progress)
                     break
             self._send_entries(sid, progress, digest_zxid, digest, now)
         if progress.sent >= log.due:
