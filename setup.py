@@ -25,7 +25,7 @@ from setuptools.errors import CCompilerError
 COMPILED = """
     zkpy/admin/metrics.py
     zkpy/base/compiled.py zkpy/base/crc.py zkpy/base/effects.py zkpy/base/steps.py
-    zkpy/base/summary.py zkpy/base/traffic.py zkpy/base/zxid.py
+    zkpy/base/flow.py zkpy/base/summary.py zkpy/base/traffic.py zkpy/base/zxid.py
     zkpy/consul/query.py zkpy/consul/routes.py zkpy/consul/tokens.py
     zkpy/etcd/api.py zkpy/etcd/calls.py zkpy/etcd/grpc.py zkpy/etcd/kv.py zkpy/etcd/leases.py
     zkpy/etcd/database_file.py zkpy/etcd/deadlines.py zkpy/etcd/meter.py zkpy/etcd/watches.py

@@ -37,7 +37,8 @@ RECIPES = """tests/recipes/test_trust.py tests/recipes/simulated tests/recipes/t
 AREAS = (
     Area(
         "zab",
-        "zkpy/zab",
+        """zkpy/zab
+        zkpy/base/flow.py""",
         """tests/zab tests/simulator/test_scripts.py tests/simulator/test_synchronisation.py
         tests/simulator/test_elections.py tests/simulator/test_founding.py
         tests/simulator/test_failover.py tests/simulator/test_leader_serves.py
@@ -45,7 +46,7 @@ AREAS = (
         tests/simulator/test_slow_disks.py tests/simulator/test_status.py
         tests/simulator/test_starts.py tests/replica/test_reconfig.py tests/replica/test_lag.py
         tests/replica/test_new_roles.py tests/replica/test_snapshots.py
-        tests/simulator/test_slow_links.py""",
+        tests/simulator/test_slow_links.py tests/base/test_flow.py""",
     ),
     Area("shared", "zkpy/recipes/shared", RECIPES),
     Area(

@@ -8,6 +8,7 @@ crc.py            the checksum of files and digests
 data_limits.py    the settings for the bound on stored data, and for history
 effects.py        the records by which the core asks for I/O
 errors.py         errors, by what must happen next
+flow.py           how many bytes may be in flight between two members
 hosts.py          host names and addresses
 limits.py         every limit and timeout of the core
 log_point.py      a point in the log, by its zxid or its time

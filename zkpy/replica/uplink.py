@@ -2,15 +2,15 @@
 
 On a slow link, a burst of forwarded writes would hold up the member's ACKs and probes, and its
 clients would be disconnected (`zookeeper.contact`).  So messages wait here, in order, until the
-link has room (`zkpy.zab.flow`).  Only probes pass them.  The answer to a probe also shows that the
+link has room (`zkpy.base.flow`).  Only probes pass them.  The answer to a probe also shows that the
 messages sent before it have arrived.
 """
 
 from collections import deque
 from typing import Final
 
+from zkpy.base.flow import Flow
 from zkpy.wire import forwarding
-from zkpy.zab.flow import Flow
 from zkpy.zab.zab import Zab
 
 PROBES_PER_LIMIT: Final = 4

@@ -49,7 +49,7 @@ The protocol   leader and learner (the three phases), looker and election, sync 
 Lasting state  member (what outlives a role), window (the log in memory), staging (an incoming SNAP)
 Queues         outbox (for other members), inbox (for the replica), disk_queue (for the disk)
 Leader's parts progress (each learner), batches and stream (when and what it sends), rounds (pings),
-               flow (how much is in flight), founding, hand_over
+               founding, hand_over
 First start    bootstrap (who may begin an ensemble), origin (the backup of a restored one)
 Trouble        silence and doubts (when a silent leader is left), retries, stuck_election,
                disk_watch

@@ -21,6 +21,7 @@ from typing import Any, Final
 
 from zkpy.base import zxid as zxids
 from zkpy.base.effects import EntryKind
+from zkpy.base.flow import Flow
 from zkpy.wire.peer import (
     NO_CLUSTER,
     Ack,
@@ -41,7 +42,6 @@ from zkpy.wire.peer import (
 )
 from zkpy.zab.batches import Batches
 from zkpy.zab.counts import Counts
-from zkpy.zab.flow import Flow
 from zkpy.zab.founding import Founding, is_late_copy, may_join
 from zkpy.zab.hand_over import HandOver
 from zkpy.zab.leader_metrics import LeaderMetrics

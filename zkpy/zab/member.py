@@ -87,7 +87,7 @@ class ZabOptions:
     frame_bytes_max: int = 128 * 1024
     """Limit for the entries in one Propose message.  It is below the largest value of a znode, so
     a message has only one of those: a learner copies it three times in one step.  It is also the
-    step in which a slow link is filled (`flow`)."""
+    step in which a slow link is filled (`base.flow`)."""
     inflight_bytes_max: int = 8 * 1024 * 1024
     """Limit for entries, or chunks of a snapshot, that a learner has not acknowledged."""
     batch_ms: int = 0

@@ -4,9 +4,9 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Final
 
+from zkpy.base.flow import Flow
 from zkpy.wire.peer import Mark, Terms
 from zkpy.zab.counts import Stopwatch
-from zkpy.zab.flow import Flow
 from zkpy.zab.quorum import VoterSet
 
 

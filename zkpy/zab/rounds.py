@@ -59,7 +59,7 @@ class Rounds(Hearing):
         self._confirm()
 
     def ask_about_delivery(self, progress: Progress) -> None:
-        """Find out whether the frames sent to a learner are still on its link (`flow`)."""
+        """Find out whether the frames sent to a learner are still on its link (`base.flow`)."""
         if progress.delivery_round is None and progress.flow.receiver_room > 0:
             self.begin()
             progress.delivery_round = self.round

@@ -4,7 +4,7 @@ from collections import deque
 
 import pytest
 
-from zkpy.zab.flow import QUEUE_MS, START_BYTES, Flow
+from zkpy.base.flow import QUEUE_MS, START_BYTES, Flow
 
 BYTES_MAX = 8 << 20
 SIZE = 100_000
