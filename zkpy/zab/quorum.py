@@ -244,18 +244,17 @@ class VoterHistory:
     need them.
     """
 
-    __slots__ = ("sets",)
+    __slots__ = ("in_force", "sets")
 
     def __init__(self, sets: list[VoterSet]) -> None:
         assert sets
         self.sets = sets
-
-    @property
-    def in_force(self) -> VoterSet:
-        return self.sets[-1]
+        self.in_force = sets[-1]
+        """An attribute and no property, since each input reads it."""
 
     def add(self, voters: VoterSet) -> None:
         self.sets.append(voters)
+        self.in_force = voters
 
     def at(self, zxid: int) -> VoterSet:
         """The newest set proposed up to `zxid`."""
@@ -267,6 +266,7 @@ class VoterHistory:
     def truncate(self, zxid: int) -> None:
         while len(self.sets) > 1 and self.sets[-1].version > zxid:
             self.sets.pop()
+        self.in_force = self.sets[-1]
 
     def forget(self, zxid: int) -> None:
         """Drop the sets that were no longer in force at `zxid`."""
