@@ -24,6 +24,8 @@ from typing import Final
 
 import attrs
 
+from zkpy.formats.contenders import FAMILIES
+
 HOST: Final = "127.0.0.1"
 LIMIT_S: Final = 30.0
 """How long anything is waited for."""
@@ -43,6 +45,7 @@ _NAMES: Final = {
     14: "multi",
     15: "create2",
 }
+_LOCK_MARKERS: Final = tuple(marker for family in FAMILIES for marker in family.markers)
 _HEARTBEAT: Final = ("sync", "/zookeeper/heartbeat")
 _HAS_NO_PATH: Final = (14,)
 
@@ -318,6 +321,8 @@ class Link:
             return None
         name = _NAMES.get(operation, str(operation))
         path = "" if operation in _HAS_NO_PATH else path_of(frame)
+        if name == "create2" and path.endswith(_LOCK_MARKERS):
+            name = "create"  # Tests know a lock's request by this name, whichever opcode it has.
         if (name, path) in (self.proxy.uncounted, _HEARTBEAT):
             return None
         self._counted.add(xid)

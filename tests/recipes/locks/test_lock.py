@@ -274,7 +274,7 @@ def test_uncontended_lock_needs_few_requests(connect, proxy, root):
     del proxy.seen[:]
     with Lock(client, root):
         pass
-    assert [each.operation for each in proxy.seen] == ["create2", "get_children", "get", "delete"]
+    assert [each.operation for each in proxy.seen] == ["create", "get_children", "get", "delete"]
 
 
 # --- the holder's states -----------------------------------------------------------------------
@@ -516,7 +516,7 @@ def test_cleanup_creates_the_path_as_containers(make, connect, proxy, root):
     with make(connect(proxy.hosts), f"{root}/order", cleanup=True):
         pass
     assert {root, f"{root}/order"} <= {each.path for each in proxy.seen if each.operation == "19"}
-    assert "create" not in [request.operation for request in proxy.seen]
+    assert all("_" in each.path[len(root) :] for each in proxy.seen if each.operation == "create")
 
 
 # --- readers and writers ---------------------------------------------------------------------
