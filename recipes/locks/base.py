@@ -288,6 +288,8 @@ class BaseLock:
         while True:
             if not self._node.session_has_ended and self._node.create(wait):
                 if self._begun is None:
+                    # A term must not begin on the last of the trust from before an idle time.
+                    wait.until(lambda: not wait.session.is_proving)
                     self._begun = Hold(self.client, self._node.path, wait.wake, self._node.delete)
                     if self._subject:
                         self._begun.title = f"{self._subject} {self.path}"

@@ -79,7 +79,7 @@ class Session(Hooks):
         self._is_pinging = False
         """Whether a ping is on its way as the heartbeat of an idle client."""
         self._proof: tuple[Any, float] | None = None
-        """The sync that ends an idle time, and the end of the trust that its answer proves."""
+        """One of the two syncs that end an idle time, and the end of the trust that they prove."""
         self._mutex = client.handler.rlock_object()
         self._alarm = client.handler.event_object()
         self._timer: Any = None
@@ -92,6 +92,11 @@ class Session(Hooks):
         This reads the clock, so it is right even before the listeners have heard of a pause."""
         is_ending = is_stopping(self.client) or is_forked(self.client)
         return not is_ending and self.state_by_clock() is State.CONFIRMED
+
+    @property
+    def is_proving(self) -> bool:
+        """Whether an idle time has ended, and the trust is one round trip from being restored."""
+        return self._trust.unproven is not None and not self._trust.is_idle
 
     @property
     def trusted_until(self) -> float | None:
@@ -142,7 +147,10 @@ class Session(Hooks):
             raise ConnectionDropped("the server has not answered a heartbeat")
         if trust.is_due(moment):
             trust.timeout = timeout
+            was_proving = self.is_proving
             trust.beat(moment)
+            if was_proving:
+                self._wake_waits()
             self._alarm.set()
             if is_stopping(self.client):
                 # The request that closes the session stands for the heartbeat.
@@ -155,13 +163,14 @@ class Session(Hooks):
                 self.ping(timeout)
             else:
                 self._heartbeat = self.sync_first(HEARTBEAT)
-        if trust.unproven is not None and self._needs_trust() and not is_stopping(self.client):
+        if trust.unproven is not None and self._needs_proof():
             self._proof = self.sync_first(HEARTBEAT), trust.unproven
-            trust.unproven = None
 
-    def _needs_trust(self) -> bool:
-        """A call that sends may be about to listen, so a sync goes along with its request."""
-        return bool(self._listeners or (self.waits and self.has_requests))
+    def _needs_proof(self) -> bool:
+        if self._proof is not None or self._heartbeat is not None or is_stopping(self.client):
+            return False
+        # A call that sends may be about to listen, so a sync goes along with its request.
+        return bool(self.is_proving or self._listeners or (self.waits and self.has_requests))
 
     def on_read(self) -> None:
         heartbeat, moment = self._heartbeat, now()
@@ -183,14 +192,21 @@ class Session(Hooks):
         elif self._proof is not None:
             self._read_proof(*self._proof)
         self._trust.read(moment)
+        if self.is_proving and self._needs_proof():
+            self.ring()
 
     def _read_proof(self, sync: Any, until: float) -> None:
+        if not sync.ready():
+            return
+        self._tell()
+        self._proof = None
         if sync.successful():
-            self._tell()
-            self._proof = None
             self._trust.prove(until)
-            self._alarm.set()
-            self._tell()
+        elif self._heartbeat is None:
+            self._trust.unproven = None  # The next heartbeat tries again.
+        self._alarm.set()
+        self._tell()
+        self._wake_waits()
 
     @contextlib.contextmanager
     def on_change(self, state: str) -> Iterator[None]:

@@ -10,8 +10,11 @@ the moment when that earlier heartbeat was *sent*, however long any answer or th
 delayed.  For the first heartbeat of a connection, the handshake is the earlier one.
 
 A sync costs all servers, so a client that relies on nothing sends pings in the same rhythm, and
-lets its trust run out.  When it needs the trust again, one sync at any moment proves what the last
-ping would have proved as a sync.  From then on, all times are as if the client had never been idle.
+lets its trust run out.  The first sync after a ping proves nothing: the follower may have been cut
+off for almost T, and reports its clients only when the leader's pings arrive.  But those pings
+arrive before the answer to that sync, so the report reaches the leader before a second sync.  The
+second sync follows at once, and proves what the client's last ping would have proved as a sync.
+From then on, all times are as if the client had never been idle.
 
 If the network goes silent after a heartbeat at time 0:
 
@@ -58,7 +61,9 @@ class Trust:
 
     timeout: float = math.inf
     unproven: float | None = None
-    """If the last heartbeat was a ping, the end of the trust that a sync can `prove`."""
+    """If the last heartbeat was sent while idle, the end of the trust that a sync can `prove`."""
+    is_idle: bool = False
+    """Whether no sync was answered since the last ping."""
     _until: float | None = None
     """The end of the trust; None without a confirmed session."""
     _is_confirmed: bool = False
@@ -82,22 +87,28 @@ class Trust:
 
     def beat(self, now: float) -> None:
         self._sent, self.unproven = now, None
+        if self.is_idle:
+            assert self._earlier is not None
+            self.unproven = self._earlier + TRUSTED * self.timeout
 
     @property
     def may_ping(self) -> bool:
         return self._is_confirmed
 
     def ping(self, now: float) -> None:
-        assert self._earlier is not None
-        self._sent, self.unproven = now, self._earlier + TRUSTED * self.timeout
+        self.is_idle = True
+        self.beat(now)
 
     def pong(self, now: float) -> None:
         self._earlier = self._sent
         self.answer(now, confirms=False)
 
     def prove(self, until: float) -> None:
-        """A sync was answered.  `until` was `unproven` when that sync was sent."""
-        self._until = until
+        """A sync between heartbeats was answered.  `until` was `unproven` when it was sent."""
+        if self.is_idle:
+            self.is_idle = False
+        else:
+            self._until, self.unproven = until, None
 
     def read(self, now: float) -> None:
         self._read = now
@@ -110,7 +121,9 @@ class Trust:
         if self._sent is None:
             return
         sent, self._sent, self._due = self._sent, None, now + PAUSE * self.timeout
-        if confirms:
+        if confirms and self.unproven is not None:
+            self._earlier, self.is_idle = sent, False
+        elif confirms:
             # A client that was connected before its first heartbeat has sent kazoo's pings.
             earlier = sent - PATIENCE * self.timeout if self._earlier is None else self._earlier
             self._heard, self._earlier = now, sent
@@ -119,7 +132,7 @@ class Trust:
 
     def disconnect(self, *, has_ended: bool) -> None:
         self._is_confirmed, self._sent, self._due = False, None, -math.inf
-        self.unproven = None
+        self.unproven, self.is_idle = None, False
         if has_ended:
             self._until = None
 

@@ -254,7 +254,7 @@ def test_client_sends_syncs_only_while_it_has_a_listener(clock, net, session):
     clock.at(13, session.remove_listener, nothing)
     with Wait(net.client):
         clock.sleep_until(19)
-    assert net.times_of(OpCode.SYNC) == [0, 7, 9, 12]
+    assert net.times_of(OpCode.SYNC) == [0, 7, 7, 9, 12]
     assert net.times_of(OpCode.PING) == [3, 6, 15, 18]
 
 
@@ -275,6 +275,25 @@ def test_pings_prove_nothing_without_a_sync(clock, net, session):
     session.add_listener(nothing)
     clock.sleep(1)
     assert not session.confirms
+
+
+@pytest.mark.parametrize("is_heartbeat", [False, True])
+def test_first_sync_after_pings_proves_nothing(is_heartbeat, clock, net, session):
+    """A follower that was cut off may get this answer, and lose its report of the pings."""
+    clock.sleep_until(29)
+    net.is_silent = True
+    if is_heartbeat:
+        net.client.exists_async("/")
+        clock.sleep_until(31)
+        net.pass_one()
+    session.add_listener(nothing)
+    clock.sleep()
+    for _ in range(2):
+        assert not session.confirms
+        assert [request.type for request in net.held] == [OpCode.SYNC]
+        net.pass_one()
+        clock.sleep()
+    assert session.confirms and not net.held
 
 
 def test_idle_time_may_end_while_a_ping_is_on_its_way(clock, net, session):

@@ -203,16 +203,34 @@ def test_holder_notices_a_deletion_before_its_watch(lock, told, clock, net, othe
     assert told == [(0, HELD), (0, LOST)]
 
 
-@pytest.mark.parametrize("idle", [0, 3.5, 3 * T + 1])
-def test_free_lock_is_held_after_one_round_trip(idle, lock, clock, net):
+@pytest.mark.parametrize(("idle", "trips"), [(0, 1), (3.5, 2), (3 * T + 1, 2)])
+def test_free_lock_takes_one_round_trip_and_two_after_a_ping(idle, trips, lock, clock, net):
     clock.sleep(idle)
     net.is_silent = True
     clock.spawn(lock.acquire)
     clock.sleep()
+    for _ in range(trips):
+        assert not lock.held
+        pass_round_trip(clock, net)
+    assert lock.held
+
+
+def pass_round_trip(clock, net):
     for _ in range(len(net.held)):
         net.pass_one()
     clock.sleep()
-    assert lock.held
+
+
+@pytest.mark.parametrize("idle", [5.7, 5.9, 6.1, 8.1, 8.3, 8.9, 29.9])
+def test_hold_after_an_idle_time_is_never_suspended(idle, lock, told, clock, net):
+    """A heartbeat, or the end of the earlier trust, falls into one of the round trips."""
+    clock.sleep(idle)
+    net.is_silent = True
+    clock.spawn(lock.acquire)
+    for _ in range(6):
+        clock.sleep(0.2)
+        pass_round_trip(clock, net)
+    assert [state for _, state in told] == [HELD]
 
 
 def test_server_without_create2_is_asked_for_it_once(lock, net):
