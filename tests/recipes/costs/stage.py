@@ -47,6 +47,10 @@ def simulate_all_recipes(clock, monkeypatch):
     threads = {**vars(threading), "Thread": clock.Thread, "current_thread": clock.current_thread}
     for name in ("shared.aio", "kafka.worker"):
         monkeypatch.setattr(f"zkpy.recipes.{name}.threading", SimpleNamespace(**threads))
+    monkeypatch.setattr(
+        "zkpy.recipes.kafka.worker.wait_for_futures",
+        lambda futures: clock.until(lambda: all(future.done() for future in futures)),
+    )
     # The order of random names decides which task a worker tries first, for example.
     names = random.Random(1)
     monkeypatch.setattr(uuid, "uuid4", lambda: uuid.UUID(int=names.getrandbits(128), version=4))
