@@ -349,7 +349,8 @@ def test_only_the_first_in_line_watches_the_queue(connect, make_proxy, root, spa
     waiting = spawn(first.take)
     wait_for_the_first(front, root)
     behind = spawn(second.take)
-    back.wait_until(lambda seen: [each.operation for each in seen[-2:]] == ["get_children", "get"])
+    # It watches its own znode in the line, and then the one before it.
+    back.wait_until(lambda seen: [each.operation for each in seen[-2:]] == ["get", "get"])
     # The watches are set when the answers arrive.
     until(lambda: all(each.answered == len(each.seen) for each in (front, back)))
     looks, waits_at = len(front.seen), len(back.seen)
