@@ -25,6 +25,7 @@ from zkpy.start import markers
 from zkpy.start.data import find_server_id, open_storage
 from zkpy.start.markers import DISK
 from zkpy.start.member_directory import move, set_etcd_files_aside
+from zkpy.start.procedure import describe_directory
 from zkpy.start.startup_checks import refuse_unrepairable
 from zkpy.storage.datadir import LOCK_NAME, DataDir, list_server_files
 from zkpy.storage.fs import join, make_dirs, parent, write_new
@@ -74,7 +75,9 @@ def move_into_member(config: Config) -> None:
     with closing(storage):
         if holds_data(database):
             return  # Another process has moved the data before this one had the lock.
-        find_server_id(config, recovered)
+        # A restored backup gets its server's number later, from the plan.
+        if not describe_directory(root, recovered).is_restored:
+            find_server_id(config, recovered)
         refuse_unrepairable(config, recovered)
         _remove(join(root, _HAS_MEMBER))
         for name in _NOTES:

@@ -43,6 +43,16 @@ def test_a_backup_on_every_member_gives_one_cluster_without_initial_flags(tmp_pa
         assert has_the_key(late) and late.call("kv/range", key=B)["kvs"][0]["value"] == A
 
 
+def test_a_backup_restored_without_a_name_takes_the_number_of_its_server(tmp_path):
+    with Cluster(tmp_path, 2) as cluster:
+        backup, second = save_backup(cluster), cluster.members[1]
+        subprocess.run([*ZKPY[:-1], "restore", backup, f"--data-dir={second.data}"], check=True)
+        second.forget_the_others()
+        second.start()
+        second.wait()
+        assert has_the_key(second)
+
+
 def test_a_member_with_another_backup_is_refused_and_keeps_it(tmp_path):
     with Cluster(tmp_path, 3) as cluster:
         backup, (first, second, _) = save_backup(cluster), cluster.members
