@@ -264,6 +264,34 @@ def test_the_advice_for_a_member_on_another_volume_finishes_the_move(monkeypatch
     assert not (DATABASE / "has-member").exists(), "after the way back, 0.3.0 would start empty"
 
 
+@pytest.mark.parametrize("kind", ["etcdutl's", "etcd's"])
+def test_the_log_of_etcd_stays_on_its_own_volume(kind, monkeypatch):
+    def rename(_, old, new):
+        if ("/member/wal/" in old) != ("/member/wal/" in new):
+            raise OSError(errno.EXDEV, "another mount")
+        os.rename(old, new)
+
+    if kind == "etcdutl's":
+        unpack(urls=NO_MEMBERS)
+    else:
+        unpack(term=2)
+        command("restore", "saved", "--name=b", f"--data-dir={DATA}")
+    (log,) = MEMBER.glob("wal/*.wal")
+    monkeypatch.setattr(OsFileSystem, "rename", rename)
+    for _ in range(2):
+        start_etcd()
+    assert read_backup(str(DATABASE)).state.keys.get(ETCD).table.count == 3
+    assert log.exists()
+
+
+@pytest.mark.parametrize("name", ["gen-0001.bak-20260314", "gen-0001.1", "lost+found"])
+def test_other_directories_stay_beside_member(name):
+    leave_0_3_0()
+    shutil.copytree(ROOT / "gen-0001", ROOT / name)
+    assert_whole(prepare())
+    assert sorted(os.listdir(ROOT)) == [name, "member"]
+
+
 def test_markers_without_data_keep_their_meaning():
     command("init", "one.cfg")
     assert "initialize" in peek(prepare().data_dir).markers
@@ -379,3 +407,21 @@ def test_datadir_autocreate_asks_only_for_the_directory_above_member():
     ROOT.mkdir()
     start_etcd("-Ddatadir.autocreate=false")
     assert DATABASE.is_dir()
+
+
+@pytest.mark.parametrize("before", [[], ["--before=1970-01-02T00:00Z"]])
+def test_logs_from_may_name_the_data_directory(before):
+    command("restore", "saved", "--name=b", f"--data-dir={DATA}")
+    words = ["restore", DATA, f"--logs-from={DATA}", "--data-dir=new", *before]
+    result = CliRunner().invoke(zkpy, words)
+    if before:
+        assert "is out of reach" in result.output
+    else:
+        assert result.exit_code == 0
+
+
+def test_a_snapshot_in_member_is_listed_although_zookeepers_files_lie_beside_it():
+    command("restore", "saved", "--name=b", f"--data-dir={DATA}")
+    listed = CliRunner().invoke(zkpy, ["snapshot", DATA]).stdout
+    shutil.copytree("old", DATA, dirs_exist_ok=True)
+    assert listed and CliRunner().invoke(zkpy, ["snapshot", DATA]).stdout == listed

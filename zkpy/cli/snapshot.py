@@ -72,9 +72,8 @@ def snapshot(path: str, as_json: bool, with_data: bool, stats: bool, lists: bool
 def is_backup(path: str) -> bool:
     """Whether the path is neither a data directory nor one of its snapshots."""
     if os.path.isdir(path):
-        return os.path.isdir(os.path.join(path, VERSION_DIR)) and IDENTITY_NAME not in os.listdir(
-            path
-        )
+        is_zookeepers = os.path.isdir(os.path.join(path, VERSION_DIR))
+        return is_zookeepers and IDENTITY_NAME not in os.listdir(find_data(path))
     return os.path.exists(path) and not os.path.basename(path).startswith(SNAPSHOT_PREFIX)
 
 

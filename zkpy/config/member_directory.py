@@ -10,6 +10,7 @@ releases of `zkpy etcd` refuse to start where that path is a directory.
 
 import glob
 import os
+import re
 from typing import Final
 
 import attrs
@@ -24,6 +25,7 @@ NEW_DATABASE: Final = "member/snap/db.new"
 """Holds the data while etcdutl's file still has the name `DATABASE`."""
 MOVING: Final = "member/snap/db/moving"
 """Exists while data from beside `member` is moved in."""
+_GENERATION: Final = re.compile(r"gen-\d{4,10}")
 
 
 def find_data(path: str) -> str:
@@ -51,8 +53,9 @@ def find_data(path: str) -> str:
 
 def holds_data(path: str) -> bool:
     """Whether the directory itself has data, which may be damaged."""
-    generations = glob.glob("gen-[0-9][0-9][0-9]*[0-9]", root_dir=path)
-    return bool(generations) or os.path.lexists(os.path.join(path, "identity"))
+    if os.path.lexists(os.path.join(path, "identity")):
+        return True
+    return any(map(_GENERATION.fullmatch, glob.glob("gen-*", root_dir=path)))
 
 
 def is_half_moved(root: str) -> bool:

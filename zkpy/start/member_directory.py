@@ -3,6 +3,7 @@
 `zkpy.config.member_directory` describes the layout.
 """
 
+import errno
 import logging
 import os
 from pathlib import Path
@@ -102,7 +103,12 @@ def set_etcd_files_aside(root: str) -> None:
     for path in list_etcd_files(root):
         kept = Path(root, ETCD_FILES, path.relative_to(Path(root, MEMBER)))
         make_dirs(DISK, str(kept.parent))
-        move(str(path), str(kept))
+        try:
+            move(str(path), str(kept))
+        except OSError as why:
+            # etcd's log often has a disk of its own.  It can stay, because zkpy needs no such name.
+            if why.errno != errno.EXDEV or path.suffix != ".wal":
+                raise
 
 
 def move(old: str, new: str) -> None:

@@ -29,7 +29,7 @@ from zkpy.wire import txn as txns
 def read_before(data_dir: str, log_dir: str | None, point: Point) -> Backup:
     """Return the state just before the point.  StorageError names the points within reach."""
     data_dir = find_data(data_dir)
-    history = _History(data_dir, log_dir or data_dir)
+    history = _History(data_dir, find_data(log_dir or data_dir))
     if isinstance(point, Time):
         return history.rebuild(history.find_zxid(point.time_ms))
     return history.rebuild(point.zxid)

@@ -77,7 +77,7 @@ def read_backup(
     belongs to a copy of a data directory."""
     path = find_data(path)
     if os.path.exists(os.path.join(path, IDENTITY_NAME)):
-        found = read_running(OsFileSystem(read_only=True), path, log_dir or path)
+        found = read_running(OsFileSystem(read_only=True), path, find_data(log_dir or path))
         return Backup("a copy of a data directory", replayed(found))
     if log_dir is not None:
         raise StorageError(f"{path} is no copy of a data directory, so it takes no --logs-from")
