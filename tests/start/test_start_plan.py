@@ -92,7 +92,7 @@ def test_empty_servers_wait_for_all_unless_they_are_told(identity, autocreate, m
 
 def test_a_single_server_that_may_not_begin_and_an_unfinished_import_are_refused():
     refusal = plan(members=NONE, autocreate=False)
-    assert says(refusal, Refusal, "run `zkpy init` first") and refusal.may_pass
+    assert says(refusal, Refusal, "run `zkpy init` first") and refusal.may_be_temporary
     assert says(plan(markers={IMPORTING: ""}), Refusal, "did not finish; run it again")
 
 

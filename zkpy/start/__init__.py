@@ -1,5 +1,8 @@
 """What every start of a server does with its data directory, before any event loop runs.
 
+`root` is the directory that the settings name.  `data_dir` and `place` are where the files lie:
+under `zkpy etcd`, that is inside the directory `member` of `root`.
+
 The decision does no I/O:
 
 start_plan.py        decides how a server starts: the table of all cases

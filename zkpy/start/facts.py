@@ -10,13 +10,7 @@ from zkpy.base.effects import Identity
 from zkpy.base.membership import Configuration, PeerAddress, parse_configuration
 from zkpy.config.etcd_members import MemberList
 from zkpy.replica.membership import known_to
-from zkpy.start.markers import (
-    FORCED,
-    FRESH,
-    RESTORED,
-    SEED,
-    UNNUMBERED,
-)
+from zkpy.start.markers import FORCED, FRESH, RESTORED, SEED, UNNUMBERED
 from zkpy.wire.peer import NO_CLUSTER
 from zkpy.zab.bootstrap import Permit
 from zkpy.zab.origin import origin_of

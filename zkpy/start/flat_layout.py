@@ -47,16 +47,17 @@ def is_note(path: Path) -> bool:
 def refuse_parted(root: str, identity: Identity | None) -> None:
     """Refuse a directory of 0.3.0 whose data and `member` were parted.  Only the operator knows
     whether that data is still wanted."""
-    note, has_member = Path(root, DATABASE), Path(root, _HAS_MEMBER)
+    note = Path(root, DATABASE)
+    marker = Path(root, _HAS_MEMBER)
     if is_note(note) and not holds_data(root):
         raise ConfigError(
             f"{root} has a directory `member` of zkpy 0.3.0, but not the data that lies beside it. "
             "Bring that data back; 0.3.0 may have moved it to `member.deleted`. Or move `member` "
             "away to start without data"
         )
-    if not holds_data(root) or not has_member.exists():
+    if not holds_data(root) or not marker.exists():
         return
-    cluster_id = has_member.read_bytes()
+    cluster_id = marker.read_bytes()
     if identity is not None and identity.cluster_id.hex().encode() != cluster_id:
         return  # The marker is about earlier data.
     if not is_note(note) or cluster_id not in note.read_bytes():

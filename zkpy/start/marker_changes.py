@@ -5,18 +5,8 @@ from typing import Final
 import attrs
 
 from zkpy.base.membership import Configuration
-from zkpy.start.facts import (
-    Facts,
-)
-from zkpy.start.markers import (
-    BEGAN_NEW,
-    FORCED,
-    INITIALIZE,
-    MOVED,
-    RESTORED,
-    SEED,
-    UNNUMBERED,
-)
+from zkpy.start.facts import Facts
+from zkpy.start.markers import BEGAN_NEW, FORCED, INITIALIZE, MOVED, RESTORED, SEED, UNNUMBERED
 from zkpy.start.outcomes import Plan
 from zkpy.zab.quorum import VoterSet
 

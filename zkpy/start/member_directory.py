@@ -54,9 +54,10 @@ def refuse_stray_data(config: Config) -> None:
     DataDir(DISK, root, root).refuse_foreign()
     if Path(root, NEW_DATABASE).is_dir() and Path(root, DATABASE).is_file():
         return  # An interrupted conversion has left that data, and is repeated.
-    for identity in Path(root, MEMBER).rglob(IDENTITY_NAME):
+    stray = next(Path(root, MEMBER).rglob(IDENTITY_NAME), None)
+    if stray is not None:
         raise ConfigError(
-            f"{identity.parent} holds data, but the server looks for it in {join(root, DATABASE)}. "
+            f"{stray.parent} holds data, but the server looks for it in {join(root, DATABASE)}. "
             "Move the data there, or move it out of `member` to start without it"
         )
     directories = DataDir(DISK, config.data_dir, config.log_dir)

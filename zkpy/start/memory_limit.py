@@ -62,8 +62,10 @@ def derive_bound(memory: int, readers: int) -> int:
 
 def fit_memory(limits: Limits, memory: int, readers: int) -> Limits:
     """Derive the limits that follow from the memory, and lower those that are too high for it."""
-    third, data = derive_bound(memory, readers), limits.data
-    is_derived = data.bytes_max == AUTO or (data.is_quota and not 0 < data.bytes_max <= third)
+    third = derive_bound(memory, readers)
+    data = limits.data
+    is_quota_too_high = data.is_quota and not 0 < data.bytes_max <= third
+    is_derived = data.bytes_max == AUTO or is_quota_too_high
     return attrs.evolve(
         limits,
         data=attrs.evolve(
@@ -81,7 +83,8 @@ def fit_memory(limits: Limits, memory: int, readers: int) -> Limits:
 def warn_of_bound(data: DataLimits, memory: int, readers: int) -> list[str]:
     """A warning if the settings ask for more data than the memory can hold."""
     third = derive_bound(memory, readers)
-    if data.bytes_max <= third and (data.bytes_max or not data.is_quota):
+    is_unlimited_quota = data.is_quota and data.bytes_max == 0
+    if data.bytes_max <= third and not is_unlimited_quota:
         return []
     fits = f"the memory of {show_bytes(memory)} is enough for {show_bytes(third)} of data"
     if data.is_quota:

@@ -14,7 +14,7 @@ from zkpy.zab.bootstrap import Permit
 @attrs.frozen
 class Refusal:
     why: str
-    may_pass: bool = False
+    may_be_temporary: bool = False
     """A disk may not be mounted yet, so a supervisor should start the server again."""
 
 

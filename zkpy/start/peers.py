@@ -5,10 +5,7 @@ from collections.abc import Iterable
 from zkpy.base.membership import Configuration, PeerAddress
 from zkpy.config.etcd_members import MemberList
 from zkpy.config.urls import to_peer_urls
-from zkpy.start.facts import (
-    Answer,
-    Facts,
-)
+from zkpy.start.facts import Answer, Facts
 from zkpy.start.outcomes import Wait
 
 

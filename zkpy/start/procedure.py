@@ -30,11 +30,14 @@ def describe_directory(
 ) -> Directory:
     """The directory once it is open."""
     identity = recovered.identity
-    sets = recovered_voters(identity, recovered.snapshot_zxid, recovered.entries)
-    is_damaged = identity is None and recovered.suspect is not None
-    newest = sets[-1] if sets else None
-    found = markers.read(data_dir, fs)
-    return Directory(data_dir, identity, found, is_damaged, newest)
+    voter_sets = recovered_voters(identity, recovered.snapshot_zxid, recovered.entries)
+    return Directory(
+        data_dir,
+        identity,
+        markers.read(data_dir, fs),
+        is_damaged=identity is None and recovered.suspect is not None,
+        voters=voter_sets[-1] if voter_sets else None,
+    )
 
 
 def gather_facts(config: Config, directory: Directory, etcd: EtcdStart | None = None) -> Facts:
@@ -69,7 +72,7 @@ def require_plan(outcome: Outcome) -> Plan:
     if isinstance(outcome, Plan):
         return outcome
     if isinstance(outcome, Refusal):
-        if outcome.may_pass:
+        if outcome.may_be_temporary:
             raise MissingError(outcome.why)
         raise ConfigError(outcome.why)
     if isinstance(outcome, Wait):

@@ -7,17 +7,8 @@ from zkpy.base.membership import Configuration
 from zkpy.config.etcd_members import MemberList
 from zkpy.replica.membership import alone_in, founding_set, text_of
 from zkpy.start import peers
-from zkpy.start.facts import (
-    Autocreate,
-    Directory,
-    Facts,
-    stored_members,
-)
-from zkpy.start.markers import (
-    RESTORED,
-    SEED,
-    UNNUMBERED,
-)
+from zkpy.start.facts import Autocreate, Directory, Facts, stored_members
+from zkpy.start.markers import RESTORED, SEED, UNNUMBERED
 from zkpy.start.outcomes import Ask, Outcome, Plan, Refusal, Wait, refuse_existing
 from zkpy.wire.peer import NO_CLUSTER
 from zkpy.zab.bootstrap import Permit

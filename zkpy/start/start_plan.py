@@ -47,20 +47,9 @@ import attrs
 from zkpy.base.effects import Identity
 from zkpy.base.membership import PeerAddress
 from zkpy.start import peers
-from zkpy.start.facts import (
-    Autocreate,
-    Directory,
-    EtcdData,
-    Facts,
-    permit_of,
-    stored_members,
-)
+from zkpy.start.facts import Autocreate, Directory, EtcdData, Facts, permit_of, stored_members
 from zkpy.start.marker_changes import add_marker_changes
-from zkpy.start.markers import (
-    BEGAN_NEW,
-    IMPORTING,
-    INITIALIZE,
-)
+from zkpy.start.markers import BEGAN_NEW, IMPORTING, INITIALIZE
 from zkpy.start.outcomes import Ask, Outcome, Plan, Prepare, Refusal, Wait, refuse_existing
 from zkpy.start.restored import plan_restored
 from zkpy.start.tokens import add_token, check_tokens
@@ -184,7 +173,7 @@ def _plan_empty(facts: Facts) -> Outcome:
         return Refusal(
             f"{directory.path}: no data yet, and db.autocreate is false: run `zkpy init` first "
             "(or is the disk of this directory not mounted?)",
-            may_pass=True,
+            may_be_temporary=True,
         )
     if not facts.seeks_members:
         return plan

@@ -45,7 +45,7 @@ def refuse_unrepairable(config: Config, recovered: Recovered) -> None:
     damage = recovered.suspect
     if damage is None:
         return
-    if config.is_ensemble and not decides_alone(recovered):
+    if config.is_ensemble and not _is_only_voter(recovered):
         log.warning("%s; the data will be fetched again from a leader", damage)
         return
     if recovered.identity is None:
@@ -96,7 +96,7 @@ def refuse_without_room(config: Config, recovered: Recovered, free: int | None) 
         )
 
 
-def decides_alone(recovered: Recovered) -> bool:
+def _is_only_voter(recovered: Recovered) -> bool:
     """Whether this server is the only voter that its data names."""
     identity = recovered.identity
     return identity is not None and VoterSet.decode(identity.voters).alone(identity.server_id)

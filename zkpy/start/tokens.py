@@ -9,14 +9,8 @@ cluster that it joins, or else its own.
 import attrs
 
 from zkpy.start import peers
-from zkpy.start.facts import (
-    Autocreate,
-    Facts,
-    stored_members,
-)
-from zkpy.start.markers import (
-    TOKEN,
-)
+from zkpy.start.facts import Autocreate, Facts, stored_members
+from zkpy.start.markers import TOKEN
 from zkpy.start.outcomes import Plan, Wait
 from zkpy.zab.quorum import VoterSet
 
