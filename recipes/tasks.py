@@ -98,7 +98,7 @@ class Job:
 
 
 def choose(tasks: Iterable[str], claims: Iterable[str], worker: str) -> str | None:
-    """Choose a free task; workers get different ones, if there are enough (pure)."""
+    """Return a free task, or None.  The choice depends on `worker`, so workers spread out."""
     return next(iter(in_turn(tasks, claims, worker)), None)
 
 

@@ -26,7 +26,7 @@ NAMES_PER_REQUEST: Final = 100
 
 
 def free_entries(entries: Iterable[str], taken: Iterable[str]) -> list[str]:
-    """The entries that are not taken, by priority, then in the order of arrival.
+    """Return the entries that are not taken, by priority and then in the order of arrival.
 
     Numbers are compared as a server counts them, in 32 bits that overflow (see `locks/turn.py`).
     Names of another form are ignored."""

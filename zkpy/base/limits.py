@@ -37,7 +37,7 @@ class Limits:
     are calculated. A server that runs without a zoo.cfg uses 2000."""
     init_ticks: int = key("initLimit", config_values.whole(0, unit="ticks"), "10")
     """The time, in ticks, that a follower has to connect to a new leader and synchronise with it.
-    An ensemble needs at least 1."""
+    A transfer of data that advances may take longer.  An ensemble needs at least 1."""
     sync_ticks: int = key("syncLimit", config_values.whole(0, unit="ticks"), "5")
     """The time, in ticks, after which the leader and a follower give up a silent connection between
     them. An ensemble needs at least 1."""
