@@ -137,7 +137,9 @@ class SessionNode:
                 with contextlib.suppress(NodeExistsError):
                     wait.result(self.client.create_async(self.path, self.data, ephemeral=True))
                 self.session = session
-            except NoNodeError:
+            except NoNodeError as missing:
+                # kazoo's result keeps the error in a cycle, which must not keep the node's owner.
+                missing.__traceback__ = None
                 wait.ensure(self.parent)
         return True
 

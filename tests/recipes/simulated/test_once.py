@@ -253,7 +253,7 @@ def test_object_that_has_no_note_leaves_no_spare(client, once, other):
 def test_only_the_oldest_spare_notes_are_deleted(client, once, clock, other):
     parents = [f"/{number}" for number in range(MOST_SPARES + 2)]
     for each in parents:
-        commit(Once(client, other.create(each)))
+        commit(Once(client, each))
     commit(once)
     clock.sleep()
     assert [len(other.get_children(each)) for each in parents] == [0, 0, *[1] * MOST_SPARES]
