@@ -243,6 +243,7 @@ class Queue:
             self._backlog.targets.pop(wait, None)
 
     def _take(self, wait: Wait, name: str, on_change: OnChange) -> "Item | None":
+        wait.expect_hold()
         found = read_entry(wait, f"{self.path}/entries/{name}")
         if found is None:
             return None

@@ -149,6 +149,7 @@ class BaseLock:
             self.guard().check()
             return True
         self._callbacks.start()
+        wait.expect_hold()
         self._hold = self._contend(wait, blocking)
         return self._hold is not None
 

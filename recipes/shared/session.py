@@ -69,8 +69,9 @@ class Session(Hooks):
     def __init__(self, client: KazooClient) -> None:
         self.state = State.ENDED
         """The state that the listeners were last told."""
-        self.waits: dict[Callable[[], object], None] = {}
-        """Functions that are called after each change of the state or of the connection."""
+        self.waits: dict[Callable[[], object], bool] = {}
+        """Functions that are called after each change of the state or of the connection, each with
+        whether its call will need the trust."""
         self.has_create2 = True
         """Whether the server can answer a create with the Stat.  ZooKeeper 3.4 cannot."""
         self._listeners: dict[Callable[[State], object], bool] = {}
@@ -169,8 +170,7 @@ class Session(Hooks):
     def _needs_proof(self) -> bool:
         if self._proof is not None or self._heartbeat is not None or is_stopping(self.client):
             return False
-        # A call that sends may be about to listen, so a sync goes along with its request.
-        return bool(self.is_proving or self._listeners or (self.waits and self.has_requests))
+        return bool(self.is_proving or self._listeners or any(self.waits.copy().values()))
 
     def on_read(self) -> None:
         heartbeat, moment = self._heartbeat, now()

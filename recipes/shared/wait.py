@@ -117,7 +117,7 @@ class Wait:
         return self._deadline is not None or self.is_try
 
     def __enter__(self) -> "Wait":
-        self.session.waits[self.wake] = None
+        self.session.waits[self.wake] = False
         return self
 
     def __exit__(self, *failure: object) -> None:
@@ -125,6 +125,11 @@ class Wait:
         for ending in list(self.endings.values()):
             ending()
         self.endings.clear()
+
+    def expect_hold(self) -> None:
+        """After an idle time, send the syncs that restore the trust along with the next requests.
+        Other calls do without them, since a read behind a sync has to wait for the leader."""
+        self.session.waits[self.wake] = True
 
     def wake(self, *ignored: object) -> None:
         """Check the condition again.  Serves as a listener, a watch, or a result's callback."""
