@@ -455,7 +455,7 @@ def test_mntr_of_a_leader_has_its_learners_and_proposals():
 
 
 def test_mntr_of_a_learner_has_its_lag_and_commits():
-    counts = Counts(looked=2, received=9, told=8)
+    counts = Counts(looked=2, received=9, commits_received=8)
     status = attrs.evolve(STATUS, mode="follower", standalone=False, epoch=7, lag=1, counts=counts)
     found = dict(line.split("\t") for line in ask("mntr", status=status).splitlines())
     assert (found["zk_current_epoch"], found["zk_learner_lag"]) == ("7", "1")

@@ -38,7 +38,8 @@ def test_followers_count_the_entries_that_the_leader_proposed():
     assert (here.received, timings.diffs.count + timings.snaps.count) == (0, 3)
     for sid in learners:
         there, was = status(stage, sid).counts, before[sid]
-        assert (there.received - was.received, there.told - was.told) == (11, 11)
+        assert there.received - was.received == 11
+        assert there.commits_received - was.commits_received == 11
         assert there.proposed == status(stage, sid).timings.diffs.count == 0
         assert status(stage, sid).epoch == 1
 
@@ -69,7 +70,8 @@ def test_counts_continue_after_a_change_of_leader():
     for sid in others:
         counts, was = status(stage, sid).counts, before[sid]
         assert (counts.looked, was.looked) == (2, 1)
-        assert counts.received - was.received == (0 if sid == new else counts.told - was.told)
+        commits = counts.commits_received - was.commits_received
+        assert counts.received - was.received == (0 if sid == new else commits)
         assert (counts.proposed >= 6) == (sid == new)
         assert status(stage, sid).epoch == 2
 
@@ -195,7 +197,8 @@ def test_a_reset_starts_all_counts_at_zero():
     run(stage, SECOND)
     assert (status(stage, leader.sid).counts.proposed, timings.quorum_ack.summary().count) == (1, 1)
     follower = status(stage, followers_of(stage)[0])
-    assert (follower.counts.received, follower.counts.told, follower.counts.looked) == (1, 1, 0)
+    counts = follower.counts
+    assert (counts.received, counts.commits_received, counts.looked) == (1, 1, 0)
 
 
 def test_the_leader_counts_expired_sessions():

@@ -144,7 +144,9 @@ def leaves_a_silent_leader(sids):
     hear_of_leader(voter, 3, OTHER_VOTERS)
     for sid in sids:
         voter.hear(sid, role=Role.FOLLOWING, leader=3, epoch=3, doubts=True)
-    return voter.zab.election.doubt(doubts=True, limit_ms=1200, now=voter.now)
+    zab = voter.zab
+    zab.election.announce_doubts(doubts=True, limit_ms=1200, now=voter.now)
+    return zab.election.doubts.are_shared(zab.voters, zab.me, voter.now)
 
 
 def expects_a_leader(sids):
@@ -158,12 +160,12 @@ DECISIONS = {
     chooses_an_epoch: "maybe_choose_epoch",
     opens_the_epoch: "_promise",
     commits: "maybe_commit",
-    confirms_a_sync: "_confirm",
+    confirms_a_sync: "_update_confirmed",
     stays_in_office: "heard_by_quorum",
     blames_silence_and_not_lost_links: "beat",
     goes_on_when_another_voter_looks_again: "hear_looking",
     is_in_touch: "status",
-    hands_over_before_a_stop: "begin",
+    hands_over_before_a_stop: "is_possible",
     wins_at_once: "_count_votes",
     wins_after_a_wait: "_count_votes",
     follows_at_once: "_claimed_leader",

@@ -17,7 +17,7 @@ def status(driver):
 
 
 def counted(driver):
-    return driver.zab.counts.received, driver.zab.counts.told
+    return driver.zab.counts.received, driver.zab.counts.commits_received
 
 
 def test_a_learner_counts_entries_and_commits_since_its_synchronisation():

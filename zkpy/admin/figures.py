@@ -199,7 +199,7 @@ def _broadcast(view: ServerView) -> Answer:
         "diff_count": status.timings.diffs.count,
         "snap_count": status.timings.snaps.count,
         "learner_proposal_received_count": counts.received,
-        "learner_commit_received_count": counts.told,
+        "learner_commit_received_count": counts.commits_received,
     }
 
 

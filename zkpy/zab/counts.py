@@ -26,7 +26,7 @@ class Counts:
     """Entries proposed as a leader that were committed."""
     received: int = 0
     """Entries received as a learner."""
-    told: int = 0
+    commits_received: int = 0
     """Entries received as a learner that the leader has reported as committed."""
 
     def subtract(self, other: "Counts") -> None:

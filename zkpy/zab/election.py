@@ -157,12 +157,10 @@ class Election:
         self._epoch = epoch
         self.vote = self._vote_for(leader)
 
-    def doubt(self, doubts: bool, limit_ms: int, now: int) -> bool:
-        """Tell the others whether this member doubts its leader; returns whether a quorum does."""
-        local = self.local
+    def announce_doubts(self, doubts: bool, limit_ms: int, now: int) -> None:
+        """Tell the others whether this member doubts its leader."""
         if self.doubts.set_own(doubts, limit_ms, now):
-            self._send([sid for sid in self.hearers() if sid != local.me])
-        return self.doubts.are_shared(local.voters, local.me, now)
+            self._send([sid for sid in self.hearers() if sid != self.local.me])
 
     def _own_vote(self) -> Vote:
         if self.local.may_lead:

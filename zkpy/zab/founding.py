@@ -69,6 +69,10 @@ class Founding:
             return id_with(origin, unique)
         return unique
 
+    def close(self) -> None:
+        """The leader is established, so blank learners that call later are not trusted."""
+        self.is_open = False
+
     def handle_timer(self, now: int) -> None:
         if self.due is not None and now >= self.due:
             self.due = None

@@ -35,24 +35,24 @@ class HandOver:
         if self._local.disk_watch.was_slow_for(now) < SLOW_MS_MAX:
             return
         for sid in find_successors(self._learners, self._local.voters):
-            watch = self._learners[sid].watch
-            if watch is not None and watch.last_ms * MUCH_SLOWER < own_ms:
+            stopwatch = self._learners[sid].stopwatch
+            if stopwatch is not None and stopwatch.last_ms * MUCH_SLOWER < own_ms:
                 self.resign(f"this server's disk is much slower than that of server {sid}", now)
                 return
 
-    def begin(self, successor: int | None, why: str, now: int) -> bool:
-        """Returns whether there is such a successor.  A leader that names none is about to stop, so
-        the others must be a quorum."""
+    def is_possible(self, successor: int | None) -> bool:
+        """Whether there is such a successor.  A leader that names none is about to stop, so the
+        others must be a quorum."""
         voters = self._local.voters
         able = find_successors(self._learners, voters)
-        if successor is None and not voters.won(able):
-            return False
-        if successor is not None and successor not in able:
-            return False
+        if successor is None:
+            return voters.won(able)
+        return successor in able
+
+    def begin(self, successor: int | None, why: str, now: int) -> None:
         self._successor = successor
         self._why = why
         self.until = now + self._local.options.hand_over_ms
-        return True
 
     def maybe_step_down(self, until: int, now: int) -> None:
         """Resign once a successor has the whole log, or the time is up.  A successor that lacks

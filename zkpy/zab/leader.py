@@ -1,7 +1,7 @@
 """Leading: discovery, synchronisation, broadcast.
 
     phase        until                                              then
-    DISCOVERY    a quorum of trusted voters has promised epoch e   append EPOCH (e,1)
+    DISCOVERY    a quorum of trusted voters has promised epoch e    append EPOCH (e,1)
     SYNC         a quorum has (e,1), and so all before it, durable  established
     BROADCAST    the quorum falls silent, or a later epoch is met   gives up
 
@@ -278,7 +278,7 @@ class Leading(ActiveRole):
     def _establish(self) -> None:
         """A quorum has (e,1), and so the whole history: `maybe_commit` has committed it."""
         self._enter(Phase.BROADCAST)
-        self.founding.is_open = False
+        self.founding.close()
         for sid, progress in list(self.progress.items()):
             self.maybe_synchronise(sid, progress)
             self.maybe_send_up_to_date(sid, progress)
@@ -386,6 +386,12 @@ class Leading(ActiveRole):
         self.epoch_exhausted = True
         self.serving = False
 
+    def begin_hand_over(self, successor: int | None, why: str, now: int) -> None:
+        """Propose nothing more, unless there is no such successor."""
+        if self.hand_over.is_possible(successor):
+            self.hand_over.begin(successor, why, now)
+            self.serving = False
+
     def release_batch(self, now: int) -> None:
         """Send new proposals to the disk and the learners, unless they wait to form a batch."""
         log = self.log
@@ -432,10 +438,10 @@ class Leading(ActiveRole):
             self._extend_init_limit(now)
         progress.acked = ack.zxid
         progress.flow.acknowledge(ack.zxid, now)
-        if progress.watch is not None:
-            progress.watch.arrived(ack.zxid, now)
+        if progress.stopwatch is not None:
+            progress.stopwatch.arrived(ack.zxid, now)
         self.maybe_commit()
-        self.metrics.quorum_watch.arrived(self.log.committed, now)
+        self.metrics.quorum_stopwatch.arrived(self.log.committed, now)
         self.maybe_send_up_to_date(sid, progress)
 
     def maybe_commit(self) -> None:
@@ -524,9 +530,9 @@ class Leading(ActiveRole):
             if self.epoch and self.local.is_recorded:
                 self._promise(self.local.me)
         else:
-            self.metrics.own_watch.arrived(self.log.saved, now)
+            self.metrics.own_stopwatch.arrived(self.log.saved, now)
             self.maybe_commit()
-            self.metrics.quorum_watch.arrived(self.log.committed, now)
+            self.metrics.quorum_stopwatch.arrived(self.log.committed, now)
         self.maybe_send_leader_info()
 
     def hear_looking(self, vote: Notification, again: bool) -> None:
@@ -592,7 +598,7 @@ class Leading(ActiveRole):
         if local.disk_watch.hangs and self.log.committed > self.log.saved:
             self.fail("this server's disk has written nothing within syncLimit")
             return
-        self.hand_over.resign_if_slow(self.metrics.own_watch.last_ms, now)
+        self.hand_over.resign_if_slow(self.metrics.own_stopwatch.last_ms, now)
         silent_before = now - self.local.options.sync_ms
         linked = [sid for sid, _ in trusted(self.progress)]
         for sid, progress in list(self.progress.items()):

@@ -11,8 +11,8 @@ class LeaderMetrics:
         self._learners = learners
         self._timed = 0
         """The last entry that `time_proposals` has seen."""
-        self.quorum_watch = Stopwatch(local.timings.quorum_ack)
-        self.own_watch = Stopwatch(local.timings.acks_of(local.me))
+        self.quorum_stopwatch = Stopwatch(local.timings.quorum_ack)
+        self.own_stopwatch = Stopwatch(local.timings.acks_of(local.me))
 
     def count_synchronisation(self, stage: Stage) -> None:
         """A learner has entered this stage."""
@@ -31,15 +31,15 @@ class LeaderMetrics:
         if last == self._timed:
             return
         self._timed = last
-        self.quorum_watch.start(last, log.committed, now)
-        self.own_watch.start(last, log.saved, now)
+        self.quorum_stopwatch.start(last, log.committed, now)
+        self.own_stopwatch.start(last, log.saved, now)
         for sid, progress in self._learners.items():
-            watch = progress.watch or self._maybe_watch(sid, progress)
-            if watch is not None:
-                watch.start(last, progress.acked, now)
+            if progress.stopwatch is None:
+                self._maybe_add_stopwatch(sid, progress)
+            if progress.stopwatch is not None:
+                progress.stopwatch.start(last, progress.acked, now)
 
-    def _maybe_watch(self, sid: int, progress: Progress) -> Stopwatch | None:
+    def _maybe_add_stopwatch(self, sid: int, progress: Progress) -> None:
         """Only for members: a joiner can have any number, and the figures are kept."""
         if progress.up_to_date and sid in self._local.voters.everyone():
-            progress.watch = Stopwatch(self._local.timings.acks_of(sid))
-        return progress.watch
+            progress.stopwatch = Stopwatch(self._local.timings.acks_of(sid))

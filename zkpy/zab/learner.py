@@ -97,8 +97,6 @@ class Learning(ActiveRole):
         self.cluster_id = NO_CLUSTER
         self.standing = local.standing
         """As sent in FOLLOWERINFO."""
-        self.founding = False
-        """As received in LEADERINFO: no configuration is in force yet."""
         self._fresh = False
         self._target = 0
         self._acked = 0
@@ -140,7 +138,6 @@ class Learning(ActiveRole):
             return
         self.epoch = info.epoch
         self.cluster_id = info.cluster_id
-        self.founding = info.founding
         self._fresh = info.epoch > self.local.accepted_epoch
         self._record_promise(info)
         self._enter(Phase.PROMISING)
@@ -507,7 +504,7 @@ class Learning(ActiveRole):
         if self.phase is Phase.BROADCAST:
             log = self.local.log
             counts.received += log.last - self._target
-            counts.told += max(0, log.committed - self._target)
+            counts.commits_received += max(0, log.committed - self._target)
 
 
 Handler = Callable[[Learning, Any], None]

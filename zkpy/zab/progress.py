@@ -82,7 +82,7 @@ class Progress:
     chunk_ends: list[int] = field(default_factory=_no_chunks)
     """At index n, the size of the first n chunks of its snapshot."""
     chunks_acked: int = 0
-    watch: Stopwatch | None = None
+    stopwatch: Stopwatch | None = None
     """Times its ACKs, once it is a member that is up to date."""
     failover_ms: int | None = None
     """The learner's own failover time; None until it has sent its Terms."""

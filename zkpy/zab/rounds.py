@@ -56,7 +56,7 @@ class Rounds(Hearing):
             ping = self._local.make_ping(self.round)
             for sid in self._learners:
                 self._local.outbox.send(sid, ping)
-        self._confirm()
+        self._update_confirmed()
 
     def ask_about_delivery(self, progress: Progress) -> None:
         """Find out whether the frames sent to a learner are still on its link (`base.flow`)."""
@@ -75,7 +75,7 @@ class Rounds(Hearing):
             progress.delivery_round = None
             progress.flow.record_delivery(progress.delivery_zxid, now)
         self._local.inbox.add_ping(sid, ping)
-        self._confirm()
+        self._update_confirmed()
         if self._timed_round is not None and self.confirmed >= self._timed_round:
             self._timed_round = None
             if now > self._timed_since:
@@ -84,14 +84,14 @@ class Rounds(Hearing):
                 self._slow_rounds = 0
         return True
 
-    def _confirm(self) -> None:
+    def _update_confirmed(self) -> None:
         """Find the last round that a quorum answered: it had promised no later epoch before."""
         answers = {sid: progress.answered for sid, progress in trusted(self._learners)}
         self.confirmed = self._local.voters.agreed(answers | {self._local.me: self.round})
         if self.paused and self.confirmed >= self._resumed_round:
             self.paused = False
 
-    def confirm(self) -> int:
+    def request_round(self) -> int:
         """A round that begins after this call; all callers in a pass share it."""
         self.wanted = self.round + 1
         if self._local.voters.alone(self._local.me):

@@ -312,7 +312,7 @@ class Zab:
         call.  Tokens end with the leadership."""
         assert self.serving
         self.has_ready = True
-        return self._leading.rounds.confirm()
+        return self._leading.rounds.request_round()
 
     @property
     def confirmed(self) -> int:
@@ -394,7 +394,7 @@ class Zab:
         Returns False, and changes nothing, if this member does not lead or has no such voter."""
         active = self.active
         if isinstance(active, Leading) and active.serving:
-            active.serving = not active.hand_over.begin(successor, why, now)
+            active.begin_hand_over(successor, why, now)
         self._finish_input(now)
         return isinstance(active, Leading) and active.hand_over.until is not None
 
@@ -477,10 +477,9 @@ class Zab:
         if leader == self.member.me:
             self._lead(now)
         else:
+            # Other members have dialled these links, but a learner dials its leader.
             for sid in list(self.member.outbox.links):
-                self.member.outbox.close(
-                    sid
-                )  # those were dialed by others; a learner dials its leader
+                self.member.outbox.close(sid)
             self._enter(Learning(self.member, leader, now), leader, now)
         self._finish_input(now)
 
@@ -564,7 +563,8 @@ class Zab:
         active = self.active
         if not self._doubts.is_own:
             self._counts.doubts += 1
-        if self.election.doubt(active.hearing.doubts, active.hearing.failover_ms, now):
+        self.election.announce_doubts(active.hearing.doubts, active.hearing.failover_ms, now)
+        if self._doubts.are_shared(self.voters, self.me, now):
             active.fail("a majority has not heard the leader within failoverTimeout")
 
     def _publish_role(self) -> None:
