@@ -48,6 +48,7 @@ from zkpy.recipes.shared.claims import NOT_MINE, Claim, GiveBack, UnusableError,
 from zkpy.recipes.shared.gate import ThreadGate
 from zkpy.recipes.shared.listeners import tell
 from zkpy.recipes.shared.once import Fill, Once, is_too_large
+from zkpy.recipes.shared.order import SendOrder
 from zkpy.recipes.shared.running import Running
 from zkpy.recipes.shared.wait import TimeUp, UnknownOutcomeError, Wait, raise_first, session_of
 from zkpy.recipes.shared.watches import Change
@@ -94,6 +95,7 @@ class Queue:
         self.client, self.path = client, path.rstrip("/")
         self._attempts = attempts
         self._once = Once(client, f"{self.path}/notes")
+        self._put_order = SendOrder(client)
         self._waits: dict[Wait, None] = {}
         self._gate = ThreadGate(reentrant=False)
         """Only one taker of this object stands in the server's line, which each newcomer lists."""
@@ -126,8 +128,15 @@ class Queue:
 
     def _try_put(self, wait: Wait, fill: Fill) -> bool:
         """False if the queue's directories do not exist yet."""
+
+        def fill_in_turn(request: TransactionRequest) -> None:
+            fill(request)
+            self._put_order.await_turn(wait)
+
         try:
-            raise_first(self._once.commit(wait, fill))
+            # A call that kept its place for the next try could wait for the note of a later call.
+            with self._put_order.line_up(wait):
+                raise_first(self._once.commit(wait, fill_in_turn))
         except NoNodeError:
             return False
         return True

@@ -14,6 +14,7 @@ claims      claims on the items of a queue, or on tasks
 acls        ACLs for copies of a znode's data
 backlog     the entries of a queue in turn, without a listing for each take
 gate        lets one thread or task at a time use an object
+order       lets tasks send their requests in the order of their calls
 aio         lets a task of asyncio run the code that waits
 errors      the text and fields of an error about a znode of another session
 callbacks   a program's callbacks, which may be `async def`

@@ -72,6 +72,8 @@ class Session(Hooks):
         self.waits: dict[Callable[[], object], bool] = {}
         """Functions that are called after each change of the state or of the connection, each with
         whether its call will need the trust."""
+        self.changes = 0
+        """A number that grows whenever a connection begins or ends."""
         self.has_create2 = True
         """Whether the server can answer a create with the Stat.  ZooKeeper 3.4 cannot."""
         self._listeners: dict[Callable[[State], object], bool] = {}
@@ -212,6 +214,7 @@ class Session(Hooks):
     def on_change(self, state: str) -> Iterator[None]:
         # Before kazoo calls the program's listeners, which may ask whether a lock is held.
         self._trust.disconnect(has_ended=state in ENDS)
+        self.changes += 1
         self._heartbeat, timer = None, self._timer
         self._proof, self._is_pinging = None, False
         yield

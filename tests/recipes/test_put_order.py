@@ -1,0 +1,75 @@
+"""Puts that the tasks of one event loop begin together keep their order."""
+
+import asyncio
+
+import pytest
+
+from tests.waiting import until
+from zkpy.recipes.queue import Queue
+from zkpy.recipes.shared.once import MOST_NOTES
+from zkpy.testing.proxy import LIMIT_S, Fault, When
+
+NUMBERS = list(range(MOST_NOTES + 20))
+
+
+def begin_puts(queue, numbers):
+    return [asyncio.create_task(queue.put_async(b"%d" % n, timeout=LIMIT_S)) for n in numbers]
+
+
+def read_numbers(client, root):
+    names = sorted(client.get_children(f"{root}/entries"))
+    return [int(client.get(f"{root}/entries/{name}")[0]) for name in names]
+
+
+@pytest.fixture
+def queue(connect, proxy, root):
+    queue = Queue(connect(proxy.hosts), root)
+    queue.put(b"-1")
+    return queue
+
+
+async def test_puts_that_need_a_new_note_are_not_overtaken(queue, client, root):
+    await asyncio.gather(*begin_puts(queue, NUMBERS))
+    assert read_numbers(client, root) == [-1, *NUMBERS]
+
+
+@pytest.mark.parametrize("when", [When.BEFORE, When.AFTER])
+async def test_a_put_that_is_sent_again_is_not_overtaken(queue, proxy, client, root, when):
+    await asyncio.gather(*begin_puts(queue, [0, 1]))
+    session = queue.client.client_id
+    fault = proxy.arm(Fault(1, when))
+    states = []
+    queue.client.add_listener(states.append)
+    puts = begin_puts(queue, [2])
+    await asyncio.sleep(0)
+    # The loop stands still until the client is back, and then begins the next put first.
+    puts += begin_puts(queue, [3])
+    fault.wait()
+    until(lambda: states and queue.client.client_id == session)
+    await asyncio.gather(*puts)
+    assert read_numbers(client, root) == [-1, 0, 1, 2, 3]
+
+
+async def test_puts_do_not_wait_for_earlier_answers(queue, proxy):
+    await asyncio.gather(*begin_puts(queue, range(5)))
+    proxy.stall()
+    puts = begin_puts(queue, range(5))
+    await asyncio.sleep(0)
+    proxy.flow()
+    until(lambda: queue.size() == 11)  # This blocks the loop, so no put has seen its answer.
+    await asyncio.gather(*puts)
+
+
+async def test_a_cancelled_put_holds_up_no_other(queue, proxy, client, root):
+    proxy.stall()
+    first, second, third = begin_puts(queue, range(3))
+    await asyncio.sleep(0)
+    second.cancel()
+    proxy.flow()
+    await asyncio.gather(first, third)
+    assert read_numbers(client, root) == [-1, 0, 2]
+
+
+async def test_many_puts_create_a_queue(client, root):
+    await asyncio.gather(*begin_puts(Queue(client, root), NUMBERS))
+    assert sorted(read_numbers(client, root)) == NUMBERS
