@@ -21,7 +21,7 @@ from collections import abc
 from collections.abc import Callable
 from datetime import timedelta
 from decimal import Decimal
-from functools import partial
+from functools import lru_cache, partial
 from typing import Any, Final, Generic, TypeVar
 
 import attrs
@@ -78,15 +78,20 @@ class Schema(Generic[T]):
         return plain
 
 
-def plain_of(value: Any) -> Any:
-    """The plain form. A value that JSON cannot hold stays as it is, and reading refuses it."""
+def plain_of(value: Any, field: tuple[type, str] | None = None) -> Any:
+    """The plain form. A value that JSON cannot hold stays as it is, and reading refuses it.
+
+    `field` is the class and the name of the record's field that holds the value."""
     if type(value) in (str, int, float, bool):
         return value
-    if is_record(type(value)):
-        return {name: plain_of(part) for name, part in _parts_of(value).items()}
+    kind = type(value)
+    if isinstance(value, tuple) and is_record(kind) and field and _holds_bare_tuples(field):
+        return [plain_of(item, field) for item in value]
+    if is_record(kind):
+        return {name: plain_of(part, (kind, name)) for name, part in _parts_of(value).items()}
     if isinstance(value, enum.Enum):
         return value.value
-    if _is_of_pydantic(type(value)):
+    if _is_of_pydantic(kind):
         from zkpy.recipes.config import pydantic_types
 
         try:
@@ -94,14 +99,32 @@ def plain_of(value: Any) -> Any:
         except ValueError as why:
             _refuse("", str(why))
     if isinstance(value, list | tuple | collections.deque):
-        return [plain_of(item) for item in value]
+        return [plain_of(item, field) for item in value]
     if isinstance(value, abc.Set):
         return sorted(map(plain_of, value), key=repr)
     if isinstance(value, abc.Mapping):
-        return {str(plain_of(key)): plain_of(item) for key, item in value.items()}
+        return {str(plain_of(key)): plain_of(item, field) for key, item in value.items()}
     if isinstance(value, timedelta):
         return value.total_seconds()
     return to_text(value)
+
+
+@lru_cache(maxsize=256)
+def _holds_bare_tuples(field: tuple[type, str]) -> bool:
+    """Whether a field's type names no NamedTuple, so that such a value is only a tuple there."""
+    owner, name = field
+    try:
+        return not _may_hold_named_tuple(typing.get_type_hints(owner).get(name))
+    except NameError:  # A converter has made this record, which is no part of the schema.
+        return False
+
+
+def _may_hold_named_tuple(kind: Any) -> bool:
+    if parts := typing.get_args(kind):
+        return any(map(_may_hold_named_tuple, parts))
+    if isinstance(kind, type):
+        return is_record(kind) and issubclass(kind, tuple | dict)
+    return kind is not Ellipsis
 
 
 def _parts_of(value: Any) -> dict[Any, Any]:

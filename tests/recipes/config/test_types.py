@@ -36,6 +36,11 @@ class Address(typing.NamedTuple):
     port: int = 80
 
 
+class Version(typing.NamedTuple):
+    major: int
+    minor: int
+
+
 TYPES = [
     (Literal["info", "debug"], "info", "info", SECRET),
     (Literal[1, Mode.FAST], Mode.FAST, "fast", True),
@@ -68,6 +73,9 @@ TYPES = [
     (typing.Annotated[int, "port"], 1, 1, "1"),
     (Limits, {"low": 1}, {"low": 1}, {"high": 1}),
     (Address, Address("b"), {"host": "b", "port": 80}, {"port": SECRET}),
+    (tuple[Address, ...], (Address(),), [{"host": "a", "port": 80}], [["a", 80]]),
+    (tuple[str, int], Address(), ["a", 80], {"host": "a", "port": 80}),
+    (dict[str, list[tuple[int, ...]]] | None, {"a": [Version(1, 2)]}, {"a": [[1, 2]]}, 1),
     (pydantic.SecretStr, pydantic.SecretStr(SECRET), SECRET, [SECRET]),
 ]
 """A type, a value, the value's plain form, and a plain form that is refused."""
