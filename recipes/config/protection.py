@@ -9,6 +9,7 @@
 
 import contextlib
 import logging
+import re
 from typing import Any, Final
 
 from kazoo.client import KazooClient
@@ -22,6 +23,7 @@ from zkpy.recipes.shared.wait import Wait
 log = logging.getLogger(__name__)
 
 _NEEDED_TO_CREATE: Final = {HISTORY: Permissions.WRITE, SUBSCRIBERS: Permissions.READ}
+_REPORT_NAME: Final = re.compile(r"[0-9a-f]{32}")
 
 
 class Protection:
@@ -50,6 +52,8 @@ class Protection:
         wanted |= {f"{HISTORY}/{name}": self.acl for name in copies}
         reads = {name: self._client.get_acls_async(f"{self._path}/{name}") for name in wanted}
         wrong = [name for name in wanted if self._is_wrong(wait, name, reads[name], wanted[name])]
+        if SUBSCRIBERS in wrong and not self._holds_only_reports(wait):
+            wrong.remove(SUBSCRIBERS)
         if isinstance(reads[SUBSCRIBERS].exception, NoNodeError):
             # A subscriber may lack the right to create the folder, and warns if it is missing.
             with contextlib.suppress(NoAuthError):
@@ -81,6 +85,15 @@ class Protection:
         if name in _NEEDED_TO_CREATE and not _covers(found, wanted):
             return True  # A new user of the configuration must be able to publish, or to report.
         return not _covers(wanted, found)
+
+    def _holds_only_reports(self, wait: Wait) -> bool:
+        """Up to 0.3.0, a program could keep data of its own in PATH/subscribers."""
+        folder = f"{self._path}/{SUBSCRIBERS}"
+        try:
+            names, stat = wait.result(self._client.get_children_async(folder, include_data=True))
+        except (NoAuthError, NoNodeError):
+            return False
+        return not stat.dataLength and all(map(_REPORT_NAME.fullmatch, names))
 
     def _acl_of_folder(self, name: str) -> list[ACL]:
         acl = []

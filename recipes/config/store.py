@@ -54,7 +54,11 @@ def save(file: Path, path: str, node: Node, data: bytes, *, is_private: bool = F
     if not is_private:
         replace_file(file, content, mode=0o666)
     elif file.exists() and file.stat().st_mode & (stat.S_IRGRP | stat.S_IRWXO) == stat.S_IRGRP:
-        replace_file(file, content, like=file.stat())
+        try:
+            replace_file(file, content, like=file.stat())
+        except PermissionError:
+            replace_file(file, content)
+            log.warning("%s is no longer shared, because this user is not in its group", file)
     else:
         replace_file(file, content)
 

@@ -1,8 +1,10 @@
 """No copy of a protected configuration is easier to read than its znode."""
 
+import os
+
 import pytest
 from kazoo.exceptions import NoAuthError
-from kazoo.security import OPEN_ACL_UNSAFE, make_digest_acl
+from kazoo.security import OPEN_ACL_UNSAFE, READ_ACL_UNSAFE, make_digest_acl
 
 from tests.waiting import LIMIT_S, until
 from zkpy.recipes.config import ConfigPublisher, ConfigSubscriber
@@ -60,6 +62,24 @@ def test_a_publish_does_not_open_a_copy(publisher, client, root):
     publisher.client.set_acls(f"{root}/history/0000000001", ACL[:1])
     publisher.publish(VALUES)
     assert publisher.client.get_acls(f"{root}/history/0000000001")[0] == ACL[:1]
+
+
+@pytest.mark.parametrize("place", ["subscribers", "subscribers/ada"])
+def test_a_publish_does_not_open_a_programs_own_znode_named_subscribers(publisher, root, place):
+    publisher.client.create(f"{root}/{place}", b"private", acl=ACL[:1], makepath=True)
+    publisher.publish(VALUES)
+    assert publisher.client.get_acls(f"{root}/subscribers")[0] == ACL[:1]
+
+
+def test_a_publish_corrects_the_acl_of_a_folder_with_reports(publisher, login, root):
+    publisher.publish(VALUES)
+    folder = f"{root}/subscribers"
+    acl, _ = publisher.client.get_acls(folder)
+    with ConfigSubscriber(login("app"), root, dict, name="web"):
+        until(publisher.subscribers)
+        publisher.client.set_acls(folder, ACL[:1])
+        publisher.publish(VALUES)
+        assert publisher.client.get_acls(folder)[0] == acl
 
 
 def test_a_publisher_that_cannot_see_digests_warns(publisher, login, client, root, caplog):
@@ -137,3 +157,26 @@ def test_without_a_login_the_copy_on_disk_is_an_ordinary_file(client, root, tmp_
     (tmp_path / "ordinary").touch()
     ordinary = (tmp_path / "ordinary").stat().st_mode & 0o777
     assert mode_of_copy(client, root, tmp_path / "copy") == ordinary
+
+
+def test_the_copy_on_disk_is_ordinary_until_the_znode_is_protected(publisher, root, tmp_path):
+    file = tmp_path / "copy"
+    file.touch()
+    ordinary = file.stat().st_mode & 0o777
+    with ConfigSubscriber(publisher.client, root, dict, file=file) as subscriber:
+        for acl, mode in [(ACL + READ_ACL_UNSAFE, ordinary), (ACL, 0o600)]:
+            publisher.client.set_acls(root, acl)
+            subscriber.wait(revision=publisher.publish(VALUES), timeout=LIMIT_S)
+            assert file.stat().st_mode & 0o777 == mode
+
+
+def test_a_copy_whose_group_cannot_be_kept_is_still_written(publisher, root, tmp_path, monkeypatch):
+    def refuse(*arguments):
+        raise PermissionError
+
+    monkeypatch.setattr(os, "fchown", refuse)
+    file = tmp_path / "copy"
+    file.touch()
+    file.chmod(0o640)
+    assert mode_of_copy(publisher.client, root, file) == 0o600
+    assert "sesame" in file.read_text()
