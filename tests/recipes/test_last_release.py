@@ -4,6 +4,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from kazoo.security import make_digest_acl
 
 from tests.faults.cluster import release_command
 from tests.recipes.faults import until
@@ -55,6 +56,23 @@ def test_configuration_and_its_copy_on_disk(old, new, tmp_path):
         subscriber.wait(revision=2, timeout=LIMIT_S)
     old(f"s = config.ConfigSubscriber(client, '/c', Settings, file={file!r}); s.start()")
     old("assert s.value == Settings(2); s.wait(freshness=config.Freshness.CURRENT, timeout=30)")
+
+
+def test_protected_configuration_with_a_named_subscriber(old, new):
+    new.add_auth("digest", "ops:pw")
+    acl = [
+        make_digest_acl("ops", "pw", all=True),
+        make_digest_acl("ci", "pw", read=True, write=True),
+    ]
+    new.create("/c", acl=acl)
+    publisher = config.ConfigPublisher(new, "/c", Settings)
+    publisher.publish(Settings(1))
+    with config.ConfigSubscriber(new, "/c", Settings, name="web") as subscriber:
+        old("client.add_auth('digest', 'ci:pw')")
+        old("assert config.ConfigPublisher(client, '/c', Settings, keep=1).rollback(1) == 2")
+        subscriber.wait(revision=2, timeout=LIMIT_S)
+    assert publisher.rollback(2) == 3
+    assert new.get_acls("/c/history/0000000002")[0] == acl
 
 
 def test_counters_queues_tasks_and_barriers(old, new, spawn):
