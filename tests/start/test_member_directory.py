@@ -247,14 +247,41 @@ def test_the_data_of_a_running_server_is_not_moved():
     assert DATABASE.is_file()
 
 
-def test_the_advice_for_a_member_on_another_volume_finishes_the_move(monkeypatch):
+def mount(point, monkeypatch):
     def rename(_, old, new):
-        if ("/member/" in old) != ("/member/" in new):
+        if (f"/{point}/" in old) != (f"/{point}/" in new):
             raise OSError(errno.EXDEV, "another mount")
         os.rename(old, new)
 
-    leave_0_3_0()
     monkeypatch.setattr(OsFileSystem, "rename", rename)
+
+
+def follow_advice(words):
+    with pytest.raises(ConfigError, match=words) as refusal:
+        prepare()
+    subprocess.run(str(refusal.value).split("`")[-2].split(), check=True)
+
+
+def test_the_advice_for_etcds_database_on_another_volume_finishes_the_conversion(monkeypatch):
+    unpack(urls=NO_MEMBERS)
+    mount("member/snap", monkeypatch)
+    for _ in os.listdir(MEMBER / "snap"):
+        follow_advice("another volume")
+    assert read_backup(prepare().data_dir).state.keys.get(ETCD).table.count == 3
+
+
+def test_a_relative_link_is_not_broken_by_the_move():
+    leave_0_3_0()
+    (ROOT / "gen-0001").rename("home/elsewhere")
+    (ROOT / "gen-0001").symlink_to("../elsewhere")
+    assert_refused("is a relative link")
+    follow_advice("is a relative link")
+    assert_whole(prepare())
+
+
+def test_the_advice_for_a_member_on_another_volume_finishes_the_move(monkeypatch):
+    leave_0_3_0()
+    mount("member", monkeypatch)
     for _ in range(2):
         with pytest.raises(ConfigError, match="another volume") as refusal:
             prepare()
@@ -266,18 +293,13 @@ def test_the_advice_for_a_member_on_another_volume_finishes_the_move(monkeypatch
 
 @pytest.mark.parametrize("kind", ["etcdutl's", "etcd's"])
 def test_the_log_of_etcd_stays_on_its_own_volume(kind, monkeypatch):
-    def rename(_, old, new):
-        if ("/member/wal/" in old) != ("/member/wal/" in new):
-            raise OSError(errno.EXDEV, "another mount")
-        os.rename(old, new)
-
     if kind == "etcdutl's":
         unpack(urls=NO_MEMBERS)
     else:
         unpack(term=2)
         command("restore", "saved", "--name=b", f"--data-dir={DATA}")
     (log,) = MEMBER.glob("wal/*.wal")
-    monkeypatch.setattr(OsFileSystem, "rename", rename)
+    mount("member/wal", monkeypatch)
     for _ in range(2):
         start_etcd()
     assert read_backup(str(DATABASE)).state.keys.get(ETCD).table.count == 3

@@ -80,6 +80,7 @@ def move_into_member(config: Config) -> None:
         if not describe_directory(root, recovered).is_restored:
             find_server_id(config, recovered)
         refuse_unrepairable(config, recovered)
+        _refuse_relative_links(root)
         _remove(join(root, _HAS_MEMBER))
         for name in _NOTES:
             if is_note(Path(root, name)):
@@ -112,6 +113,16 @@ def drop_unfinished(config: Config) -> None:
         storage.put_in_order()
         for name in [_HAS_MEMBER, *markers.read(root), LOCK_NAME]:
             _remove(join(root, name))
+
+
+def _refuse_relative_links(root: str) -> None:
+    for name in list_server_files(DISK, root):
+        path = Path(root, name)
+        if path.is_symlink() and not path.readlink().is_absolute():
+            raise ConfigError(
+                f"{path} is a relative link, and would break when the data moves into `member`. "
+                f"Run `ln -sfn {path.resolve()} {path}`, and start the server again"
+            )
 
 
 def _move_files(root: str) -> None:

@@ -107,9 +107,14 @@ def set_etcd_files_aside(root: str) -> None:
         try:
             move(str(path), str(kept))
         except OSError as why:
-            # etcd's log often has a disk of its own.  It can stay, because zkpy needs no such name.
-            if why.errno != errno.EXDEV or path.suffix != ".wal":
+            if why.errno != errno.EXDEV:
                 raise
+            if path.suffix == ".wal":
+                continue  # etcd's log often has a disk of its own, and is not in zkpy's way.
+            raise ConfigError(
+                "the server cannot move etcd's files to another volume. Run "
+                f"`mv {path} {kept}`, and start the server again"
+            ) from why
 
 
 def move(old: str, new: str) -> None:
