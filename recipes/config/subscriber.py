@@ -22,8 +22,7 @@ from typing import Any, Generic, Self, TypeVar
 
 import attrs
 from kazoo.client import KazooClient
-from kazoo.exceptions import NoAuthError, NoNodeError
-from kazoo.security import Permissions
+from kazoo.exceptions import NoAuthError
 
 from zkpy.formats.configurations import (
     HISTORY,
@@ -47,7 +46,6 @@ from zkpy.recipes.config.errors import (
     InvalidConfigError,
     NotPublishedError,
 )
-from zkpy.recipes.config.protection import Protection
 from zkpy.recipes.config.publisher import check_value
 from zkpy.recipes.config.reports import Reporter
 from zkpy.recipes.config.schema import Schema
@@ -117,10 +115,6 @@ class ConfigSubscriber(Running, Generic[T]):
         znode.  Publishers, `zkpy config status` and the console show the reports."""
         self.client, self.path, self.schema = client, path.rstrip("/"), Schema(kind)
         self._file = None if file is None else Path(file)
-        self._is_private = False
-        """Whether the file must be closed to other users."""
-        self._acl_version: tuple[int, int] | None = None
-        """The czxid and the aversion of the znode for which `_is_private` holds."""
         self._reporter = None if name is None else Reporter(client, self.path, name)
         self._logged_keys: set[str] = set()
         self._loop = Loop(client, f"config {self.path}", self._step, begin=self._begin)
@@ -269,9 +263,6 @@ class ConfigSubscriber(Running, Generic[T]):
         breaks = self._loop.breaks
         self._loop.sync(wait, self.path)
         found = wait.follow(wait.read, self.path, self._watch.of(self.path))
-        # Each user of this machine can read a znode that a client reads without a login.
-        if found is not None and self._file is not None and has_login(self.client):
-            self._follow_acl(wait, found[1])
         is_current = found is not None and self._on_read(wait, found)
         with self._loop.change():
             self.was_read = True
@@ -279,16 +270,6 @@ class ConfigSubscriber(Running, Generic[T]):
             self._is_left_over &= not is_current
         if self._reporter is not None and found is not None and not self._loop.stopping:
             self._report(wait, self._reporter, found)
-
-    def _follow_acl(self, wait: Wait, stat: Any) -> None:
-        if self._acl_version == (stat.czxid, stat.aversion):
-            return
-        self._is_private = True
-        with contextlib.suppress(NoAuthError, NoNodeError):
-            acl, _ = wait.result(self.client.get_acls_async(self.path))
-            protection = Protection(self.client, self.path, acl)
-            self._is_private = not protection.allows_anyone(Permissions.READ)
-        self._acl_version = stat.czxid, stat.aversion
 
     def _report(self, wait: Wait, reporter: Reporter, found: Found) -> None:
         version = found[1].version
@@ -374,7 +355,8 @@ class ConfigSubscriber(Running, Generic[T]):
             return
         try:
             data = encode(good.document, math.inf)
-            save(self._file, self.path, good.node, data, is_private=self._is_private)
+            # Each user of this machine can read a znode that a client reads without a login.
+            save(self._file, self.path, good.node, data, is_private=has_login(self.client))
         except (OSError, ConfigError) as why:
             log.error("%s: cannot write the copy %s: %s", self.path, self._file, why)
             self.store_problem = why

@@ -159,15 +159,10 @@ def test_without_a_login_the_copy_on_disk_is_an_ordinary_file(client, root, tmp_
     assert mode_of_copy(client, root, tmp_path / "copy") == ordinary
 
 
-def test_the_copy_on_disk_is_ordinary_until_the_znode_is_protected(publisher, root, tmp_path):
-    file = tmp_path / "copy"
-    file.touch()
-    ordinary = file.stat().st_mode & 0o777
-    with ConfigSubscriber(publisher.client, root, dict, file=file) as subscriber:
-        for acl, mode in [(ACL + READ_ACL_UNSAFE, ordinary), (ACL, 0o600)]:
-            publisher.client.set_acls(root, acl)
-            subscriber.wait(revision=publisher.publish(VALUES), timeout=LIMIT_S)
-            assert file.stat().st_mode & 0o777 == mode
+def test_with_a_login_the_copy_of_an_open_znode_is_private_too(publisher, root, tmp_path):
+    """A client cannot see whether the server lets in only clients with a login."""
+    publisher.client.set_acls(root, ACL + READ_ACL_UNSAFE)
+    assert mode_of_copy(publisher.client, root, tmp_path / "copy") == 0o600
 
 
 def test_a_copy_whose_group_cannot_be_kept_is_still_written(publisher, root, tmp_path, monkeypatch):
