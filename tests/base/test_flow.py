@@ -52,3 +52,19 @@ def test_delivered_messages_free_the_link_but_not_the_receivers_memory():
     assert not flow.admits(1)
     flow.acknowledge(1, now=0)
     assert flow.receiver_room == 1_000_000 and flow.admits(1_000_000)
+
+
+def test_later_messages_stay_in_flight_and_count_once():
+    flow = Flow(1000)
+    flow.add(1, 100, now=0)
+    flow.add(2, 200, now=0)
+    flow.record_delivery(1, now=0)
+    assert (flow.inflight_bytes, flow.receiver_room) == (200, 700)
+
+
+def test_a_very_fast_link_is_forgotten_as_quickly_as_any_other():
+    flow = Flow(BYTES_MAX)
+    flow.add(1, 100 * BYTES_MAX, now=0)
+    flow.acknowledge(1, now=0)
+    flow.add(2, 100, now=QUEUE_MS // 2)
+    assert flow.limit == START_BYTES + BYTES_MAX // 2

@@ -5,7 +5,7 @@ import pytest
 from tests.zab.leaders import of_kind, serving
 from tests.zab.scripted import OPTIONS
 from zkpy.wire.peer import Ping
-from zkpy.zab.batches import NEVER, Batches
+from zkpy.zab.batches import BUSY_MS, BUSY_PROPOSALS, NEVER, Batches
 from zkpy.zab.rounds import FAR_ROUNDS
 
 
@@ -66,7 +66,7 @@ def test_with_a_far_quorum_proposals_wait_only_while_the_leader_is_busy(per_ms, 
     departures = {
         now: batches.schedule_release(per_ms, committed=False, now=now) for now in range(500)
     }
-    assert any(schedule_release > now for now, schedule_release in departures.items()) is waits
+    assert any(leaves_at > now for now, leaves_at in departures.items()) is waits
     for now in (1000, 1001):
         assert batches.schedule_release(1, committed=False, now=now) == now
 
@@ -80,3 +80,25 @@ def test_the_quorum_is_far_until_it_answers_a_round_within_a_millisecond():
         driver.tell(2, ping)
         verdicts.append(driver.zab.active.batches.is_quorum_far)
     assert verdicts == [False] * (FAR_ROUNDS - 1) + [True, False]
+
+
+@pytest.mark.parametrize(
+    ("took_ms", "later_ms", "waits"),
+    [(BUSY_MS, BUSY_MS - 1, True), (BUSY_MS, BUSY_MS, False), (BUSY_MS + 1, 0, False)],
+)
+def test_a_leader_is_busy_for_a_while_after_a_quick_run_of_proposals(took_ms, later_ms, waits):
+    batches = Batches(4)
+    batches.is_quorum_far = True
+    for now in (1000, 1000 + took_ms):
+        assert batches.schedule_release(BUSY_PROPOSALS, committed=True, now=now) == now
+    now += later_ms
+    assert (batches.schedule_release(1, committed=True, now=now) > now) == waits
+
+
+def test_a_quorum_that_is_always_a_round_behind_is_far():
+    driver = serving()
+    for _ in range(2 * FAR_ROUNDS):
+        driver.pass_time(OPTIONS.beat_ms)
+        (ping,) = of_kind(Ping, driver.sent(2))
+        driver.tell(2, Ping(ping.round - 1))
+    assert driver.zab.active.batches.is_quorum_far

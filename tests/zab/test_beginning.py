@@ -331,6 +331,7 @@ def test_a_seed_stops_when_it_meets_another_ensemble_that_runs_and_does_not_begi
     assert voter.zab.serving, "that member has no leader"
     voter.hear(2, cluster_id=OTHER, role=Role.LEADING)
     assert "server 2 runs another ensemble" in voter.zab.why_looking
+    assert not leads(voter)
     repeat(voter, 2 * WAIT_MS, 2, cluster_id=OTHER, role=Role.LEADING)
     assert voter.zab.role is Role.LOOKING
 
@@ -421,3 +422,21 @@ def test_a_new_reason_for_waiting_is_logged_at_once():
         voter.sent()
         alarms.append(voter.last.alarm)
     assert "different backups" in alarms[0] and "still has the data" in alarms[1]
+
+
+def test_a_founder_without_a_voter_set_adopts_the_vote_of_kin_that_is_told_to_found():
+    voter = Voter(record_of(OTHER, epoch=1), [])
+    voter.hear(2, **FOUNDER, zxid=0, is_told=True)
+    assert voter.vote == 2
+
+
+def test_a_damaged_member_that_has_lost_its_record_joins_without_an_alarm():
+    voter = Voter(None, [], suspect=True)
+    voter.hear_of_leader()
+    assert voter.zab.leader == 3 and voter.last.alarm is None
+
+
+def test_a_blank_member_does_not_judge_by_its_files_that_no_leader_can_be_elected():
+    voter = blank()
+    repeat(voter, 1000, 2, 3, standing=Standing.SUSPECT)
+    assert why_waiting(voter) is None

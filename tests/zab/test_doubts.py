@@ -214,3 +214,9 @@ def test_the_shortest_failover_time_does_not_make_the_timer_spin():
     voter = follower(Terms(1, False, False))
     voter.pass_time(10)
     assert voter.is_paused()
+
+
+def test_a_member_that_has_left_its_leader_names_no_epoch():
+    voter = follower()
+    voter.zab.link_down(2, voter.now)
+    assert {vote.epoch for _, vote in voter.said()} == {0}

@@ -21,7 +21,7 @@ from zkpy.base import zxid as zxids
 from zkpy.base.effects import EntryKind, Identity
 from zkpy.wire.peer import NO_CLUSTER, Ack, Joined, LeaderInfo, Role, Standing
 from zkpy.zab.bootstrap import Permit
-from zkpy.zab.origin import id_with, origin_for
+from zkpy.zab.origin import id_with, origin_for, origin_of
 from zkpy.zab.quorum import VoterSet
 
 TOLD = replace(OPTIONS, permit=Permit.TOLD, founding_wait_ms=2500)
@@ -239,3 +239,8 @@ def test_a_waiting_seed_serves_within_a_beat_when_an_operator_lets_it():
 
 def test_a_member_serves_with_the_voters_of_its_log_whatever_its_files_name():
     assert serving(options=replace(OPTIONS, voters=VoterSet.of([1, 5, 6]))).zab.serving
+
+
+def test_an_ensemble_from_a_backup_has_its_origin():
+    (offer,) = of_kind(LeaderInfo, restorer(2, 3).save(2))
+    assert origin_of(offer.cluster_id) == ORIGIN

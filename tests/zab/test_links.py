@@ -328,3 +328,33 @@ def test_the_shortest_tick_does_not_make_the_timer_spin():
     driver = leaders.serving(options=replace(OPTIONS, tick_ms=1))
     driver.pass_time(2)
     assert driver.zab.serving
+
+
+def test_a_leader_passes_a_learners_message_to_its_replica():
+    driver = leaders.serving()
+    driver.tell(2, ReplicaMessage(b"a write"))
+    assert driver.zab.take_replica_messages() == [(2, b"a write")]
+
+
+def test_a_leader_dials_no_member():
+    assert leaders.serving().zab.dial is None
+
+
+def test_a_synchronised_learner_reports_its_sessions():
+    driver = following()
+    driver.zab.fill_pings_by(lambda number: Ping(number, b"sessions"))
+    assert driver.tell(2, Ping(7)) == [Ping(7, b"sessions")]
+
+
+def test_the_late_end_of_an_earlier_link_does_not_end_a_new_attempt():
+    driver = called(CALL)
+    driver.zab.decide(2, driver.now)
+    driver.zab.link_down(2, driver.now)
+    assert driver.zab.dial == 2
+
+
+def test_a_successor_is_a_candidate_although_it_has_just_resigned():
+    voter = following(Voter(entries=OLD))
+    voter.zab.member.suspend_candidacy(until=voter.now + OPTIONS.init_ms)
+    voter.tell(2, Successor(1))
+    assert voter.vote == 1

@@ -299,3 +299,10 @@ def test_a_voter_counts_as_heard_for_three_of_the_longest_resend_periods():
     voter.hear(2, zxid=0)
     voter.zab.handle_timer(voter.now + fresh_ms)
     assert voter.zab.status(voter.now).silent == [3]
+
+
+def test_the_better_vote_of_a_later_round_is_adopted_and_sent_with_its_echo():
+    voter = Voter()
+    said = voter.hear(3, round=5)
+    echo = vote_from(voter.zab, 3).incarnation
+    assert {(vote.leader, vote.echo) for to, vote in said if to == 3} == {(3, echo)}

@@ -21,7 +21,8 @@ from tests.zab.leaders import (
 )
 from tests.zab.scripted import OPTIONS
 from zkpy.base.effects import EntryKind
-from zkpy.wire.peer import Ack, AckEpoch, Commit, Diff, Propose, Role, SnapAck, Standing
+from zkpy.base.flow import START_BYTES
+from zkpy.wire.peer import Ack, AckEpoch, Commit, Diff, Ping, Propose, Role, SnapAck, Standing
 from zkpy.zab.window import ENTRY_OVERHEAD_BYTES
 
 ENTRY_BYTES = ENTRY_OVERHEAD_BYTES + 1
@@ -200,3 +201,56 @@ def test_a_learner_that_has_only_called_keeps_no_entries_in_memory():
     for _ in range(30):
         write(driver, 2)
     assert driver.zab.log.base > LOG[-1].zxid
+
+
+def test_a_learner_is_up_to_date_only_when_it_was_sent_all_committed_entries():
+    driver = serving(options=NARROW)
+    join(driver, 3)
+    zxids = [write(driver, 2) for _ in range(2)]
+    assert not told_up_to_date(driver.tell(3, Ack(FIRST)))
+    assert told_up_to_date(driver.tell(3, Ack(zxids[0])))
+
+
+def test_a_leader_knows_how_much_of_a_snapshot_has_arrived():
+    driver = serving()
+    zab = driver.zab
+    assert zab.snapshot_delivered(2) is None and zab.snapshot_delivered(3) is None
+    call(driver, 3)
+    driver.tell(3, WANTS_SNAP)
+    zab.snapshot_chunk(3, bytes(10))
+    zab.snapshot_chunk(3, bytes(20))
+    zab.snapshot_end(3, 99)
+    driver.tell(3, SnapAck(1, 0))
+    assert zab.snapshot_delivered(3) == 10
+    driver.tell(3, Ack(FIRST))
+    assert zab.snapshot_delivered(3) == 30
+
+
+# --- a full link
+
+LARGE = bytes(2 * START_BYTES)
+
+
+def test_a_small_entry_follows_one_that_fills_the_link():
+    driver = serving()
+    write(driver, data=LARGE)
+    small = driver.zab.propose(EntryKind.TXN, b"x")
+    assert zxids_in(driver.sent(2)) == [small]
+
+
+def test_a_full_link_gets_one_ping_whose_answer_makes_room():
+    driver = serving()
+    write(driver, data=LARGE)
+    for _ in range(2):
+        driver.zab.propose(EntryKind.TXN, 2 * LARGE)
+    (ping,) = driver.sent(2)
+    assert driver.tell(2, Ping(ping.round - 1)) == []
+    assert len(zxids_in(driver.tell(2, ping))) == 1
+    assert driver.sent(2) == [Ping(ping.round + 1)]
+
+
+def test_a_learner_without_room_in_its_memory_gets_no_ping():
+    driver = serving(options=NARROW)
+    for _ in range(3):
+        driver.zab.propose(EntryKind.TXN, b"x")
+    assert of_kind(Ping, driver.sent(2)) == []

@@ -515,7 +515,6 @@ class Member:
         staging = self.staging
         assert staging and not staging.adopting
         staging.adopting = True
-        self._disk_queue.add_entries(self.growing_log)
         old = self.identity or self._blank_identity()
         committed = staging.voter_history.at(staging.log.committed).encode()
         proposed = staging.voter_history.in_force.encode()
