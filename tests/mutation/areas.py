@@ -66,7 +66,8 @@ AREAS = (
         "start",
         "zkpy/start",
         """tests/start tests/simulator/test_starts.py tests/offline tests/server/test_boot.py
-        tests/cli/test_etcdutl.py tests/server/etcd/test_runbooks.py""",
+        tests/cli/test_etcdutl.py tests/server/etcd/test_runbooks.py
+        tests/server/disk/test_space.py tests/test_platforms.py""",
     ),
     # The code that moves, cuts or deletes data files, apart from that of a start.
     Area(

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
+from tests.etcd.stores import Shape, Store
 from tests.offline.test_refusals import (
     DATA,
     SMALL,
@@ -20,6 +21,7 @@ from tests.offline.test_refusals import (
     read_all,
     serve,
     start_etcd,
+    start_member,
     surroundings,
     unpack,
 )
@@ -30,6 +32,7 @@ from zkpy.cli.main import zkpy
 from zkpy.cli.serve import build_config
 from zkpy.config.files import has_data
 from zkpy.offline.backups.sources import read_backup
+from zkpy.start import flat_layout
 from zkpy.start.data import open_storage
 from zkpy.start.procedure import peek
 from zkpy.state.keys.keyspaces import ETCD
@@ -191,6 +194,7 @@ BESIDE_THE_DATA = {
     "notes of earlier data": lambda: leave_notes(THEIRS),
     "a marker of earlier data": lambda: (leave_notes(THEIRS), shutil.rmtree(MEMBER)),
     "no member/wal": lambda: (leave_notes(OURS), shutil.rmtree(MEMBER / "wal")),
+    "a damaged generation": lambda: (ROOT / "gen-0002.damaged").mkdir(),
     "etcd's data": lambda: unpack(term=2),
     "a start without data": lambda: (DATABASE.mkdir(parents=True), (DATABASE / "seed").touch()),
 }
@@ -315,9 +319,71 @@ def test_other_directories_stay_beside_member(name):
 
 
 def test_markers_without_data_keep_their_meaning():
-    command("init", "one.cfg")
+    ROOT.mkdir()
+    (ROOT / "initialize").touch()
     assert "initialize" in peek(prepare().data_dir).markers
     assert os.listdir(ROOT) == ["member"]
+
+
+def test_a_marker_of_0_3_0_without_data_stops_no_start():
+    leave_notes(OURS)
+    shutil.rmtree(MEMBER)
+    assert Path(prepare().data_dir) == DATABASE.absolute()
+
+
+def test_no_server_starts_beside_one_that_has_no_data_yet():
+    storage, _ = open_storage(build_config("one.cfg", None, None, ()))
+    with closing(storage), pytest.raises(InUseError):
+        prepare()
+
+
+def test_damaged_data_is_moved_only_after_its_repair():
+    leave_0_3_0()
+    (ROOT / "identity").unlink()
+    assert_refused("`zkpy recover --data-dir ")
+    command("recover", f"--data-dir={DATA}", "--accept-loss")
+    assert peek(prepare().data_dir).identity is not None
+
+
+def test_a_backup_that_was_restored_without_a_name_gets_the_id_in_the_flags(monkeypatch):
+    monkeypatch.setattr("zkpy.server.members.joining.ask_for_members", lambda *_: "down")
+    command("restore", "saved", f"--data-dir={DATA}")
+    restored = peek(DATA).identity
+    start_member()
+    assert peek(str(DATABASE)).identity.server_id != restored.server_id
+
+
+def test_the_slower_of_two_starts_leaves_the_moved_data_alone():
+    leave_0_3_0()
+    slower = build_config("one.cfg", None, None, ())
+    prepare()
+    before = read_all()
+    flat_layout.move_into_member(slower)
+    assert read_all() == before
+
+
+@pytest.mark.parametrize("lost", ["lock", "identity"])
+def test_a_conversion_drops_no_data_beside_member(lost):
+    leave_data(ALONE)
+    (ROOT / lost).unlink()
+    with pytest.raises(ConfigError, match="holds data beside `member`"):
+        flat_layout.drop_unfinished(build_config("one.cfg", None, None, ()))
+
+
+def test_a_conversion_keeps_the_files_of_an_earlier_one():
+    unpack(urls=NO_MEMBERS)
+    shutil.copytree(MEMBER / "snap", MEMBER / "from-etcd/snap")
+    assert_refused("is left from an earlier restore")
+
+
+def test_an_interrupted_conversion_does_not_stand_for_another_snapshot():
+    unpack(urls=NO_MEMBERS)
+    prepare()
+    DATABASE.rename(MEMBER / "snap/db.new")
+    shutil.copytree(MEMBER / "from-etcd", MEMBER, dirs_exist_ok=True)
+    shutil.rmtree(MEMBER / "from-etcd")
+    DATABASE.write_bytes(Store(Shape(4, revisions=9)).pack())
+    assert_refused("Move that data away first")
 
 
 def test_a_conversion_that_0_3_0_has_not_finished_is_repeated():
@@ -332,10 +398,12 @@ def test_a_conversion_that_0_3_0_has_not_finished_is_repeated():
 # --- slips of an operator
 
 
-def test_data_in_member_and_beside_it_is_refused():
+@pytest.mark.parametrize("lost", ["lock", "identity", "gen-0001"])
+def test_data_in_member_and_beside_it_is_refused(lost):
     leave_0_3_0()
     start_etcd()
     leave_data(ALONE)
+    (ROOT / lost).rename("lost")
     assert_refused("holds data twice")
 
 
@@ -345,6 +413,37 @@ def test_data_at_a_wrong_place_in_member_is_not_overlooked(place):
     ROOT.rename("aside")
     os.renames("aside", ROOT / place)
     assert_refused(f"{place} holds data, but")
+    with pytest.raises(ConfigError, match="holds data, but"):
+        command("restore", "saved", "--name=b", f"--data-dir={DATA}")
+
+
+@pytest.mark.parametrize("part", ["db", "db.new"])
+def test_a_part_of_a_conversion_hides_no_data_at_a_wrong_place(part):
+    leave_data(ALONE)
+    ROOT.rename("aside")
+    if part == "db":
+        unpack(urls=NO_MEMBERS)
+    else:
+        (MEMBER / "snap/db.new").mkdir(parents=True)
+    Path("aside").rename(MEMBER / "old")
+    assert_refused("old holds data, but")
+
+
+def test_a_server_that_has_not_founded_its_cluster_yet_starts_again():
+    start_etcd()
+    made = (MEMBER / "wal/zkpy.wal").stat()
+    start_etcd()
+    assert os.path.samestat(made, (MEMBER / "wal/zkpy.wal").stat())
+
+
+def test_a_running_server_deletes_nothing_in_a_member_that_replaces_its_own():
+    leave_0_3_0()
+    prepare()
+    fs = OsFileSystem()
+    with closing(fs.lock_dir(str(DATABASE))):
+        shutil.copytree(MEMBER.rename("member.bak"), MEMBER)
+        with pytest.raises(OSError, match="was replaced"):
+            fs.unlink(str(DATABASE / "identity"))
 
 
 def test_a_log_whose_member_was_moved_away_is_kept():
@@ -391,7 +490,16 @@ def test_a_data_dir_within_member_is_served_as_it_is(path):
     assert_whole(prepare(f"--data-dir={path}"))
 
 
+def test_an_empty_data_dir_within_member_gets_no_second_member():
+    assert Path(prepare(f"--data-dir={DATABASE}").data_dir) == DATABASE.absolute()
+
+
 # --- other commands
+
+
+def test_zkpy_serve_makes_no_member():
+    serve("one.cfg")
+    assert not list(Path("home").rglob("*member"))
 
 
 @pytest.mark.parametrize("path", [ROOT, MEMBER, DATABASE])

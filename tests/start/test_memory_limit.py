@@ -44,6 +44,7 @@ def test_readers_lower_the_bound_and_a_tiny_machine_still_has_one():
         ("--quota-backend-bytes=8589934592", 320 << 20, "--quota-backend-bytes is lowered"),
         ("--quota-backend-bytes=-1", 320 << 20, "--quota-backend-bytes is lowered"),
         ("--quota-backend-bytes=1000000 -D maxDataBytes=8GiB", 8 << 30, "may end the server"),
+        ("-D maxDataBytes=320MiB", 320 << 20, ""),
         ("-D maxDataBytes=off", 0, ""),
     ],
 )

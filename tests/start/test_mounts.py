@@ -18,6 +18,7 @@ from zkpy.start.mounts import find_unmounted
         ("UUID=1 none swap sw 0 0", False),
         ("tmpfs /proc proc defaults 0 0", False),
         ("nonsense", False),
+        ("LABEL=zk {point}", True),
     ],
 )
 def test_a_disk_is_missing_if_fstab_has_it_and_it_is_not_mounted(tmp_path, line, is_missing):

@@ -500,3 +500,36 @@ def test_a_restored_member_takes_the_token_of_its_running_cluster_or_keeps_its_o
 def test_another_token_hides_no_cluster_from_a_server_with_data():
     found = plan(record(ALONE), autocreate=True, is_new=True, token="staging", answers={A: RUNS})
     assert says(found, Wait, "member of another one")
+
+
+def test_a_server_whose_settings_name_only_itself_becomes_no_seed():
+    assert markers_when_serving(2, alone_in(THREE, 2), ALONE) == {}
+
+
+def test_a_start_with_damaged_data_licenses_no_later_founding():
+    assert BEGAN_NEW not in plan_damaged(autocreate=True, is_new=True, answers={}).markers
+
+
+def test_empty_servers_with_one_token_found_a_cluster_together():
+    waiting = Answer(THREE, 0, token="ours")
+    assert plan_new({A: waiting, C: waiting}, token="ours").may_found
+
+
+@pytest.mark.parametrize(
+    ("identity", "lines", "answer"),
+    [
+        (replace(COPY, cluster_id=OURS), str(THREE), Answer(THREE, 0)),
+        (COPY, f"{THREE}\nserver.4=d:1:1", Answer(THREE, 0, id_with(BACKUP, b"a"))),
+        (COPY, "server.1=a:1:1:observer\nserver.2=b:1:1", "down"),
+    ],
+    ids=["an earlier release's beside an empty server", "two of four", "the only voter"],
+)
+def test_a_forced_backup_serves_alone_unless_others_make_it_a_majority(identity, lines, answer):
+    members = parse_configuration(lines)
+    found = plan(identity, {RESTORED: ""}, members, is_forced=True, answers={A: answer})
+    assert found == MemberList(2, alone_in(members, 2))
+
+
+def test_a_copy_of_another_founders_directory_gets_its_own_id():
+    copied = replace(plan(COPY, {RESTORED: ""}).identity, server_id=1)
+    assert plan(copied, {RESTORED: ""}).identity.server_id == 2

@@ -19,13 +19,7 @@ from zkpy.config.etcd_members import take_initial_cluster
 from zkpy.config.member_directory import DATABASE, NEW_DATABASE, named_directory, with_data_in
 from zkpy.offline.backups import etcd_directory
 from zkpy.offline.backups.sources import Backup, read_backup
-from zkpy.offline.restore import (
-    RestoreOptions,
-    check_clock,
-    find_origin,
-    markers_after_restore,
-    restore,
-)
+from zkpy.offline.restore import RestoreOptions, find_origin, markers_after_restore, restore
 from zkpy.start.data import SERVER_ID
 from zkpy.start.facts import Directory
 from zkpy.start.flat_layout import drop_unfinished
@@ -64,7 +58,6 @@ class Conversion:
         if os.path.lexists(os.path.join(kept, "snap/db")):
             raise ConfigError(f"{kept} is left from an earlier restore: remove it")
         backup = read_backup(os.path.join(data_dir, DATABASE), skip_hash_check=True)
-        check_clock(backup, now_ms)
         return cls(config, backup, RestoreOptions(members=members, token=cluster.token), now_ms)
 
     def foresee(self) -> Directory:
