@@ -10,6 +10,7 @@ import pytest
 from kazoo.client import KazooClient
 from kazoo.exceptions import ConnectionClosedError
 from kazoo.handlers.threading import AsyncResult, SequentialThreadingHandler
+from kazoo.protocol.states import KeeperState
 
 from tests.recipes.test_misuse import in_fork
 from zkpy.recipes.election import LeaderWatch
@@ -121,6 +122,32 @@ def test_threads_that_ask_at_once_get_one_session(monkeypatch):
     first = []
     monkeypatch.setattr("zkpy.recipes.shared.session.hookable", overtaken)
     assert [Session.of(KazooClient())] == first
+
+
+def test_programs_own_wrapper_still_sees_each_request(client):
+    def trace(request, answer):
+        paths.append(request.path)
+        return KazooClient._call(client, request, answer)
+
+    paths, client._call = [], trace
+    Session.of(client)
+    assert client.exists("/") and paths == ["/"]
+
+
+def test_request_fails_if_the_client_is_closed_while_it_is_queued():
+    client = KazooClient()
+    Session.of(client)
+    client._state = KeeperState.CONNECTED
+    assert isinstance(client.exists_async("/").exception, ConnectionClosedError)
+
+
+def test_client_may_be_closed_while_its_bell_rings(sockets):
+    client = KazooClient()
+    session = Session.of(client)
+    bell = client._connection._write_sock = Bell(sockets[1])
+    bell.close()
+    session.ring()
+    assert not bell.is_rung
 
 
 def test_mock_of_a_client_is_pointed_to_the_fixtures():

@@ -5,6 +5,8 @@ is called at the same places, and its exception takes the same way."""
 
 import gc
 import sys
+import threading
+import time
 
 import pytest
 
@@ -14,6 +16,7 @@ from zkpy.recipes.election import Election, LeaderWatch
 from zkpy.recipes.locks import Lock, Semaphore
 from zkpy.recipes.shared.aio import nothing
 from zkpy.recipes.shared.hooks import Bell
+from zkpy.recipes.shared.interrupts import Latch
 from zkpy.recipes.shared.session import Session
 from zkpy.testing.proxy import LIMIT_S
 
@@ -101,12 +104,15 @@ def test_recipe_with_a_thread_can_stop_and_start_again(client, root):
     assert not watch.certain
 
 
-def test_own_call_does_not_block_kazoos_threads(client):
+@pytest.mark.parametrize("restarts", [False, True])
+def test_own_call_does_not_block_kazoos_threads(restarts, client):
     def ask():
         client.exists_async("/").rawlink(nothing)
         answered.rawlink(nothing)
 
     Session.of(client)
+    if restarts:
+        client.restart()
     answered = client.exists_async("/")
     answered.get()
     for place in interruptions(ask):
@@ -135,3 +141,13 @@ def test_bell_whose_byte_was_not_sent_rings_again():
     for _ in range(2):
         with pytest.raises(TimeLimit):
             bell.send(b"\0")
+
+
+def test_latch_waits_until_it_is_set_or_the_time_is_up():
+    latch, began = Latch(), time.monotonic()
+    assert not latch.wait(-1) and not latch.wait(0.05)
+    assert time.monotonic() - began > 0.02
+    for timeout in (None, LIMIT_S):
+        latch = Latch()
+        threading.Timer(0.01, latch.set).start()
+        assert latch.wait(timeout)

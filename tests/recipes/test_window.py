@@ -115,6 +115,19 @@ def test_measured_rate_lasts_until_the_next_answer():
     assert room_for_reads(after([fast, heartbeat])) == 1
 
 
+def test_number_of_small_requests_follows_the_last_round_trip():
+    window, counts = Window(), []
+    for trip in range(3):
+        count = 0
+        while window.has_room(TIMEOUT_S, is_read=False):
+            window.send(trip / 16, count, 1, is_read=False)
+            count += 1
+        for xid in range(count):
+            window.answer((trip + 1) / 16, xid, 1, is_full=True)
+        counts.append(count)
+    assert counts == [MOST_IN_FLIGHT * ROUND_TRIPS**trip for trip in range(3)]
+
+
 def test_a_later_burst_begins_small_again():
     window = Window()
     for xid in range(50):

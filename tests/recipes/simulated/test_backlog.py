@@ -188,3 +188,10 @@ def test_threads_that_look_at_once_share_one_update(scene, clock):
     for each in [clock.spawn(scene.free) for _ in range(2)]:
         each.join()
     assert scene.free() == scene.truth() and scene.listings == 1
+
+
+def test_takers_of_one_object_choose_different_entries(scene, client):
+    scene.delete(*range(2, COUNT))
+    with Wait(client) as first, Wait(client) as second, Wait(client) as third:
+        chosen = [scene.backlog.choose(wait) for wait in (first, second, third)]
+    assert chosen == [[name(0)], [name(1)], []]

@@ -310,6 +310,104 @@ def test_idle_time_may_end_while_a_ping_is_on_its_way(clock, net, session):
     assert session.trusted_until - START == pytest.approx(27 + 0.95 * T)
 
 
+def test_refused_sync_is_not_repeated_before_the_next_heartbeat(clock, net, session):
+    clock.sleep_until(25)
+    net.errors[OpCode.SYNC] = UnimplementedError
+    session.add_listener(nothing)
+    clock.sleep_until(26)
+    assert net.times_of(OpCode.SYNC) == [0, 25]
+
+
+def end_idle_time(time, clock, net, session, listener=nothing):
+    """The network holds back the first sync."""
+    clock.sleep_until(time)
+    net.is_silent = True
+    session.add_listener(listener)
+    clock.sleep()
+
+
+def answer_one(clock, net):
+    net.pass_one()
+    clock.sleep()
+
+
+def test_heartbeat_behind_a_refused_sync_is_still_the_first_sync(clock, net, session):
+    end_idle_time(26, clock, net, session)
+    clock.sleep_until(28)
+    net.errors[OpCode.SYNC] = UnimplementedError
+    answer_one(clock, net)
+    net.errors.clear()
+    answer_one(clock, net)
+    assert not session.confirms
+    answer_one(clock, net)
+    assert session.confirms
+
+
+def test_other_answer_is_not_taken_for_that_of_a_sync(clock, net, session):
+    clock.sleep_until(25)
+    net.is_silent = True
+    net.client.exists_async("/")
+    end_idle_time(26, clock, net, session)
+    net.flow()
+    clock.sleep()
+    assert session.confirms
+
+
+def test_event_is_not_taken_for_the_answer_to_a_ping(clock, net, session, other):
+    net.client.exists("/news", watch=nothing)
+    net.is_silent = True
+    clock.at(3.2, other.create, "/news")
+    clock.at(3.5, net.flow)
+    clock.sleep_until(9)
+    assert net.times_of(OpCode.PING) == [3, 6.5]
+
+
+def test_heartbeat_is_a_sync_while_kazoos_own_ping_is_on_its_way(clock, net, session):
+    """The answers to two pings look the same."""
+    net.is_silent = True
+    session.ping(T)
+    clock.sleep_until(4)
+    assert [request.type for request in net.held] == [OpCode.PING, OpCode.SYNC]
+
+
+def test_trust_that_ends_in_a_pause_before_the_second_sync_is_reported(clock, net, session):
+    told = []
+    end_idle_time(11, clock, net, session, told.append)
+    answer_one(clock, net)
+    # The process is paused, and the connection's thread then runs long before the timer.
+    timer = clock.blocked.pop(session._timer)
+    clock.now += 0.5
+    answer_one(clock, net)
+    clock.blocked[session._timer] = timer
+    assert told == [State.AT_RISK, State.CONFIRMED]
+
+
+def test_trust_that_is_restored_late_ends_on_time(clock, net, session):
+    times = []
+    end_idle_time(26, clock, net, session, lambda state: times.append((clock.time, state)))
+    answer_one(clock, net)
+    clock.sleep_until(30.2)
+    answer_one(clock, net)
+    clock.sleep_until(33)
+    assert times == [(30.2, State.CONFIRMED), (32.4, State.AT_RISK)]
+
+
+def test_calls_are_woken_if_a_heartbeat_replaces_the_second_sync(clock, net, session):
+    end_idle_time(5.9, clock, net, session)
+    seen = []
+    session.waits[lambda: seen.append(session.is_proving)] = False
+    clock.now += 0.2
+    answer_one(clock, net)
+    assert seen == [True, False]
+
+
+def test_client_that_stops_does_not_restore_its_trust(clock, net, session):
+    clock.sleep_until(25)
+    session.add_listener(nothing)
+    net.client.stop()
+    assert net.times_of(OpCode.SYNC) == [0]
+
+
 def test_idle_client_drops_a_silent_connection(clock, net, session):
     net.is_silent = True
     clock.until(lambda: not net.client.connected)

@@ -1,6 +1,7 @@
 """Locks and semaphores, with a fault or another client between any two of their requests."""
 
 import asyncio
+import contextlib
 import os
 import socket
 from functools import partial
@@ -13,6 +14,7 @@ from kazoo.exceptions import (
     ConnectionLoss,
     NoAuthError,
     NotReadOnlyCallError,
+    SessionExpiredError,
     UnimplementedError,
 )
 
@@ -480,6 +482,77 @@ def test_block_for_another_recipe_gives_its_hold_back(lock, rival, client, other
     assert hold.state is RELEASED and leaves_nothing(lock, other)
 
 
+def test_block_for_another_recipe_ends_before_its_wait(lock, client, other):
+    with Wait(client) as wait:
+        with lock.holding(wait):
+            assert len(other.get_children(PATH)) == 1
+        assert leaves_nothing(lock, other)
+        lock.acquire()
+    assert lock.held
+
+
+def test_block_that_outlives_its_wait_spares_the_next_hold(lock, client):
+    """A signal's exception can leave the end of the block to the garbage collector."""
+    with contextlib.ExitStack() as late:
+        with Wait(client) as wait:
+            late.enter_context(lock.holding(wait))
+        lock.acquire()
+    assert lock.held
+
+
+def test_threads_that_share_a_lock_take_turns(lock, told, clock):
+    lock.acquire()
+    clock.at(1, lock.release)
+    assert lock.acquire() and told == [(0, HELD), (1, RELEASED), (1, HELD)]
+
+
+def test_reentrant_lock_that_is_lost_cannot_be_acquired_once_more(client, other, clock):
+    lock = Lock(client, PATH, reentrant=True)
+    lock.acquire()
+    delete_last(other)
+    clock.sleep()
+    with pytest.raises(LockLostError):
+        lock.acquire()
+
+
+def test_thread_that_releases_a_reentrant_lock_goes_behind_those_that_wait(client, clock):
+    lock = Lock(client, PATH, reentrant=True)
+    with contextlib.suppress(asyncio.CancelledError), lock:
+        clock.spawn(lock.acquire)
+        clock.sleep()
+        raise asyncio.CancelledError  # The release then does not wait for its answer.
+    assert not lock.acquire(blocking=False)
+    clock.until(lambda: lock.held)
+
+
+@pytest.mark.parametrize("has_options", [False, True])
+def test_interrupt_before_a_block_releases_without_a_wait(has_options, lock, other, clock, net):
+    def interrupt():
+        net.is_silent = True
+        raise KeyboardInterrupt
+
+    lock.guard = interrupt
+    with pytest.raises(KeyboardInterrupt), lock(timeout=5) if has_options else lock:
+        pytest.fail("the block has begun")
+    net.flow()
+    assert clock.time == 0 and leaves_nothing(lock, other)
+
+
+def test_hold_does_not_begin_on_trust_that_has_ended_in_a_pause(client, clock):
+    path, stat = client.create("/node", ephemeral=True, include_data=True)
+    clock.now += T
+    hold = Hold(client, path, nothing)
+    hold.begin(stat)
+    assert hold.state is SUSPENDED
+
+
+def test_hold_keeps_the_reason_of_its_first_loss(client):
+    hold = Hold(client, PATH, nothing)
+    hold.lose("first")
+    hold.lose("second")
+    assert hold.reason == "first"
+
+
 def test_failing_listener_changes_nothing(lock, other, caplog):
     lock.add_listener(lambda state: 1 / 0)
     with lock:
@@ -549,6 +622,10 @@ def test_znode_of_an_unnamed_holder_names_its_process(identifier, client):
     assert lock.identifier == holder.identifier == Election(client, PATH).leader().identifier == ""
 
 
+def test_contenders_show_their_identifiers(rival):
+    assert [contender.identifier for contender in rival.contenders()] == ["theirs"]
+
+
 def test_question_for_the_leader_reads_only_the_first_that_exists(client, rival, other, clock, net):
     for name in "abc":
         other.create(f"{PATH}/__lock__", name.encode(), sequence=True)
@@ -613,6 +690,13 @@ def test_write_that_just_misses_its_session_reports_the_loss(guard, clock, net, 
     with pytest.raises(LockLostError):
         commit_after(guard, lambda: (net.expire(), clock.sleep()))
     assert other.get(PATH)[0] == b""
+
+
+def test_write_that_finds_its_session_expired_logs_that_reason(guard, net, caplog):
+    net.errors[OpCode.MULTI] = SessionExpiredError
+    with pytest.raises(LockLostError):
+        guard.set(PATH, b"")
+    assert logged(caplog)[0].endswith("the session has ended")
 
 
 def test_write_that_just_misses_its_client_says_so(guard, client):

@@ -245,6 +245,14 @@ def test_loop_whose_start_has_failed_can_start_again(recipe, loop):
     assert loop.follows
 
 
+def test_loop_whose_thread_cannot_begin_is_not_running(loop, monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr("tests.recipes.simulated.clock.Thread.start", raising(RuntimeError))
+        with pytest.raises(RuntimeError):
+            loop.start()
+    assert not loop.is_running
+
+
 def test_async_callback_needs_an_event_loop_only_while_the_loop_runs(recipe, loop):
     async def told():
         """Would never run."""

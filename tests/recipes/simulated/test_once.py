@@ -180,6 +180,17 @@ def test_multis_go_together_and_each_counts_once(arrived, once, clock, net, othe
     assert writes(other) == 6
 
 
+def test_close_within_a_multi_is_refused(once):
+    with pytest.raises(RuntimeError, match="within the writes"):
+        commit(once, lambda multi: once.close())
+
+
+def test_lone_caller_needs_one_lane(once):
+    commit(once)
+    commit(once)
+    assert len(once._lanes) == 1
+
+
 def test_callers_beyond_the_limit_share_the_notes(once, clock, other):
     for thread in [clock.spawn(commit, once) for _ in range(MOST_NOTES + 5)]:
         thread.join()
@@ -265,6 +276,12 @@ def test_only_the_oldest_spare_notes_are_deleted(client, once, clock, other):
 def call(function, client, path):
     with Wait(client) as wait:
         function(wait, path)
+
+
+def test_read_counts_only_if_the_sync_before_it_has_succeeded(client, net):
+    net.errors[OpCode.SYNC] = ConnectionLoss
+    with pytest.raises(ConnectionLoss):
+        call(Wait.czxid, client, "/")
 
 
 @pytest.mark.parametrize("loses", LOST)

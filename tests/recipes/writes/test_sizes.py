@@ -110,3 +110,7 @@ def test_the_limit_follows_a_raised_buffer(tmp_path):
 def test_a_wrong_buffer_is_refused(text):
     with pytest.raises(ValueError, match=VARIABLE):
         largest_request({VARIABLE: text})
+
+
+def test_the_default_buffer_leaves_room_for_a_header():
+    assert largest_request({}) == 1_048_000
