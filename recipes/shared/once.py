@@ -150,7 +150,8 @@ class Lane:
         try:
             yield
         finally:
-            self.gate.leave()
+            # After a signal's exception, this generator may end when the next caller is inside.
+            self.gate.dismiss(wait)
 
     def _use_spares(self) -> None:
         """Take over a spare if this lane has no note, and delete the spares that are too many."""

@@ -81,11 +81,14 @@ def test_candidate_does_not_stay_the_leader(client, root):
         rival.release()
 
 
-def test_counter_lets_the_next_caller_in(client, root):
+def test_counter_lets_the_next_caller_in(client, root, monkeypatch):
+    dropped = set()
+    monkeypatch.setattr("sys.unraisablehook", lambda error: dropped.add(error.exc_type))
     counter = Counter(client, root)
     counter.add(1)
     for place in interruptions(lambda: counter.add(1)):
         assert counter.add(1, timeout=LIMIT_S) == counter.value(), place
+    assert dropped <= {TimeLimit}, "a finalizer has left the gate a second time"
 
 
 def test_thread_of_a_recipe_still_counts_as_running(client, root):
