@@ -315,6 +315,7 @@ def test_refused_sync_is_not_repeated_before_the_next_heartbeat(clock, net, sess
     net.errors[OpCode.SYNC] = UnimplementedError
     session.add_listener(nothing)
     clock.sleep_until(26)
+    net.client.exists("/")
     assert net.times_of(OpCode.SYNC) == [0, 25]
 
 

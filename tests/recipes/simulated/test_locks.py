@@ -538,6 +538,17 @@ def test_interrupt_before_a_block_releases_without_a_wait(has_options, lock, oth
     assert clock.time == 0 and leaves_nothing(lock, other)
 
 
+def test_interrupted_release_is_completed(lock, other):
+    def interrupt(state):
+        raise KeyboardInterrupt
+
+    lock.acquire()
+    lock.add_listener(interrupt)
+    with pytest.raises(KeyboardInterrupt):
+        lock.release()
+    assert leaves_nothing(lock, other)
+
+
 def test_hold_does_not_begin_on_trust_that_has_ended_in_a_pause(client, clock):
     path, stat = client.create("/node", ephemeral=True, include_data=True)
     clock.now += T
