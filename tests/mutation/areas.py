@@ -32,7 +32,7 @@ RECIPES = """tests/recipes/test_trust.py tests/recipes/simulated tests/recipes/t
     tests/recipes/config/test_subscriber.py tests/recipes/membership/test_cluster.py
     tests/recipes/writes tests/recipes/test_tasks.py tests/recipes/registry/test_discovery.py
     tests/recipes/test_patterns_in_tasks.py tests/recipes/test_patterns_in_outages.py
-    tests/recipes/test_logins.py tests/recipes/test_interrupts.py"""
+    tests/recipes/test_logins.py tests/recipes/test_put_order.py tests/recipes/test_interrupts.py"""
 
 AREAS = (
     Area(
