@@ -7,13 +7,14 @@ import pytest
 
 from tests.cli.test_etcdutl import imitate_etcdutl
 from tests.etcd.stores import Shape, Store
-from tests.offline.test_refusals import DATA, SMALL, leave_data, leave_in_member
+from tests.offline.test_refusals import DATA, SMALL, leave_data, leave_in_member, leave_notes
 from tests.start.test_start_plan import ALL, OURS, REMOVED, THEIRS
 from zkpy.base.errors import ConfigError, NotYetError
 from zkpy.base.membership import parse_configuration
 from zkpy.cli import etcd
 from zkpy.server.members import joining
-from zkpy.start.facts import Answer
+from zkpy.start.facts import Answer, EtcdData
+from zkpy.start.member_directory import make_wal_file
 from zkpy.start.procedure import peek
 from zkpy.testing.realserver import free_ports
 from zkpy.zab.quorum import VoterSet
@@ -138,3 +139,26 @@ def test_a_start_without_work_leaves_its_ports_to_the_server(start):
     """The server waits for a port that is taken, and says so."""
     with socket.create_server(("127.0.0.1", start.port)):
         assert start()[0].is_ensemble
+
+
+def test_no_directory_is_converted_by_a_start_that_cannot_have_its_ports(start):
+    Path("home/saved").write_bytes(Store(Shape(3, revisions=9)).pack())
+    imitate_etcdutl(Path(DATA), urls={"a": "http://a:1", "b": f"http://127.0.0.1:{start.port}"})
+    with socket.create_server(("127.0.0.1", start.port)), pytest.raises(ConfigError):
+        start()
+    assert Path(DATA, "member/snap/db").is_file()
+
+
+def test_the_note_of_an_earlier_release_is_not_taken_for_etcds_database(start):
+    leave_data(ALL)
+    leave_notes(OURS)
+    assert start()[1].data is EtcdData.NONE
+
+
+def test_a_server_that_has_lost_its_database_may_join_but_begins_no_cluster(start):
+    make_wal_file(f"{DATA}/member/snap/db")
+    with pytest.raises(ConfigError, match="was moved or emptied"):
+        start()
+    members = parse_configuration(f"server.7=a:1:1\nserver.8=127.0.0.1:{start.port}:{start.port}")
+    start.answer = Answer(members, 9, OURS)
+    assert start("--initial-cluster-state=existing")[0].server_id == 8

@@ -151,6 +151,21 @@ async def test_the_core_hears_of_a_part_of_a_record_in_both_directions(authority
         await check_parts_are_heard(it, lambda link: link._transport._socket.write(head_of_record))
 
 
+async def test_the_end_of_tls_ends_a_link_whose_socket_stays_open(authority):
+    one, two = (Setting(member_of(authority, n)) for n in (1, 2))
+    async with scene(authority, one, two) as it:
+        learner, leader = it.members[1], it.members[2]
+        learner.dial(2)
+        await learner.inputs.until(("up", 2))
+        await leader.inputs.until(("up", 1))
+        learner.dial(None)
+        sealed = learner.peers.up[2]._transport
+        with pytest.raises(ssl.SSLWantReadError):
+            sealed._tls.unwrap()
+        sealed._flush()
+        await leader.inputs.until(("up", 1), ("down", 1))
+
+
 async def test_messages_pass_both_ways(authority):
     one, two = (Setting(member_of(authority, n)) for n in (1, 2))
 

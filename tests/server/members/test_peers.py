@@ -159,6 +159,23 @@ async def test_the_core_hears_of_a_part_of_a_message_in_both_directions():
         await check_parts_are_heard(it, lambda link: link.write(encode_message(INFO)[:-1]))
 
 
+async def test_the_core_hears_of_parts_only_once_in_a_while(monkeypatch):
+    async with scene() as it:
+        it.members[1].dial(2)
+        leader = it.members[2]
+        await leader.inputs.until(("up", 1))
+        heard = leader.inputs.heard = asyncio.Queue()
+        pause_ms = peers_module.HEAR_MS
+        now = peers_module.monotonic_ms()
+        monkeypatch.setattr(peers_module, "monotonic_ms", lambda: now)
+        counts = []
+        for step_ms in (pause_ms, pause_ms - 1, 1):
+            now += step_ms
+            leader.peers.up[1].hear_bytes()
+            counts.append(heard.qsize())
+        assert counts == [1, 1, 2]
+
+
 async def check_parts_are_heard(it, send_part):
     it.members[1].dial(2)
     await it.members[1].inputs.until(("up", 2))

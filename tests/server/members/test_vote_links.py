@@ -454,3 +454,12 @@ async def test_with_tls_no_datagram_leaves_beside_a_link_and_a_link_needs_no_ele
             one.votes.send(2, vote(1, count))
             await until(lambda count=count: len(two.heard) == count)
         assert len(sent) == 1, "only the first vote has found no link"
+
+
+async def test_a_part_of_a_vote_is_no_sign_of_life_for_the_learners_link():
+    async with scene() as it:
+        one, two = [await Member(it, n).listen() for n in (1, 2)]
+        one.votes.send(2, vote(1))
+        await until(lambda: two.heard)
+        one.links._dialled[2].hear_bytes()
+        assert one.inputs.heard.empty()
