@@ -440,3 +440,7 @@ def test_a_blank_member_does_not_judge_by_its_files_that_no_leader_can_be_electe
     voter = blank()
     repeat(voter, 1000, 2, 3, standing=Standing.SUSPECT)
     assert why_waiting(voter) is None
+
+
+def test_an_observer_is_no_candidate_while_a_voter_set_without_it_is_uncommitted():
+    assert Voter(entries=log_with(LOG, VOTERS), committed=LOG[-1].zxid, me=4).vote == NO_VOTE

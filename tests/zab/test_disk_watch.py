@@ -4,7 +4,7 @@ from collections import deque
 
 import pytest
 
-from tests.zab.leaders import FIRST, gave_up, join, serving
+from tests.zab.leaders import FIRST, gave_up, join, keep_answering, serving
 from tests.zab.learners import NEW, following, propose
 from tests.zab.scripted import OPTIONS
 from zkpy.base.effects import EntryKind
@@ -131,3 +131,9 @@ def test_a_follower_does_not_blame_its_disk_for_a_standstill(stands_still):
     driver.tell(2, Ping(2))
     assert driver.zab.status(driver.now).has_slow_disk != stands_still
     assert driver.zab.member.may_lead == stands_still
+
+
+def test_the_disk_of_an_idle_member_does_not_hang():
+    driver = serving()
+    keep_answering(driver, 2 * OPTIONS.sync_ms, 2, step=1000)
+    assert driver.zab.member.may_lead

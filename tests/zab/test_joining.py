@@ -153,3 +153,12 @@ def test_a_damaged_member_without_a_record_stays_blank_until_it_is_up_to_date():
     driver.save()
     assert not driver.zab.is_suspect
     assert (driver.zab.record.cluster_id, driver.zab.record.founding) == (NO_CLUSTER, True)
+
+
+def test_a_restored_copy_that_joins_an_ensemble_forgets_the_epoch_from_its_clock():
+    driver = restored()
+    offer(driver, SAME_BACKUP)
+    driver.tell(2, SNAP[0])
+    driver.zab.link_down(2, driver.now)
+    (info,) = linked(driver)
+    assert info.accepted_epoch == 0

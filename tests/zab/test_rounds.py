@@ -162,3 +162,17 @@ def test_the_beat_goes_on_while_other_timers_are_further_away():
     assert driver.zab.deadline() <= driver.now + OPTIONS.beat_ms
     assert driver.zab.hand_over(3, "told to", driver.now)
     assert driver.zab.deadline() <= driver.now + OPTIONS.beat_ms
+
+
+def test_a_short_standstill_does_not_shorten_the_wait_for_a_learner():
+    driver = serving()
+    driver.stand_still(OPTIONS.beat_ms)
+    driver.pass_time(2 * OPTIONS.beat_ms)
+    assert driver.zab.learners == [2]
+
+
+def test_a_leader_without_a_failover_time_no_longer_says_that_it_is_cut_off():
+    driver = with_terms()
+    assert terms_to(2, keep_answering(driver, 2 * FAILOVER_MS))[-1].is_cut_off
+    (terms,) = driver.tell(2, Terms(0, keeps_clients=True, is_cut_off=False))
+    assert not terms.is_cut_off

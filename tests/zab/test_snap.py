@@ -1,6 +1,15 @@
 """A snapshot that comes in: what counts as durable, and which log is in force at each moment."""
 
-from tests.zab.learners import SNAP, SNAPSHOT, linked, promised, propose, snap_wanted
+from tests.zab.learners import (
+    NEW,
+    SNAP,
+    SNAPSHOT,
+    following,
+    linked,
+    promised,
+    propose,
+    snap_wanted,
+)
 from tests.zab.scripted import CLUSTER, Driver, log_to, log_with, member
 from tests.zab.voters import ELECTING, Voter
 from zkpy.base import zxid as zxids
@@ -116,3 +125,14 @@ def test_a_snapshot_that_was_given_up_is_not_adopted_with_the_next_one():
     driver.zab.snap_loaded(driver.now)
     driver.save()
     assert driver.zab.record.generation == 1 and driver.zab.log.entries == SHORT
+
+
+def test_entries_that_wait_for_the_disk_are_written_before_a_snapshot_begins():
+    driver = following()
+    zab = driver.zab
+    zab.receive(2, propose(NEW[5:]), driver.now)
+    zab.link_down(2, driver.now)
+    zab.decide(2, driver.now)
+    zab.link_up(2, driver.now)
+    driver.tell(2, LeaderInfo(3, CLUSTER, founding=False), SNAP[0])
+    assert [type(step) for step in driver.steps()] == [Append, BeginGeneration]

@@ -124,3 +124,12 @@ def test_the_time_without_service_is_counted_for_the_leader_too():
     driver.save()
     driver.tell(2, Ack(leaders.FIRST))
     assert status(driver).timings.leader_unavailable.total == 7
+
+
+def test_a_return_to_the_same_leader_is_no_change_of_leader_and_ends_the_limit_for_held_clients():
+    driver = following()
+    driver.zab.link_down(2, driver.now)
+    assert driver.zab.keep_until is not None
+    promised(driver).tell(2, Diff(TARGET.zxid, TARGET.chain, TARGET.zxid), UpToDate(TARGET.zxid))
+    assert driver.zab.serving and driver.zab.keep_until is None
+    assert driver.zab.counts.leader_changes == 0

@@ -50,17 +50,8 @@ class DiskQueue:
         It has the commit watermark of this moment. With a later one, entries that a following
         Truncate removes would look committed after a crash between the two steps.
         """
-        if not log.has_unflushed:
-            return
-        entries = log.take_unflushed()
-        last = self._steps[-1] if self._steps else None
-        if isinstance(last, Append):
-            last.entries += entries
-            last.committed = log.committed
-            last.digest_zxid = digest_zxid
-            last.digest = digest
-        else:
-            self._steps.append(Append(entries, log.committed, digest_zxid, digest))
+        if log.has_unflushed:
+            self._steps.append(Append(log.take_unflushed(), log.committed, digest_zxid, digest))
 
     def add_truncation(self, zxid: int) -> None:
         if self._pending is not None:
