@@ -101,7 +101,7 @@ def plain_of(value: Any, field: tuple[type, str] | None = None) -> Any:
     if isinstance(value, list | tuple | collections.deque):
         return [plain_of(item, field) for item in value]
     if isinstance(value, abc.Set):
-        return sorted(map(plain_of, value), key=repr)
+        return sorted((plain_of(item, field) for item in value), key=repr)
     if isinstance(value, abc.Mapping):
         return {str(plain_of(key)): plain_of(item, field) for key, item in value.items()}
     if isinstance(value, timedelta):

@@ -75,6 +75,7 @@ TYPES = [
     (Address, Address("b"), {"host": "b", "port": 80}, {"port": SECRET}),
     (tuple[Address, ...], (Address(),), [{"host": "a", "port": 80}], [["a", 80]]),
     (tuple[str, int], Address(), ["a", 80], {"host": "a", "port": 80}),
+    (set[tuple[int, int]], {Version(1, 2)}, [[1, 2]], [[1]]),
     (dict[str, list[tuple[int, ...]]] | None, {"a": [Version(1, 2)]}, {"a": [[1, 2]]}, 1),
     (pydantic.SecretStr, pydantic.SecretStr(SECRET), SECRET, [SECRET]),
 ]
