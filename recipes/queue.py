@@ -31,7 +31,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Final, Self
+from typing import Any, Final, Self
 
 from kazoo.client import KazooClient, TransactionRequest
 from kazoo.exceptions import NoAuthError, NodeExistsError, NoNodeError
@@ -95,7 +95,7 @@ class Queue:
         self.client, self.path = client, path.rstrip("/")
         self._attempts = attempts
         self._once = Once(client, f"{self.path}/notes")
-        self._put_order = SendOrder(client)
+        self._order = SendOrder(client)
         self._waits: dict[Wait, None] = {}
         self._gate = ThreadGate(reentrant=False)
         """Only one taker of this object stands in the server's line, which each newcomer lists."""
@@ -128,18 +128,22 @@ class Queue:
 
     def _try_put(self, wait: Wait, fill: Fill) -> bool:
         """False if the queue's directories do not exist yet."""
-
-        def fill_in_turn(request: TransactionRequest) -> None:
-            fill(request)
-            self._put_order.await_turn(wait)
-
         try:
-            # A call that kept its place for the next try could wait for the note of a later call.
-            with self._put_order.line_up(wait):
-                raise_first(self._once.commit(wait, fill_in_turn))
+            raise_first(self._commit(wait, fill))
         except NoNodeError:
             return False
         return True
+
+    def _commit(self, wait: Wait, fill: Fill) -> list[Any]:
+        """Send the multi of a `put` or a `done`, after those that earlier tasks have begun."""
+
+        def fill_in_turn(request: TransactionRequest) -> None:
+            fill(request)
+            self._order.await_turn(wait)
+
+        # A call that kept its place for the next try could wait for the note of a later call.
+        with self._order.line_up(wait):
+            return self._once.commit(wait, fill_in_turn)
 
     def _prepare(self, wait: Wait) -> None:
         for each in ("entries", "taken"):
@@ -371,7 +375,7 @@ class Item(Running):
     def _finish(self, also: Fill) -> None:
         with Wait(self._client) as wait:
             try:
-                results = self._queue._once.commit(wait, partial(self._fill, also))
+                results = self._queue._commit(wait, partial(self._fill, also))
             except UnknownOutcomeError:
                 self._hold.lose("the answer to `done` was lost")
                 # The session may still be alive, if only the note has gone.

@@ -50,6 +50,20 @@ async def test_a_put_that_is_sent_again_is_not_overtaken(queue, proxy, client, r
     assert read_numbers(client, root) == [-1, 0, 1, 2, 3]
 
 
+async def test_a_put_whose_note_expires_in_line_is_not_overtaken(queue, proxy, client, root):
+    await asyncio.gather(*begin_puts(queue, [0, 1]))
+    queue._once._lanes[0].close()  # As after a timeout, only the second put finds a note.
+    session = queue.client.client_id
+    proxy.stall()
+    puts = begin_puts(queue, [2, 3, 4])
+    await asyncio.sleep(0)
+    proxy.expire()
+    proxy.flow()
+    until(lambda: queue.client.client_id not in (None, session))
+    await asyncio.gather(*puts)
+    assert read_numbers(client, root) == [-1, 0, 1, 2, 3, 4]
+
+
 async def test_puts_do_not_wait_for_earlier_answers(queue, proxy):
     await asyncio.gather(*begin_puts(queue, range(5)))
     proxy.stall()
@@ -73,3 +87,15 @@ async def test_a_cancelled_put_holds_up_no_other(queue, proxy, client, root):
 async def test_many_puts_create_a_queue(client, root):
     await asyncio.gather(*begin_puts(Queue(client, root), NUMBERS))
     assert sorted(read_numbers(client, root)) == NUMBERS
+
+
+async def test_done_does_not_overtake_an_earlier_put(queue, client, root):
+    item = await queue.take_async()
+    await asyncio.gather(*begin_puts(queue, [0, 1]))
+    queue._once._lanes[0].close()  # The put needs a new note, and `done` does not.
+
+    def put_last(writes):
+        writes.create(f"{root}/entries/entry-100-", b"3", sequence=True)
+
+    await asyncio.gather(*begin_puts(queue, [2]), item.done_async(put_last))
+    assert read_numbers(client, root) == [0, 1, 2, 3]
