@@ -16,6 +16,15 @@ def begin_puts(queue, numbers):
     return [asyncio.create_task(queue.put_async(b"%d" % n, timeout=LIMIT_S)) for n in numbers]
 
 
+async def put_with_a_note_each(queue, proxy, numbers):
+    """Without the stall, a put may be answered before the next one begins, and pass its note on."""
+    proxy.stall()
+    puts = begin_puts(queue, numbers)
+    await asyncio.sleep(0)
+    proxy.flow()
+    await asyncio.gather(*puts)
+
+
 def read_numbers(client, root):
     names = sorted(client.get_children(f"{root}/entries"))
     return [int(client.get(f"{root}/entries/{name}")[0]) for name in names]
@@ -35,7 +44,7 @@ async def test_puts_that_need_a_new_note_are_not_overtaken(queue, client, root):
 
 @pytest.mark.parametrize("when", [When.BEFORE, When.AFTER])
 async def test_a_put_that_is_sent_again_is_not_overtaken(queue, proxy, client, root, when):
-    await asyncio.gather(*begin_puts(queue, [0, 1]))
+    await put_with_a_note_each(queue, proxy, [0, 1])
     session = queue.client.client_id
     fault = proxy.arm(Fault(1, when))
     states = []
@@ -51,7 +60,7 @@ async def test_a_put_that_is_sent_again_is_not_overtaken(queue, proxy, client, r
 
 
 async def test_a_put_whose_note_expires_in_line_is_not_overtaken(queue, proxy, client, root):
-    await asyncio.gather(*begin_puts(queue, [0, 1]))
+    await put_with_a_note_each(queue, proxy, [0, 1])
     queue._once._lanes[0].close()  # As after a timeout, only the second put finds a note.
     session = queue.client.client_id
     proxy.stall()
@@ -65,7 +74,7 @@ async def test_a_put_whose_note_expires_in_line_is_not_overtaken(queue, proxy, c
 
 
 async def test_puts_do_not_wait_for_earlier_answers(queue, proxy):
-    await asyncio.gather(*begin_puts(queue, range(5)))
+    await put_with_a_note_each(queue, proxy, range(5))
     proxy.stall()
     puts = begin_puts(queue, range(5))
     await asyncio.sleep(0)
@@ -89,9 +98,9 @@ async def test_many_puts_create_a_queue(client, root):
     assert sorted(read_numbers(client, root)) == NUMBERS
 
 
-async def test_done_does_not_overtake_an_earlier_put(queue, client, root):
+async def test_done_does_not_overtake_an_earlier_put(queue, proxy, client, root):
     item = await queue.take_async()
-    await asyncio.gather(*begin_puts(queue, [0, 1]))
+    await put_with_a_note_each(queue, proxy, [0, 1])
     queue._once._lanes[0].close()  # The put needs a new note, and `done` does not.
 
     def put_last(writes):
