@@ -534,6 +534,14 @@ def make_deaf(item):
     item._hold = Hold(item._client, item.claim.path, print)
 
 
+def take_and_await_watch(queue, **options):
+    """`take` may return before the read that watches its claim has passed the proxy.  A fault that
+    is meant for the next call would then meet that read."""
+    item = queue.take(LIMIT_S, **options)
+    queue.client.sync("/")
+    return item
+
+
 def test_owner_is_told_of_its_loss_at_once(connect, proxy, root):
     states = []
     queue = Queue(connect(proxy.hosts), root)
@@ -553,7 +561,7 @@ def test_owner_is_told_of_a_break_while_done_waits(connect, proxy, root, spawn):
     states = []
     queue = Queue(connect(proxy.hosts), root)
     queue.put(b"x")
-    item = queue.take(LIMIT_S, on_change=states.append)
+    item = take_and_await_watch(queue, on_change=states.append)
     proxy.arm(Fault(1, do=Link.refuse))
     ending = spawn(item.done)
     until(lambda: states == [HoldState.HELD, HoldState.SUSPENDED])
@@ -574,7 +582,7 @@ def test_owner_is_told_of_a_lost_session_while_done_waits(connect, proxy, root):
 
     queue = Queue(connect(proxy.hosts), root)
     queue.put(b"x")
-    item = queue.take(LIMIT_S, on_change=on_change)
+    item = take_and_await_watch(queue, on_change=on_change)
     proxy.arm(Fault(1, do=Link.expire))
     lose(item)
     assert told_here == {
@@ -634,10 +642,11 @@ def test_done_whose_answer_is_lost_with_the_session_is_unknown(connect, proxy, r
     queue.put_all([b"x", b"y"])
     for when, outcome in ((When.AFTER, UnknownOutcomeError), (When.BEFORE, ItemLostError)):
         queue.put(b"more")
-        item = queue.take(LIMIT_S)
-        proxy.arm(Fault(1, when, do=Link.expire))
+        item = take_and_await_watch(queue)
+        fault = proxy.arm(Fault(1, when, do=Link.expire))
         with pytest.raises(outcome):
             item.done()
+        assert fault.seen.operation == "multi"
     assert [queue.take(LIMIT_S).token for _ in range(3)] == [2, 1, 1]
 
 
@@ -645,7 +654,7 @@ def test_item_is_given_back_if_its_note_was_deleted(connect, proxy, root):
     """The answer was lost, and without the note the outcome is unknown."""
     queue, other = Queue(connect(proxy.hosts), root), Queue(connect(), root)
     queue.put(b"x")
-    item = queue.take(LIMIT_S)
+    item = take_and_await_watch(queue)
 
     def take_away(link):
         (name,) = nodes(other.client, root, "notes")
@@ -713,7 +722,7 @@ def test_new_claim_survives_the_end_of_an_old_one(at, connect, proxy, root):
     """It is made between any two steps; an operator had deleted the old claim."""
     queue, other, operator = Queue(connect(proxy.hosts), root), Queue(connect(), root), connect()
     queue.put(b"x")
-    item = queue.take(LIMIT_S)
+    item = take_and_await_watch(queue)
     others = []
 
     def another_claims(link):

@@ -222,9 +222,10 @@ def test_requests_in_flight_are_bounded(far, proxy):
 
 
 @pytest.mark.parametrize("call", ["get", "get_children", "set"])
-def test_heartbeat_waits_behind_few_large_requests(call, far, proxy, root):
+def test_heartbeat_waits_behind_few_large_requests(call, client, far, proxy, root):
     large = bytes(int(BYTES_PER_S * TIMEOUT_S))
-    far.create(root, large)
+    # Another client writes it, since a large write that is answered in time widens the window.
+    client.create(root, large)
     ask = partial(getattr(far, f"{call}_async"), root, *([large] if call == "set" else []))
     proxy.stall()
     asked = [ask() for _ in range(10)]

@@ -212,7 +212,9 @@ def test_callback_may_stop_without_a_limit_after_a_stop_has_timed_out(scene, cal
 
 def stop_meeting(fault, scene, spawn):
     """Stop with that fault, in vain; then again with more time, if the first time was too short."""
-    Worker.stop(scene.made)  # Otherwise a request of the worker's thread could meet the fault.
+    # No request of the worker's thread may meet the fault, not even one that is on its way.
+    Worker.stop(scene.made)
+    scene.client.sync("/")
     timeout_s = 0.2
     scene.proxy.arm(fault)
     while not fault.met.is_set():
