@@ -2,6 +2,7 @@
 
 import pytest
 
+from zkpy.simulator import swarm
 from zkpy.simulator.simulation import Choice, Simulation, draw_plan, run_seed
 from zkpy.simulator.world import MS
 
@@ -28,6 +29,13 @@ def test_ensembles_whose_members_change_under_random_faults_break_no_rule(number
 def test_leaders_named_at_random_break_no_rule(number, seed):
     """Elections are only hints, so safety must not depend on them."""
     run(1000 * seed + number, Choice(oracle=True, seconds=SHORT))
+
+
+def test_a_long_pause_of_the_oracle_is_no_violation(monkeypatch):
+    """The members cannot have a leader before the oracle names one."""
+    monkeypatch.setattr(swarm, "exponential", lambda rng, mean: 1000 * mean)
+    result = run(1, Choice(members=3, oracle=True, faults=False, seconds=1))
+    assert result.elections == 1
 
 
 def test_without_faults_there_is_one_election_and_no_expiry():

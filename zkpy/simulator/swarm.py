@@ -26,6 +26,8 @@ from zkpy.wire.peer import Role
 QUIET: Final = 5 * SECOND
 FLAPS: Final = 4
 TWO_LEADERS_CHANCE: Final = 0.15
+ORACLE_PAUSE_TICKS: Final = 10
+"""The oracle's longest pause.  It is part of the time in which the members must have a leader."""
 DISK_CALLS: Final = ("write", "sync_data", "sync", "rename", "sync_dir", "create", "truncate")
 
 
@@ -571,13 +573,17 @@ class Oracle:
         self._settled = True
 
     def start(self) -> None:
-        self._world.after(exponential(self._rng, self._interval), self._speak)
+        self._speak_later()
 
     def settle(self, settled: bool = True) -> None:
         self._settled = settled
 
+    def _speak_later(self) -> None:
+        longest = ORACLE_PAUSE_TICKS * self._ensemble.setup.tick_ms * MS
+        self._world.after(min(exponential(self._rng, self._interval), longest), self._speak)
+
     def _speak(self) -> None:
-        self._world.after(exponential(self._rng, self._interval), self._speak)
+        self._speak_later()
         looking = [m for m in self._ensemble.alive if not m.paused and _is_looking(m)]
         setup = self._ensemble.setup
         voters = list(setup.ids if setup.changes else setup.voters)
