@@ -71,6 +71,35 @@ def test_the_checker_notices_a_member_that_answers_without_contact(monkeypatch):
         find_margin(cut_off_follower, SETTINGS[0])
 
 
+@pytest.mark.parametrize("settings", SETTINGS, ids=str)
+def test_probes_of_a_follower_that_gets_no_pings_do_not_show_that_a_client_is_silent(settings):
+    """The follower answers one more request, but no ping asks it to report that request."""
+    stage = begin("run 1s", **LIMITS, **settings)
+    leader, sid = leader_of(stage), followers_of(stage)[0]
+    play(stage, f"client a {sid}", "ask a ephemeral /lock", "run 1200ms")
+    play(stage, f"block {leader.sid}>{sid}", "run 700ms", "ask a get /lock")
+    stage.clients["a"].connects = False
+    run(stage, 4 * SECOND * 2 // 3)
+    assert "/lock" in leader.replica.state.tree.nodes
+    run(stage, 11 * SECOND)  # The probes end within syncLimit, and the timeout follows.
+    assert "/lock" not in leader.replica.state.tree.nodes
+
+
+def test_the_checker_allows_a_slow_expiry_of_a_client_that_was_unheard_for_its_timeout():
+    """The client is heard again, and gets answers, while the disks still write the expiry."""
+    stage = begin("run 1s", **LIMITS | {"tick_ms": 50}, **SETTINGS[0], steady=1)
+    leader = leader_of(stage)
+    play(stage, f"client a {leader.sid} short", "ask a ephemeral /lock")
+    stage.clients["a"]._naps_until = stage.world.now + 10 * SECOND
+    play(stage, *(f"slow {sid} 1000" for sid in stage.ensemble.members), "run 160ms")
+    answered_ms = 0
+    while stage.clients["a"].server is not None and answered_ms < 1000:
+        play(stage, "send a exists /lock", "run 20ms")
+        answered_ms += 20
+    assert answered_ms > 100, "the client was steady again for its whole timeout"
+    assert "/lock" not in leader.replica.state.tree.nodes
+
+
 def test_a_short_silence_of_the_leader_disconnects_no_client():
     stage = begin("run 1s", **LIMITS, **SETTINGS[0])
     play(stage, f"client a {followers_of(stage)[0]}", "ask a create /x", "run 2s")
@@ -110,9 +139,41 @@ def test_each_client_is_disconnected_by_its_own_timeout(settings):
     assert stage.clients["a"].server is None
 
 
-@pytest.mark.parametrize(("member_heard", "expires"), [(1000, 4100), (1900, 5000), (2000, 3100)])
-def test_the_leader_waits_for_a_member_that_may_have_heard_the_client(member_heard, expires):
+@pytest.mark.parametrize(
+    ("asked", "heard", "expires"),
+    [(1000, 1000, 4100), (1900, 1900, 5000), (2000, 2000, 3100), (1900, 2500, 5600)],
+)
+def test_the_leader_waits_for_a_member_that_may_have_heard_the_client(asked, heard, expires):
     expiry = SessionExpiry(100)
     expiry.track(7, 3000, 2, 0)
-    expiry.hear_member(2, member_heard)
+    expiry.hear_member(2, 0)
+    expiry.begin_round(1, asked)
+    expiry.begin_round(2, heard)
+    expiry.hear_member(2, heard)
+    expiry.take_report(2, 1)
     assert next(now for now in range(0, 9000, 100) if expiry.due(now, lambda _: 0)) == expires
+
+
+def test_a_ping_that_repeats_a_round_makes_no_report_newer():
+    expiry = SessionExpiry(100)
+    expiry.track(7, 3000, 2, 0)
+    expiry.hear_member(2, 0)
+    for now in (1000, 2500):
+        expiry.begin_round(1, now)
+        expiry.hear_member(2, now)
+        expiry.take_report(2, 1)
+    assert expiry.due(5400, lambda _: 0) == []
+    assert expiry.due(5600, lambda _: 0) == [7]
+
+
+@pytest.mark.parametrize(("lag", "expires"), [(0, 3100), (400, 3100), (1500, 6200)])
+def test_a_session_expires_even_if_all_reports_of_its_member_are_late(lag, expires):
+    expiry = SessionExpiry(100)
+    expiry.track(7, 3000, 2, 0)
+    for now in range(0, 9000, 100):
+        expiry.hear_member(2, now)
+        expiry.begin_round(now, now)
+        expiry.take_report(2, now - lag)
+        if expiry.due(now, lambda _: 0):
+            break
+    assert now == expires

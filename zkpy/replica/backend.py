@@ -82,6 +82,9 @@ class Backend(Upstream):
         """The sessions for a learner's next ping."""
         return b""
 
+    def begin_round(self, number: int) -> None:
+        """A leader sends the pings of that round."""
+
     def wants_lines(self) -> bool:
         """Whether a leader's pings ask for the server lines in the files."""
         return False

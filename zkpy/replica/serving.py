@@ -282,6 +282,7 @@ class PresentRole:
 
     def make_ping(self, number: int) -> Ping:
         if self._zab.role is Role.LEADING:
+            self.backend.begin_round(number)
             return Ping(number, wants_lines=self.backend.wants_lines())
         return Ping(number, self.backend.take_heard(), max(self._options.limits.data.bytes_max, 0))
 

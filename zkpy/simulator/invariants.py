@@ -180,8 +180,10 @@ class Invariants(Watcher):
         self._digests: dict[int, int] = {}
         self._timeouts: dict[int, int] = {}
         self._ending: dict[int, None] = {}
-        self._trusted: dict[int, int] = {}
-        """Session -> until when its client may rely on it, in virtual time."""
+        self._trusted: dict[int, tuple[int, int]] = {}
+        """Session -> since when its client is steady, and until when it may rely on the session."""
+        self._expired: dict[int, int] = {}
+        """Session -> when a leader last proposed its expiry.  All three times are virtual."""
 
     # --- events from the ensemble
 
@@ -600,6 +602,7 @@ class Invariants(Watcher):
         elif header.session in self._ending:
             """Its end has begun before, perhaps at another leader."""
         elif type(txn) is CloseSessionTxn and header.origin == LEADER:
+            self._expired[header.session] = member.world.now
             self._check_silence(member, header)
 
     def _check_silence(self, member: Member, header: TxnHeader) -> None:
@@ -633,10 +636,14 @@ class Invariants(Watcher):
             last, steady = paces.get(link, (client.opened_ms, 0))
             if steady <= now <= last + client.timeout_ms // 2:
                 left_ms = last + client.timeout_ms * 2 // 3 - now
-                self._trusted[client.session] = member.world.now + left_ms * MS
+                since = member.world.now - (now - steady) * MS if steady else 0
+                self._trusted[client.session] = since, member.world.now + left_ms * MS
 
     def _check_trust(self, session: int, now: int) -> None:
-        early = self._trusted.pop(session, 0) - now
+        steady_since, until = self._trusted.pop(session, (0, 0))
+        if steady_since > self._expired.pop(session, now):
+            return  # The client was late when the leader decided, and the commit took long.
+        early = until - now
         # The leader also finishes a long end that the client has asked for.
         if early > 0 and session not in self._ending:
             raise Violation(

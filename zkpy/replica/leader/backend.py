@@ -475,10 +475,14 @@ class LeaderBackend(Backend):
         if self._plan is not None:
             self._plan.forget(sid)
 
+    def begin_round(self, number: int) -> None:
+        self._expiry.begin_round(number, self.now)
+
     def hear(self, sid: int, ping: Ping) -> None:
         if ping.bytes_max is not None:
             self._bound.hear(sid, ping.bytes_max, self._others())
         self._expiry.hear_member(sid, self.now)
+        self._expiry.take_report(sid, ping.round)
         for session in _sessions_in(ping.sessions):
             self._expiry.touch(session, self.now)
 

@@ -7,7 +7,8 @@ pings.  Each timeout begins when its session is taken over, so earlier touches d
 
 A member that falls silent may go on answering clients for a while (`zookeeper.contact`), and cannot
 say so.  So its sessions count as heard when the member itself was last heard, unless it has
-reported by then that their clients are silent.
+reported that their clients are silent.  A report may have waited on a slow link, so it dates from
+when the leader asked for it.
 
 Deadlines are rounded up to the next tick, as in ZooKeeper's ExpiryQueue.  One bucket holds the
 sessions of one tick, and a touch costs one assignment: a session moves to a later bucket only
@@ -74,6 +75,11 @@ class SessionExpiry:
         """See `postpone`."""
         self._members: dict[int, int] = {}
         """Server id -> when that member was last heard from."""
+        self._round = 0
+        self._asked: dict[int, tuple[int, int]] = {}
+        """Server id -> a round of pings that it has not answered yet, and when that round began."""
+        self._reported: dict[int, int] = {}
+        """Server id -> the time up to which it has named the sessions that it has heard from."""
 
     def __contains__(self, session: int) -> bool:
         """Whether an open session is still alive.  No session expires before all are tracked."""
@@ -100,7 +106,7 @@ class SessionExpiry:
         """Track a session from now on; an older record of it is replaced."""
         self.forget(session)
         self._tracked[session] = tracked = _Tracked(timeout_ms, now, owner)
-        self._schedule(session, tracked)
+        self._schedule(session, tracked, now + timeout_ms)
 
     def touch(self, session: int, now: int) -> bool:
         """The session was heard from at `now`, which may lie in the past.  Returns whether it is
@@ -111,8 +117,24 @@ class SessionExpiry:
         return tracked is not None
 
     def hear_member(self, server: int, now: int) -> None:
-        """The member has named the sessions that it has heard from."""
         self._members[server] = now
+
+    def begin_round(self, number: int, now: int) -> None:
+        """The leader's pings ask the members for the sessions that they have heard from."""
+        if number == self._round:  # a new learner gets the last round's ping again
+            return
+        self._round = number
+        for server in self._members:
+            if server not in self._asked:
+                self._asked[server] = (number, now)
+
+    def take_report(self, server: int, answered_round: int) -> None:
+        """The member has named its sessions, in its answer to that round."""
+        if server in self._asked:
+            asked_round, asked_ms = self._asked[server]
+            if answered_round >= asked_round:
+                self._reported[server] = asked_ms
+                del self._asked[server]
 
     def owner_of(self, session: int) -> int | None:
         tracked = self._tracked.get(session)
@@ -196,19 +218,19 @@ class SessionExpiry:
     def _settle(self, session: int, now: int, heard_ms: int, expired: list[int]) -> None:
         tracked = self._tracked[session]
         tracked.heard_ms = max(tracked.heard_ms, heard_ms)
-        if tracked.heard_ms + tracked.timeout_ms <= now:
+        deadline = tracked.heard_ms + tracked.timeout_ms
+        if deadline <= now and tracked.owner in self._members:
             # Clients ping after a third of their timeout, and give up a connection after two.
-            silent_ms = self._members.get(tracked.owner, 0) - tracked.heard_ms
-            if 0 < silent_ms < tracked.timeout_ms * 2 // 3:
-                tracked.heard_ms += silent_ms
-        if tracked.heard_ms + tracked.timeout_ms > now:
-            self._schedule(session, tracked)
+            silent_ms = self._reported.get(tracked.owner, 0) - tracked.heard_ms
+            if silent_ms < tracked.timeout_ms * 2 // 3:
+                deadline = self._members[tracked.owner] + tracked.timeout_ms
+        if deadline > now:
+            self._schedule(session, tracked, deadline)
         else:
             del self._tracked[session]
             expired.append(session)
 
-    def _schedule(self, session: int, tracked: _Tracked) -> None:
-        deadline = tracked.heard_ms + tracked.timeout_ms
+    def _schedule(self, session: int, tracked: _Tracked, deadline: int) -> None:
         bucket = (deadline // self._tick_ms + 1) * self._tick_ms
         tracked.bucket = bucket
         if bucket not in self._buckets:
