@@ -72,13 +72,17 @@ def test_the_checker_notices_a_member_that_answers_without_contact(monkeypatch):
 
 
 @pytest.mark.parametrize("settings", SETTINGS, ids=str)
-def test_probes_of_a_follower_that_gets_no_pings_do_not_show_that_a_client_is_silent(settings):
-    """The follower answers one more request, but no ping asks it to report that request."""
+@pytest.mark.parametrize("crash", [None, "kill", "power"])
+def test_a_session_outlives_a_request_that_its_member_has_not_reported(crash, settings):
+    """No ping asks the follower for a report.  Its probes still arrive, and after a restart its
+    reports do, but neither shows that the client was silent."""
     stage = begin("run 1s", **LIMITS, **settings)
     leader, sid = leader_of(stage), followers_of(stage)[0]
     play(stage, f"client a {sid}", "ask a ephemeral /lock", "run 1200ms")
     play(stage, f"block {leader.sid}>{sid}", "run 700ms", "ask a get /lock")
     stage.clients["a"].connects = False
+    if crash is not None:
+        play(stage, f"{crash} {sid}", "heal", f"boot {sid}")
     run(stage, 4 * SECOND * 2 // 3)
     assert "/lock" in leader.replica.state.tree.nodes
     run(stage, 11 * SECOND)  # The probes end within syncLimit, and the timeout follows.
@@ -152,6 +156,21 @@ def test_the_leader_waits_for_a_member_that_may_have_heard_the_client(asked, hea
     expiry.hear_member(2, heard)
     expiry.take_report(2, 1)
     assert next(now for now in range(0, 9000, 100) if expiry.due(now, lambda _: 0)) == expires
+
+
+@pytest.mark.parametrize("is_back", [False, True])
+def test_a_pause_of_the_leader_extends_the_wait_for_a_member(is_back):
+    expiry = SessionExpiry(100)
+    expiry.track(7, 3000, 2, 0)
+    expiry.hear_member(2, 1000)
+    if is_back:
+        expiry.lose_member(2)
+    expiry.extend(500, lambda _: 0)
+    if is_back:
+        expiry.begin_round(1, 3000)
+        expiry.hear_member(2, 3000)
+        expiry.take_report(2, 1)
+    assert next(now for now in range(0, 9000, 100) if expiry.due(now, lambda _: 0)) == 4600
 
 
 def test_a_ping_that_repeats_a_round_makes_no_report_newer():

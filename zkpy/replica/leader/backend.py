@@ -469,6 +469,7 @@ class LeaderBackend(Backend):
 
     def gone(self, sid: int) -> None:
         self._syncs = deque(each for each in self._syncs if each[2] != sid)
+        self._expiry.lose_member(sid)
         self._ends.gone(sid)
         self._moves.gone(sid)
         self._without_room.pop(sid, None)

@@ -29,6 +29,8 @@ from zkpy.wire.txn import LEADER
 class _Tracked:
     timeout_ms: int
     heard_ms: int
+    unreported_ms: int
+    """Until when its member may have heard from it without a report to the leader."""
     owner: int
     """Server id of the member whose connection carries the session."""
     bucket: int
@@ -38,6 +40,7 @@ class _Tracked:
     def __init__(self, timeout_ms: int, heard_ms: int, owner: int) -> None:
         self.timeout_ms = timeout_ms
         self.heard_ms = heard_ms
+        self.unreported_ms = heard_ms
         self.owner = owner
         self.bucket = 0
 
@@ -136,6 +139,18 @@ class SessionExpiry:
                 self._reported[server] = asked_ms
                 del self._asked[server]
 
+    def lose_member(self, server: int) -> None:
+        """The member's link has ended.  No later report makes up for one that was lost with it."""
+        for tracked in self._tracked.values():
+            if tracked.owner == server:
+                self._allow_for_missing_report(tracked)
+
+    def _allow_for_missing_report(self, tracked: _Tracked) -> None:
+        # Clients ping after a third of their timeout, and give up a connection after two.
+        silent_ms = self._reported.get(tracked.owner, 0) - tracked.heard_ms
+        if tracked.owner in self._members and silent_ms < tracked.timeout_ms * 2 // 3:
+            tracked.unreported_ms = self._members[tracked.owner]
+
     def owner_of(self, session: int) -> int | None:
         tracked = self._tracked.get(session)
         return tracked.owner if tracked is not None else None
@@ -179,6 +194,9 @@ class SessionExpiry:
         """
         for session, tracked in self._tracked.items():
             tracked.heard_ms = max(tracked.heard_ms, heard(session)) + pause_ms
+            tracked.unreported_ms += pause_ms
+        for server in self._members:
+            self._members[server] += pause_ms
 
     def deadline(self) -> int | None:
         """When `due` should be called next."""
@@ -218,12 +236,9 @@ class SessionExpiry:
     def _settle(self, session: int, now: int, heard_ms: int, expired: list[int]) -> None:
         tracked = self._tracked[session]
         tracked.heard_ms = max(tracked.heard_ms, heard_ms)
-        deadline = tracked.heard_ms + tracked.timeout_ms
-        if deadline <= now and tracked.owner in self._members:
-            # Clients ping after a third of their timeout, and give up a connection after two.
-            silent_ms = self._reported.get(tracked.owner, 0) - tracked.heard_ms
-            if silent_ms < tracked.timeout_ms * 2 // 3:
-                deadline = self._members[tracked.owner] + tracked.timeout_ms
+        if tracked.heard_ms + tracked.timeout_ms <= now:
+            self._allow_for_missing_report(tracked)
+        deadline = max(tracked.heard_ms, tracked.unreported_ms) + tracked.timeout_ms
         if deadline > now:
             self._schedule(session, tracked, deadline)
         else:
