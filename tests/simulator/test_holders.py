@@ -85,7 +85,9 @@ def test_a_session_outlives_a_request_that_its_member_has_not_reported(crash, se
         play(stage, f"{crash} {sid}", "heal", f"boot {sid}")
     run(stage, 4 * SECOND * 2 // 3)
     assert "/lock" in leader.replica.state.tree.nodes
-    run(stage, 11 * SECOND)  # The probes end within syncLimit, and the timeout follows.
+    if crash is None and "readers" in settings:
+        run(stage, 7 * SECOND)  # This follower goes on sending probes until syncLimit.
+    run(stage, 4 * SECOND)
     assert "/lock" not in leader.replica.state.tree.nodes
 
 
@@ -100,7 +102,7 @@ def test_the_checker_allows_a_slow_expiry_of_a_client_that_was_unheard_for_its_t
     while stage.clients["a"].server is not None and answered_ms < 1000:
         play(stage, "send a exists /lock", "run 20ms")
         answered_ms += 20
-    assert answered_ms > 100, "the client was steady again for its whole timeout"
+    assert answered_ms > 100, "the expiry was committed before the client was steady again"
     assert "/lock" not in leader.replica.state.tree.nodes
 
 

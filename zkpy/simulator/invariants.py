@@ -636,7 +636,9 @@ class Invariants(Watcher):
             last, steady = paces.get(link, (client.opened_ms, 0))
             if steady <= now <= last + client.timeout_ms // 2:
                 left_ms = last + client.timeout_ms * 2 // 3 - now
-                since = member.world.now - (now - steady) * MS if steady else 0
+                since = 0
+                if steady:  # the client has been late on this connection
+                    since = member.world.now - (now - steady) * MS
                 self._trusted[client.session] = since, member.world.now + left_ms * MS
 
     def _check_trust(self, session: int, now: int) -> None:

@@ -79,6 +79,7 @@ class SessionExpiry:
         self._members: dict[int, int] = {}
         """Server id -> when that member was last heard from."""
         self._round = 0
+        """The last round of pings that has begun."""
         self._asked: dict[int, tuple[int, int]] = {}
         """Server id -> a round of pings that it has not answered yet, and when that round began."""
         self._reported: dict[int, int] = {}
