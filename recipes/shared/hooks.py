@@ -1,4 +1,6 @@
-"""All use of kazoo's private parts.  Each was checked against the release in `CHECKED`.
+"""The recipes' use of kazoo's private parts.  The commands' use is in `zkpy.cli.client`.
+
+Each part was checked against the release in `CHECKED`.
 
 kazoo tells neither when a server last answered nor which timeout it granted.  It also writes one
 byte for each request to a socket that wakes its connection's thread.  That socket takes about 270,

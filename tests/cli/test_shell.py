@@ -13,8 +13,8 @@ from click.testing import CliRunner
 from kazoo.protocol.states import Callback
 
 from tests import os_messages
-from zkpy.cli import requests
-from zkpy.cli.link import Client, Link
+from zkpy.cli.client import requests
+from zkpy.cli.client.link import Client, Link
 from zkpy.cli.main import zkpy
 from zkpy.cli.shell import DONE, REFUSED, WRONG, Prompt, verbs_in_order
 from zkpy.cli.shell_commands import quotas

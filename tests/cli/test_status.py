@@ -18,8 +18,8 @@ from tests.server.processes import Members
 from zkpy import __version__
 from zkpy.base.errors import ConfigError
 from zkpy.cli import srvr, status
+from zkpy.cli.client.security import PLAIN, Tls
 from zkpy.cli.main import zkpy
-from zkpy.cli.security import PLAIN, Tls
 from zkpy.cli.status import read
 from zkpy.embedded.process import end, spawn
 from zkpy.testing.realserver import free_ports

@@ -12,9 +12,9 @@ from kazoo.security import OPEN_ACL_UNSAFE, READ_ACL_UNSAFE, make_digest_acl
 
 from tests.waiting import until
 from zkpy.base.errors import ConfigError
+from zkpy.cli.client import pipeline
+from zkpy.cli.client.requests import create_container
 from zkpy.cli.main import zkpy
-from zkpy.cli.requests import create_container
-from zkpy.cli.subtrees import pipeline
 from zkpy.recipes.config import ConfigPublisher, ConfigSubscriber
 from zkpy.recipes.queue import Queue
 from zkpy.testing.proxy import LIMIT_S, Fault

@@ -11,7 +11,7 @@ from kazoo.protocol.states import KazooState
 from kazoo.security import OPEN_ACL_UNSAFE
 
 from tests.recipes.faults import until
-from zkpy.cli import requests
+from zkpy.cli.client import requests
 from zkpy.testing import Ensemble, Server
 from zkpy.testing.realserver import free_ports
 

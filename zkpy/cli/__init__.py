@@ -6,14 +6,15 @@ them, since health checks and scripts start it often.  tests/cli/test_quick_star
 
 The table of commands is in `main`.  These modules are no commands of their own:
 
-    of the shell  shell_commands; link, requests and watches, its connection
+    of the shell  shell_commands
     of check      port_table
     of config     config_watch, values_file
     of log        log_selection
     of dump, load subtrees
     of lock       watchdog
     of status     configured_servers
-    shared        child, formatting, numbers, options, parameters, recipe_client, refusals, srvr
+    shared        child, client, formatting, numbers, options, parameters, recipe_client,
+                  refusals, srvr
     children      embedded_server and controlled_server, the processes that `zkpy.embedded` and
                   `zkpy.testing` start
 """

@@ -16,8 +16,8 @@ import click
 from zkpy.base.errors import StorageError
 from zkpy.base.words import describe_error
 from zkpy.base.zxid import show
+from zkpy.cli.client.security import Tls, tls_options
 from zkpy.cli.numbers import Number
-from zkpy.cli.security import Tls, tls_options
 from zkpy.offline.backups import archive
 from zkpy.storage import OsFileSystem
 

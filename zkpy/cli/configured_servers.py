@@ -6,7 +6,7 @@ import attrs
 
 from zkpy import config as configs
 from zkpy.base.errors import ConfigError
-from zkpy.cli.security import Tls
+from zkpy.cli.client.security import Tls
 from zkpy.config import Config
 from zkpy.config.member_lines import is_wildcard
 

@@ -9,11 +9,12 @@ from kazoo.exceptions import NoNodeError
 
 from zkpy.base.errors import ConfigError
 from zkpy.base.words import counted
-from zkpy.cli.link import DEFAULT_TIMEOUT_S, Client
+from zkpy.cli.client import pipeline
+from zkpy.cli.client.link import DEFAULT_TIMEOUT_S, Client
 from zkpy.cli.options import timeout_option
 from zkpy.cli.parameters import ZnodePath
 from zkpy.cli.recipe_client import Connection, connection_options
-from zkpy.cli.subtrees import dump_file, pipeline
+from zkpy.cli.subtrees import dump_file
 from zkpy.cli.subtrees.plan import belongs_to_servers, has_hidden_hash, list_paths
 
 

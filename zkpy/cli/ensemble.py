@@ -35,9 +35,9 @@ from zkpy.base.config_keys import KEYS, present_name
 from zkpy.base.errors import ConfigError
 from zkpy.base.hosts import join_address
 from zkpy.base.words import counted
+from zkpy.cli.client.security import PLAIN
 from zkpy.cli.formatting import append_to_files
 from zkpy.cli.numbers import Whole
-from zkpy.cli.security import PLAIN
 from zkpy.cli.serve import EXIT_NOT_YET, EXIT_REFUSED
 from zkpy.cli.status import ask_all
 from zkpy.config import Config, Setting

@@ -10,12 +10,13 @@ from kazoo.exceptions import KazooException
 
 from zkpy.base.errors import ConfigError
 from zkpy.base.words import counted
-from zkpy.cli.link import DEFAULT_TIMEOUT_S, Client
+from zkpy.cli.client import pipeline
+from zkpy.cli.client.link import DEFAULT_TIMEOUT_S, Client
 from zkpy.cli.numbers import Whole
 from zkpy.cli.options import timeout_option
 from zkpy.cli.parameters import ZnodePath
 from zkpy.cli.recipe_client import Connection, connection_options
-from zkpy.cli.subtrees import dump_file, pipeline
+from zkpy.cli.subtrees import dump_file
 from zkpy.cli.subtrees.plan import Plan, list_paths
 
 

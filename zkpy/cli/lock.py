@@ -31,8 +31,8 @@ from zkpy.cli.child import (
     tell,
     wait_for,
 )
+from zkpy.cli.client.link import SESSION_TIMEOUT_S
 from zkpy.cli.formatting import append_to_files
-from zkpy.cli.link import SESSION_TIMEOUT_S
 from zkpy.cli.numbers import Number, Whole
 from zkpy.cli.recipe_client import Connection, connection_options, end_session, parse_path
 from zkpy.cli.refusals import explain

@@ -6,7 +6,7 @@ from typing import Any, Final
 
 import click
 
-from zkpy.cli.link import check_server
+from zkpy.cli.client.link import check_server
 from zkpy.cli.numbers import Number
 
 SERVER: Final = "127.0.0.1:2181"

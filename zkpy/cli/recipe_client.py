@@ -11,9 +11,9 @@ import click
 from kazoo.exceptions import AuthFailedError
 from kazoo.protocol.states import KeeperState
 
-from zkpy.cli.link import DEFAULT_TIMEOUT_S, SESSION_TIMEOUT_S, NotConnected
+from zkpy.cli.client.link import DEFAULT_TIMEOUT_S, SESSION_TIMEOUT_S, NotConnected
+from zkpy.cli.client.security import AuthenticatingClient, Tls, identity_options, tls_options
 from zkpy.cli.options import auth_option, server_option
-from zkpy.cli.security import AuthenticatingClient, Tls, identity_options, tls_options
 from zkpy.cli.srvr import why_no_session
 
 RETRY: Final = {"max_tries": -1, "delay": 0.1, "max_delay": 5.0}

@@ -21,9 +21,9 @@ from kazoo.exceptions import BadArgumentsError, BadVersionError, KazooException,
 
 from zkpy.base import membership
 from zkpy.base.membership import Configuration, ServerSpec
+from zkpy.cli.client.security import AuthenticatingClient, Tls, identity_options, tls_options
 from zkpy.cli.options import auth_option, server_option, timeout_option
 from zkpy.cli.refusals import explain
-from zkpy.cli.security import AuthenticatingClient, Tls, identity_options, tls_options
 from zkpy.cli.shell_commands.arguments import ANY_VERSION
 from zkpy.cli.shell_commands.members import CONFIG, join_ids, join_lines, read_members
 from zkpy.cli.srvr import ask_srvr, why_no_session

@@ -27,8 +27,8 @@ from kazoo.exceptions import (
     UnimplementedError,
 )
 
+from zkpy.cli.client.link import NotConnected
 from zkpy.cli.formatting import quote_data
-from zkpy.cli.link import NotConnected
 
 
 class NoParentError(NoNodeError):  # type: ignore[misc]  # kazoo has no types

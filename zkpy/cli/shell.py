@@ -15,12 +15,12 @@ import click
 from kazoo.exceptions import KazooException
 
 from zkpy.base.errors import ConfigError
+from zkpy.cli.client.link import DEFAULT_TIMEOUT_S, Link
+from zkpy.cli.client.security import Tls, tls_options
 from zkpy.cli.formatting import escape_controls, quote_data, suggest
-from zkpy.cli.link import DEFAULT_TIMEOUT_S, Link
 from zkpy.cli.numbers import Whole
 from zkpy.cli.options import auth_option, server_option, timeout_option
 from zkpy.cli.refusals import explain
-from zkpy.cli.security import Tls, tls_options
 from zkpy.cli.shell_commands import acls, members, quotas, watching, znodes  # noqa: F401 - declare the commands
 from zkpy.cli.shell_commands.arguments import BY_NAME, Verb
 from zkpy.cli.shell_commands.context import Context, Leave, Redo

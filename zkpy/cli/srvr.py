@@ -7,7 +7,7 @@ from typing import Final
 from kazoo.hosts import collect_hosts
 
 from zkpy.base.hosts import join_address
-from zkpy.cli.security import PLAIN, Tls
+from zkpy.cli.client.security import PLAIN, Tls
 
 TIMEOUT_S: Final = 2.0
 

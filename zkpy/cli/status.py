@@ -21,11 +21,11 @@ from kazoo.hosts import collect_hosts
 from zkpy.base.errors import ConfigError
 from zkpy.base.hosts import join_address
 from zkpy.base.words import counted, read_version
+from zkpy.cli.client.link import check_server
+from zkpy.cli.client.security import Tls, tls_options
 from zkpy.cli.formatting import show_json
-from zkpy.cli.link import check_server
 from zkpy.cli.numbers import Number
 from zkpy.cli.options import SERVER
-from zkpy.cli.security import Tls, tls_options
 from zkpy.cli.srvr import SilentError, ask_srvr
 
 ALL_SERVE, SOME_DO_NOT = 0, 1

@@ -98,7 +98,7 @@ def add_auth(context: Context, scheme: str, auth: str) -> None:
 @command("whoami")
 def who_am_i(context: Context) -> None:
     """Show the identities of this session."""
-    from zkpy.cli.requests import who_am_i
+    from zkpy.cli.client.requests import who_am_i
 
     for scheme, user in who_am_i(context.client):
         context.tell(f"{scheme}: {user}")

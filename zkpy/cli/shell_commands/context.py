@@ -8,10 +8,10 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import NoAuthError, NoNodeError
 from kazoo.protocol.states import WatchedEvent
 
-from zkpy.cli.link import Client, Link
+from zkpy.cli.client.link import Client, Link
 
 if TYPE_CHECKING:
-    from zkpy.cli.watches import PersistentWatches
+    from zkpy.cli.client.watches import PersistentWatches
 
 
 class Leave(Exception):
@@ -45,7 +45,7 @@ class Context:
     @property
     def watches(self) -> "PersistentWatches":
         """The persistent watches of this connection, with which they end."""
-        from zkpy.cli.watches import PersistentWatches
+        from zkpy.cli.client.watches import PersistentWatches
 
         client = self.client
         if self._watches is None or self._watches.client is not client:

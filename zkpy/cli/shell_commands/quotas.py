@@ -65,7 +65,7 @@ def read_use(client: KazooClient, path: str) -> dict[str, int]:
     try:
         stats = client.get(f"{QUOTA}{path}/zookeeper_stats")[0].decode("utf-8", "replace")
     except NoNodeError:
-        from zkpy.cli.requests import count_descendants
+        from zkpy.cli.client.requests import count_descendants
 
         return {"znodes": count_descendants(client, path) + 1}
     found = parse_limits(stats)

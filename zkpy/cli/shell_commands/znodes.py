@@ -162,7 +162,7 @@ def stat(context: Context, path: str, watch: bool) -> None:
 @PATH_OR_ROOT
 def count(context: Context, path: str) -> None:
     """Count the znodes below a znode."""
-    from zkpy.cli.requests import count_descendants
+    from zkpy.cli.client.requests import count_descendants
 
     context.tell(str(count_descendants(context.client, path)))
 
@@ -171,7 +171,7 @@ def count(context: Context, path: str) -> None:
 @PATH_OR_ROOT
 def get_ephemerals(context: Context, path: str) -> None:
     """List the ephemeral znodes of this session."""
-    from zkpy.cli.requests import find_ephemerals
+    from zkpy.cli.client.requests import find_ephemerals
 
     for each in find_ephemerals(context.client, path):
         context.tell(each)
@@ -257,11 +257,11 @@ def create(
         )
     try:
         if container:
-            from zkpy.cli.requests import create_container
+            from zkpy.cli.client.requests import create_container
 
             made = create_container(client, path, new, rights)
         elif ttl_ms is not None:
-            from zkpy.cli.requests import create_ttl
+            from zkpy.cli.client.requests import create_ttl
 
             made = create_ttl(client, path, new, rights, ttl_ms, sequential)
         else:

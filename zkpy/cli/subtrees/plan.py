@@ -24,10 +24,10 @@ from kazoo.security import ACL, ANYONE_ID_UNSAFE, AUTH_IDS, Id, Permissions
 
 from zkpy.base.errors import ConfigError
 from zkpy.base.words import counted
-from zkpy.cli.link import Client
-from zkpy.cli.subtrees import pipeline
+from zkpy.cli.client import pipeline
+from zkpy.cli.client.link import Client
+from zkpy.cli.client.pipeline import Operation, rooted
 from zkpy.cli.subtrees.dump_file import OPEN_ACL, Znode
-from zkpy.cli.subtrees.pipeline import Operation, rooted
 from zkpy.formats import configurations
 
 UNFINISHED: Final = ACL(0, Id("ip", "0.0.0.0"))

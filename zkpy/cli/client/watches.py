@@ -13,7 +13,7 @@ from kazoo.exceptions import ConnectionLoss
 from kazoo.protocol.serialization import Watch
 from kazoo.protocol.states import EVENT_TYPE_MAP, Callback, KazooState, WatchedEvent
 
-from zkpy.cli import requests
+from zkpy.cli.client import requests
 from zkpy.wire.codes import EventType, OpCode, WatcherType, WatchMode
 from zkpy.wire.records import AddWatchRequest, ErrorResponse, RemoveWatchesRequest
 

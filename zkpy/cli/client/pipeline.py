@@ -23,7 +23,7 @@ from kazoo.protocol.states import ZnodeStat
 from kazoo.security import ACL
 
 from zkpy.base.errors import ConfigError
-from zkpy.cli.link import Client, Link
+from zkpy.cli.client.link import Client, Link
 from zkpy.cli.recipe_client import Connection
 from zkpy.cli.refusals import explain
 from zkpy.cli.subtrees.dump_file import Znode

@@ -13,7 +13,7 @@ from kazoo.exceptions import AuthFailedError, ConnectionLoss, KazooException
 from kazoo.protocol.states import KeeperState
 
 from zkpy.base.hosts import check_host
-from zkpy.cli.security import PLAIN, AuthenticatingClient, Tls, identity_options
+from zkpy.cli.client.security import PLAIN, AuthenticatingClient, Tls, identity_options
 from zkpy.cli.srvr import why_no_session
 
 DEFAULT_TIMEOUT_S: Final = 10.0
