@@ -20,6 +20,7 @@ HANDSHAKE = Limits().handshake_ms
 CONNECT = records.ConnectRequest(0, 0, 10_000, 0, bytes(16), False)
 OK = ErrorCode.OK
 THROTTLED = ErrorCode.THROTTLED_OP
+DISK_FULL = ErrorCode.SYSTEM_ERROR
 
 
 # --- handshakes -------------------------------------------------------------------------
@@ -223,8 +224,8 @@ def test_writes_are_refused_only_while_the_disk_is_full():
     assert client.create("/a").error == OK
     written = len(world.log)
     set_low(world, True)
-    assert client.create("/b").error == THROTTLED
-    assert set_data(client, "/a") == THROTTLED
+    assert client.create("/b").error == DISK_FULL
+    assert set_data(client, "/a") == DISK_FULL
     assert len(world.log) == written, "a refusal takes no room"
     assert client.get("/a").error == OK
     assert status_of(world.replica).low_space
@@ -244,6 +245,48 @@ def test_deletes_and_sessions_work_on_a_full_disk():
     assert client.closed
 
 
+DELETE = OpCode.DELETE, records.DeleteRequest("/a", -1)
+CHECK = OpCode.CHECK, records.CheckVersionRequest("/b", 0)
+
+
+def setting(path, data):
+    return OpCode.SET_DATA, records.SetDataRequest(path, data, -1)
+
+
+def creating(path, data):
+    return OpCode.CREATE, records.CreateRequest(path, data, OPEN_ACL, 0)
+
+
+@pytest.mark.parametrize(
+    ("multi", "code"),
+    [
+        ([CHECK], OK),
+        ([CHECK, DELETE], OK),
+        ([setting("/b", b"")], OK),
+        ([setting("/b", b"a note"), DELETE], OK),
+        ([DELETE, creating("/c", b"")], OK),
+        ([creating("/c", b"")], DISK_FULL),
+        ([setting("/a", b"y")], DISK_FULL),
+        ([DELETE, creating("/a", b"y")], DISK_FULL),
+        ([DELETE, setting("/b", bytes(10_000))], DISK_FULL),
+    ],
+)
+def test_a_full_disk_takes_a_multi_that_adds_no_data(multi, code):
+    world = Solo()
+    client = world.connect()
+    client.create("/a", b"x")
+    client.create("/b")
+    written = len(world.log)
+    set_low(world, True)
+    reply = client.ask(OpCode.MULTI, operations.MultiRequest(multi))
+    assert reply.error == code
+    if code == DISK_FULL:
+        assert len(world.log) == written, "a refusal takes no room"
+        assert client.ask(OpCode.DELETE, records.DeleteRequest("/a", 0)).error == OK
+    else:
+        assert all(result.error == OK for result in reply.body.results)
+
+
 def test_a_refusal_keeps_the_order_of_replies():
     world = Solo()
     client = world.connect()
@@ -259,7 +302,7 @@ def test_a_refusal_keeps_the_order_of_replies():
     world.disk_works = True
     world.run()
     assert [reply.xid for reply in client.replies][-3:] == [first, second, third]
-    assert [reply.error for reply in client.replies][-3:] == [OK, THROTTLED, OK]
+    assert [reply.error for reply in client.replies][-3:] == [OK, DISK_FULL, OK]
 
 
 def test_a_new_leader_knows_that_its_disk_is_full():
@@ -269,7 +312,7 @@ def test_a_new_leader_knows_that_its_disk_is_full():
     world.replica.role.enter_backend()
     world.run()
     assert client.closed
-    assert world.connect().create("/a").error == THROTTLED
+    assert world.connect().create("/a").error == DISK_FULL
 
 
 @pytest.mark.patches

@@ -46,7 +46,7 @@ def test_a_leader_stays_and_refuses_writes_if_no_member_has_disk_space():
         run(stage, 200 * MS)
     run(stage, 5 * SECOND)
     assert leader_of(stage).sid == leader
-    assert create(stage, "/x", leader) == ErrorCode.THROTTLED_OP
+    assert create(stage, "/x", leader) == ErrorCode.SYSTEM_ERROR
     follower = next(sid for sid in stage.ensemble.members if sid != leader)
     set_low(stage, follower, False)
     run(stage, 2 * SECOND)

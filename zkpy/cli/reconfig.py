@@ -17,7 +17,13 @@ from typing import Final
 import attrs
 import click
 from kazoo.client import KazooClient
-from kazoo.exceptions import BadArgumentsError, BadVersionError, KazooException, ThrottledOpError
+from kazoo.exceptions import (
+    BadArgumentsError,
+    BadVersionError,
+    KazooException,
+    SystemZookeeperError,
+    ThrottledOpError,
+)
 
 from zkpy.base import membership
 from zkpy.base.membership import Configuration, ServerSpec
@@ -236,8 +242,8 @@ def rehearse(
     check_voters_left(now, then)
     check_quorum(then, answers)
     # Send a write that must fail: the server checks the ACL before the version. A full disk, which
-    # refuses this write, does not refuse a reconfig.
-    with contextlib.suppress(BadVersionError, ThrottledOpError):
+    # refuses this write, does not refuse a reconfig.  Before 0.5.0, its error was ThrottledOp.
+    with contextlib.suppress(BadVersionError, SystemZookeeperError, ThrottledOpError):
         client.set(CONFIG, text.encode(), NO_DATA_VERSION)
 
 

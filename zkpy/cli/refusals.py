@@ -23,6 +23,7 @@ from kazoo.exceptions import (
     ReconfigInProcessError,
     SessionClosedRequireSaslError,
     SessionExpiredError,
+    SystemZookeeperError,
     ThrottledOpError,
     UnimplementedError,
 )
@@ -68,6 +69,8 @@ _OF_SERVER: Final[dict[type[Exception], str]] = {
     ReconfigInProcessError: "another reconfig is in progress; try again later",
     SessionClosedRequireSaslError: "this server requires authentication (--auth SCHEME:AUTH)",
     SessionExpiredError: "the session expired; its ephemeral znodes are gone",
+    SystemZookeeperError: "the server refuses writes, probably because its disk is nearly full; "
+    "see its log, and try again later",
     ThrottledOpError: "the server refuses writes at the moment; try again later",
     ConnectionLoss: "connection lost; the command may have been carried out",
 }

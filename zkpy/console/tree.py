@@ -92,6 +92,7 @@ REASONS: Final = {
     ),
     ErrorCode.AUTH_FAILED: (403, "This server does not accept digest users."),
     ErrorCode.THROTTLED_OP: (503, "Too many users have this console open."),
+    ErrorCode.SYSTEM_ERROR: (503, "The disk is nearly full: nothing can be stored."),
     ErrorCode.QUOTA_EXCEEDED: (409, "A quota or maxDataBytes does not allow that much data."),
     ErrorCode.BAD_ARGUMENTS: (
         400,

@@ -20,7 +20,7 @@ from zkpy.replica.keys.compaction import Compaction
 from zkpy.replica.keys.leader_role import LeaderKeys
 from zkpy.replica.keys.rights import RightsChanges, find_stamp, read_stamp
 from zkpy.replica.keys.roles import FIRST_KEYS_NUMBER
-from zkpy.replica.leader.bound import DataBound
+from zkpy.replica.leader.bound import DataBound, needs_disk_space
 from zkpy.replica.leader.expiry import SessionExpiry
 from zkpy.replica.leader.moves import Moves
 from zkpy.replica.leader.own_changes import OwnChanges
@@ -56,6 +56,7 @@ from zkpy.wire.txn import (
     CreateSessionTxn,
     ErrorTxn,
     KeysTxn,
+    MultiTxn,
     SetDataTxn,
     Txn,
     TxnHeader,
@@ -81,11 +82,10 @@ _NEED_ROOM: Final = frozenset(
         OpCode.CREATE_TTL,
         OpCode.SET_DATA,
         OpCode.SET_ACL,
-        OpCode.MULTI,
     )
 )
 """Requests refused while the disk is nearly full.  Sessions and deletes are still accepted: they
-are small, and deletes free space."""
+are small, and deletes free space.  `needs_disk_space` decides on a multi."""
 
 
 class Membership:
@@ -226,6 +226,10 @@ class LeaderBackend(Backend):
 
     def _append(self, header: TxnHeader, opcode: int, txn: Txn) -> None:
         """Append what was just prepared to the log."""
+        if self._low_space and type(txn) is MultiTxn and needs_disk_space(txn, self._pending):
+            self._pending.undo()
+            self._refuse(header)
+            return
         header.time_ms = self._wall_ms if self._wall_at == self.now else self._read_clock()
         bound = self._bound
         if bound.is_full and opcode != _RECONFIG and bound.refuses(header, txn, self._pending):
@@ -358,7 +362,7 @@ class LeaderBackend(Backend):
         """Refuse a write without a log entry, mostly because the disk is nearly full, and an entry
         would take space too.
 
-        The answer does not depend on the state, so even a deposed leader may give it.
+        The answer promises nothing about the state, so even a deposed leader may give it.
         """
         if header.origin == self._server_id:
             self._requests.refused(header.number, code)

@@ -157,6 +157,17 @@ class DataBound:
         return needs_room(request)
 
 
+def needs_disk_space(multi: MultiTxn, pending: Pending) -> bool:
+    """Whether a nearly full disk refuses the multi that was just prepared.
+
+    A multi that only replaces data is refused too, because a client could repeat it until the log
+    has filled the disk."""
+    growth = _growth_of(pending)
+    if growth != 0:
+        return growth > 0
+    return any(isinstance(part, CreateTxn | SetDataTxn) and part.data for part in multi.txns)
+
+
 def _growth_of(pending: Pending) -> int:
     """The bytes that the prepared transaction adds to the tree as the writes before it leave it;
     negative if it frees some."""

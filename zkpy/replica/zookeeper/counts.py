@@ -30,7 +30,7 @@ class ServingCounts:
     claims: int = 0
     """As the leader: sessions that clients resumed on other members."""
     ops_throttled: int = 0
-    """Requests of this server's clients answered with ThrottledOp."""
+    """Requests of this server's clients that were refused because the disk was nearly full."""
     digest_mismatches: int = 0
     quota_refusals: dict[str, int] = field(default_factory=dict)
     """As the leader: first element of a path -> writes there that a quota refused."""

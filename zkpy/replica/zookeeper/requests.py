@@ -523,8 +523,12 @@ class Requests:
         link = waiting.link
         assert isinstance(link, ClientLink)
         waiting.number = NO_NUMBER
+        if refusal == ErrorCode.THROTTLED_OP:
+            # Members report a full disk to each other with this code.  The connection's thread of
+            # kazoo before 2.11 dies of it, so the client gets a code that all clients know.
+            self._links.counts.ops_throttled += 1
+            refusal = int(ErrorCode.SYSTEM_ERROR)
         waiting.refusal = refusal
-        self._links.counts.ops_throttled += refusal == ErrorCode.THROTTLED_OP
         self._go_on(link)
 
     def _answer_elsewhere(self, number: int, message: forwarding.Message) -> None:

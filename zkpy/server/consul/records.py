@@ -60,7 +60,8 @@ FASTER: Final = (
 REFUSALS: Final = {
     ErrorCode.NO_AUTH: (403, "Permission denied: an ACL of the services' znodes refuses it"),
     ErrorCode.INVALID_ACL: (403, "Permission denied: this user cannot own znodes"),
-    ErrorCode.THROTTLED_OP: (500, "the disk is nearly full: nothing can be registered"),
+    ErrorCode.THROTTLED_OP: (500, "too many requests are waiting: try again later"),
+    ErrorCode.SYSTEM_ERROR: (500, "the disk is nearly full: nothing can be registered"),
     ErrorCode.MARSHALLING_ERROR: (413, "the registration is too large for jute.maxbuffer"),
     ErrorCode.QUOTA_EXCEEDED: (500, "maxDataBytes or the quota of the services' znodes is used up"),
 }
