@@ -19,7 +19,7 @@ from tests.simulator.single_server import Client, Solo
 from zkpy.base.steps import batched, standing_clock
 from zkpy.etcd.api import EtcdService
 from zkpy.etcd.grpc import GrpcConnection
-from zkpy.server.http.admin_ports import ADMIN
+from zkpy.server.listeners import ADMIN
 from zkpy.wire import etcd
 from zkpy.wire.client import ClientConnection, Reply, Request, Role
 from zkpy.wire.codes import OpCode

@@ -28,7 +28,7 @@ from tests.bench import peers
 from tests.bench.big import Session, creating
 from tests.differential.servers import HOST
 from tests.server.authority import Authority, lines_of
-from zkpy.server.zookeeper.descriptors import raise_limit
+from zkpy.server.descriptors import raise_limit
 from zkpy.testing.realserver import end, free_ports
 from zkpy.wire.client import ClientConnection, Role
 from zkpy.wire.codes import OpCode

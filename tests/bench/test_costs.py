@@ -12,8 +12,8 @@ from zkpy.consul.routes import ROUTES
 from zkpy.etcd.methods import METHODS
 from zkpy.replica.leader import prepare
 from zkpy.replica.zookeeper.optable import OPS
-from zkpy.server.http import step_runner
-from zkpy.server.http.console import ON_TREE
+from zkpy.server import step_runner
+from zkpy.server.admin.console import ON_TREE
 from zkpy.wire.codes import OpCode
 
 GROWTH_MAX = 2.5

@@ -8,8 +8,8 @@ from zkpy.admin.history import History
 from zkpy.admin.web import API
 from zkpy.base.web import Request, Response
 from zkpy.replica.status import Tables
-from zkpy.server.http.console import Console
-from zkpy.server.http.step_runner import StepRunner
+from zkpy.server.admin.console import Console
+from zkpy.server.step_runner import StepRunner
 
 HEADERS = {
     "host": "127.0.0.1:8080",

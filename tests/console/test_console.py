@@ -10,8 +10,8 @@ import pytest
 
 from tests.console.inside import HEADERS, News, asking
 from tests.offline.backups.states import apply
+from tests.server.admin.test_backups import SUPERUSER
 from tests.server.fakes import until
-from tests.server.http.test_backups import SUPERUSER
 from tests.simulator.single_server import Solo
 from zkpy.base.errors import ZkError
 from zkpy.base.web import Request, Response
@@ -21,7 +21,7 @@ from zkpy.console.csrf import find_refusal
 from zkpy.console.tree import Refused
 from zkpy.replica.status import Tables
 from zkpy.replica.zookeeper.identities import digest_id
-from zkpy.server.http import console, console_sessions
+from zkpy.server.admin import console, console_sessions
 from zkpy.server.in_process_client import InProcessClient
 from zkpy.state.apply import ReplicatedState
 from zkpy.wire.codes import CreateMode, ErrorCode, OpCode, Perm

@@ -15,8 +15,8 @@ from zkpy.config import parse, read_properties
 from zkpy.console.attention import SYNCS_MIN, Facts, find_notices
 from zkpy.console.members import Answer, find_places, list_members
 from zkpy.console.overview import judge
-from zkpy.server.http import member_poll
-from zkpy.server.http.member_poll import read_answer
+from zkpy.server.admin import member_poll
+from zkpy.server.admin.member_poll import read_answer
 from zkpy.state.quota import Excess
 
 NOW_MS = 1_790_000_000_000

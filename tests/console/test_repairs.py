@@ -15,9 +15,9 @@ from zkpy.base.errors import ZkError
 from zkpy.base.zxid import show
 from zkpy.console import subtree
 from zkpy.replica.zookeeper.identities import digest_id
-from zkpy.server.http import console_sessions
-from zkpy.server.http.admin_ports import ADMIN
-from zkpy.server.http.console import CHANGES
+from zkpy.server.admin import console_sessions
+from zkpy.server.admin.console import CHANGES
+from zkpy.server.listeners import ADMIN
 from zkpy.state.listing import WIDE
 from zkpy.wire.codes import CreateMode, ErrorCode, OpCode, Perm
 from zkpy.wire.records import (

@@ -11,7 +11,7 @@ from zkpy.config import option_setting, standalone
 from zkpy.config.reach import CONSUL, ETCD, ZOOKEEPER, Entrance, entrances_of, why_out_of_reach
 from zkpy.console.key_requests import ON_CONSUL, ON_ETCD
 from zkpy.replica.zookeeper.identities import digest_id
-from zkpy.server.http.console import ON_TREE
+from zkpy.server.admin.console import ON_TREE
 from zkpy.wire.codes import CreateMode, OpCode, Perm
 from zkpy.wire.records import ACL, OPEN_ACL, CreateRequest, ExistsRequest
 

@@ -159,13 +159,13 @@ AREAS = (
         zkpy/console/csrf.py
         zkpy/console/tree.py sees may
         zkpy/replica/status.py may_read
-        zkpy/server/http/backup_rights.py
-        zkpy/server/http/backups.py answer_admin _log_in _prepare _check
-        zkpy/server/http/console.py answer _show_file _answer _check_reach _read_user
-        zkpy/server/http/console_sessions.py
+        zkpy/server/admin/backup_rights.py
+        zkpy/server/admin/backups.py answer_admin _log_in _prepare _check
+        zkpy/server/admin/console.py answer _show_file _answer _check_reach _read_user
+        zkpy/server/admin/console_sessions.py
         """,
         """tests/admin/test_web.py tests/base/test_web_pages.py tests/console/test_rights.py
-        tests/console/test_console.py tests/server/http/test_backups.py
+        tests/console/test_console.py tests/server/admin/test_backups.py
         tests/console/test_repairs.py tests/console/test_stores.py tests/server/rights""",
     ),
 )

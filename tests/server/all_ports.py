@@ -11,8 +11,8 @@ from zkpy.config import option_setting, standalone
 from zkpy.replica.status import Tables, status_of
 from zkpy.server.app import Server
 from zkpy.server.boot import bind_clients, build_replica, read_certificates
-from zkpy.server.http.admin_ports import ADMIN, CATALOG, ETCD, bind_http
 from zkpy.server.in_process_client import InProcessClient
+from zkpy.server.listeners import ADMIN, CATALOG, ETCD, bind_http
 from zkpy.start.data import open_storage
 
 PORTS = ("admin.serverPort=0", "etcdPort=0", "catalogPort=0")

@@ -43,7 +43,7 @@ def test_first_requests_import_nothing_on_the_loop(tmp_path):
             assert connection.getresponse().status == 200
             connection.close()
         later = server.log.read_text().removeprefix(at_rest)
-    for name in ("httptools", "zkpy.server.http.console", "zkpy.server.etcd.port"):
+    for name in ("httptools", "zkpy.server.admin.console", "zkpy.server.etcd.port"):
         assert f"import {name} aside" in later
     assert "on the loop" not in later
 
@@ -113,7 +113,7 @@ async def test_code_is_loaded_on_the_loop_if_the_system_refuses_a_thread(monkeyp
     async with serving() as site:
         with monkeypatch.context() as limited:
             limited.setattr(threading.Thread, "start", refuse)
-            await lazy_imports.load("zkpy.server.http.console")
+            await lazy_imports.load("zkpy.server.admin.console")
             assert (await site.get("/commands/ruok"))[0] == 200
     assert "cannot answer" not in caplog.text
 

@@ -9,7 +9,7 @@ import pytest
 from tests.server.all_ports import send, serving
 from zkpy.base.errors import ZkError
 from zkpy.base.traffic import NOT_TIMED, Traffic
-from zkpy.server.http.admin_ports import ETCD
+from zkpy.server.listeners import ETCD
 from zkpy.testing.realserver import HOST, RealServer, free_ports
 from zkpy.wire.codes import OpCode, Perm
 from zkpy.wire.etcd import PutRequest

@@ -5,7 +5,7 @@ In: a request as data.  Out: status, headers, and the body in pieces.  No socket
     GET  /commands           the list, in HTML
     GET  /commands/NAME      one command's answer, in JSON
     POST /commands/NAME      commands that change something
-    GET  /commands/snapshot  a backup, which `zkpy.server.http.backups` sends
+    GET  /commands/snapshot  a backup, which `zkpy.server.admin.backups` sends
     GET  /metrics            all figures, for Prometheus
 
 Only a backup needs authentication, so these rules limit what a request can do:

@@ -1,6 +1,6 @@
 """The web console at `/` of the admin server: what the page shows, made from what the server knows.
 
-No sockets and no tasks here; `zkpy.server.http.console` has them, and `page/` what the browser
+No sockets and no tasks here; `zkpy.server.admin.console` has them, and `page/` what the browser
 loads.
 
     csrf.py            which requests are from the page itself

@@ -2,7 +2,7 @@
 
 The leader knows how far each member is.  A follower knows the leader alone, so the server asks the
 others by `srvr`, the four-letter word that every server answers, releases before this one and
-Apache ZooKeeper included (`zkpy.server.http.member_poll`).
+Apache ZooKeeper included (`zkpy.server.admin.member_poll`).
 """
 
 from collections.abc import Mapping

@@ -9,11 +9,16 @@ client_memory.py      bounds the memory that clients hold at all ports
 own_memory.py         the memory of this process, as its limit counts it
 in_process_client.py  clients of this server inside its own process
 in_process_link.py    their connections
+short_connections.py  short connections inside the process, in sessions that outlast them
 kerberos.py           clients that authenticate by Kerberos
+listeners.py          the ports of the admin server, metrics, etcd and Consul
 sockets.py            binds this server's ports, and makes addresses for sockets
+tls_layer.py          the TLS layer between a socket and a protocol
+descriptors.py        the limit of open files, and each port's share of it
 signals.py            signals that do not end it
 systemd.py            tells systemd that it is ready
 clock.py              time
+step_runner.py        long work, in small steps on the event loop
 blocking_calls.py     work that may hang, in a thread
 lazy_imports.py       imports modules while it runs, in a thread
 log_format.py         the level and the form of the log
@@ -25,7 +30,8 @@ etcd/          the port of etcd's clients
 members/       the other members: votes, links, addresses, reconfiguration
 disk/          log batches, snapshots, free space
 certificates/  TLS: contexts, stores, certificates
-http/          HTTP ports: the admin server, metrics, the console
+http/          the HTTP server that all HTTP ports share
+admin/         backups and the web console
 consul/        the ports of Consul's clients, and health checks
 readers/       reader processes
 """

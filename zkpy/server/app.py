@@ -36,7 +36,7 @@ from zkpy.config import LOOPBACK, ClientAddress, Config
 from zkpy.config.member_lines import is_wildcard
 from zkpy.replica.core import Replica
 from zkpy.replica.status import Status, Tables, status_of
-from zkpy.server import signals
+from zkpy.server import descriptors, signals
 from zkpy.server.boot import (
     cannot_listen,
     limits_of,
@@ -52,11 +52,10 @@ from zkpy.server.disk.log_disk import Disk as LogFiles
 from zkpy.server.disk.log_disk import LogDisk
 from zkpy.server.disk.space import Space
 from zkpy.server.driver import Core, Driver
-from zkpy.server.http.admin_ports import HttpServer, Port, find_etcd_urls, import_for_start
+from zkpy.server.listeners import HttpServer, Port, find_etcd_urls, import_for_start
 from zkpy.server.members.connections import OtherMembers
 from zkpy.server.members.departure import depart, stop_when_removed
 from zkpy.server.resources import acquire
-from zkpy.server.zookeeper import descriptors
 from zkpy.server.zookeeper.browsers import answer_browser
 from zkpy.server.zookeeper.connection_view import reset_connections, show_connection
 from zkpy.server.zookeeper.tcp import TcpClients

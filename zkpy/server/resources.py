@@ -23,7 +23,7 @@ from zkpy.server.boot import (
 )
 from zkpy.server.clock import monotonic_ns
 from zkpy.server.disk.space import Space, measure_free, reserve_of
-from zkpy.server.http.admin_ports import Port, bind_http
+from zkpy.server.listeners import Port, bind_http
 from zkpy.server.members.ports import Ports, bind_ports
 from zkpy.server.startup_retry import retry_start
 from zkpy.start import member_directory, procedure

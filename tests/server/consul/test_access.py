@@ -20,7 +20,7 @@ from zkpy.server.consul.check_runner import LOCK
 from zkpy.server.consul.datacenters import Datacenters
 from zkpy.server.consul.key_store import KeyStore, _unless_refused
 from zkpy.server.consul.port import CatalogSite
-from zkpy.server.consul.short_connections import Login, send_requests
+from zkpy.server.short_connections import Login, send_requests
 from zkpy.state.keys import refusals
 from zkpy.wire.codes import ErrorCode, OpCode
 from zkpy.wire.operations import MultiRequest

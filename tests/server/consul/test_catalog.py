@@ -24,13 +24,14 @@ from zkpy.config.tokens import with_tokens
 from zkpy.consul.catalog import definitions, queries
 from zkpy.consul.errors import Refusal
 from zkpy.replica.status import Tables, status_of
+from zkpy.server import short_connections
 from zkpy.server.app import Server
 from zkpy.server.boot import bind_clients, build_replica
-from zkpy.server.consul import catalog_reads, short_connections
+from zkpy.server.consul import catalog_reads
 from zkpy.server.consul.checks import Calls
 from zkpy.server.consul.datacenters import Datacenters
-from zkpy.server.consul.short_connections import Login, send_requests
-from zkpy.server.http.admin_ports import CATALOG, DNS, bind_http
+from zkpy.server.listeners import CATALOG, DNS, bind_http
+from zkpy.server.short_connections import Login, send_requests
 from zkpy.start.data import open_storage
 from zkpy.state.znode import data_of
 from zkpy.testing.realserver import free_ports

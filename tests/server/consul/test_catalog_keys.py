@@ -12,7 +12,7 @@ from zkpy.consul import kv, sessions
 from zkpy.consul.answers import PIECE_BYTES
 from zkpy.server.consul import key_store
 from zkpy.server.consul import sessions as session_handlers
-from zkpy.server.consul.short_connections import Login, send_requests
+from zkpy.server.short_connections import Login, send_requests
 from zkpy.state.keys import consul_rules
 from zkpy.state.keys.keyspaces import CONSUL
 from zkpy.wire.codes import OpCode

@@ -11,8 +11,8 @@ from zkpy.config import ClientAddress
 from zkpy.server.consul import dns as port
 from zkpy.server.consul.datacenters import Datacenters
 from zkpy.server.consul.dns import DnsServer, Resolver
-from zkpy.server.http.admin_ports import listen
 from zkpy.server.http.connections import Hub
+from zkpy.server.listeners import listen
 
 ASKED = dns.message.make_query("orders.service.consul.", "A")
 

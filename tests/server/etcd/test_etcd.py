@@ -26,6 +26,7 @@ from zkpy.base.steps import finish
 from zkpy.base.traffic import Traffic
 from zkpy.etcd.json_codec import to_pieces
 from zkpy.etcd.methods import BY_ROUTE
+from zkpy.server import step_runner
 from zkpy.server.etcd.gateway import GatewaySite, JsonCall, _pass_on, decode_parts
 from zkpy.server.etcd.port import (
     BYTES_AT_ONCE,
@@ -34,8 +35,7 @@ from zkpy.server.etcd.port import (
     EtcdConnection,
     EtcdPort,
 )
-from zkpy.server.http import step_runner
-from zkpy.server.http.step_runner import StepRunner
+from zkpy.server.step_runner import StepRunner
 from zkpy.state.keys.refusals import NO_LEADER, Refusal
 from zkpy.testing.realserver import HOST, RealServer, free_ports
 from zkpy.wire.etcd import (

@@ -15,7 +15,7 @@ from zkpy.config import option_setting, standalone
 from zkpy.replica.status import Tables, status_of
 from zkpy.server.app import Server
 from zkpy.server.boot import bind_clients, build_replica
-from zkpy.server.http.admin_ports import bind_http
+from zkpy.server.listeners import bind_http
 from zkpy.start.data import open_storage
 from zkpy.wire.hpack import literal
 from zkpy.wire.http2 import PREFACE

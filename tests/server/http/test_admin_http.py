@@ -21,12 +21,11 @@ from zkpy.admin.web import AdminSite, Pages
 from zkpy.base.errors import ConfigError
 from zkpy.config import ClientAddress
 from zkpy.config.http import Admin
-from zkpy.server import sockets
-from zkpy.server.http import admin_ports
+from zkpy.server import listeners, sockets
+from zkpy.server import step_runner as pump_module
 from zkpy.server.http import connections as http
-from zkpy.server.http import step_runner as pump_module
-from zkpy.server.http.admin_ports import HttpServer, bind_http
-from zkpy.server.http.step_runner import StepRunner
+from zkpy.server.listeners import HttpServer, bind_http
+from zkpy.server.step_runner import StepRunner
 
 HERE = ClientAddress("127.0.0.1", 0, "zoo.cfg:3")
 ADMIN = attrs.evolve(CONFIG, admin=Admin(HERE))
@@ -808,7 +807,7 @@ def test_of_two_servers_starting_at_once_one_has_the_port():
 
 
 def test_without_h11_there_is_no_http(monkeypatch, caplog):
-    monkeypatch.setattr(admin_ports, "LIBRARY", "a_missing_package")
+    monkeypatch.setattr(listeners, "LIBRARY", "a_missing_package")
     caplog.set_level(logging.WARNING)
     with ExitStack() as stack:
         assert (

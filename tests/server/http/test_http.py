@@ -15,7 +15,7 @@ from zkpy.server.http import connections as http
 from zkpy.server.http.connections import Connection, Hub
 from zkpy.server.http.long_polls import ChangeSignal
 from zkpy.server.http.messages import ChunkedBody
-from zkpy.server.http.step_runner import AT_ONCE_MAX
+from zkpy.server.step_runner import AT_ONCE_MAX
 
 Answer = Callable[[Request], Response | Awaitable[Response]]
 

@@ -13,7 +13,7 @@ from tests.server.authority import Authority, lines_of
 from zkpy.base.errors import ConfigError
 from zkpy.config import option_setting, standalone
 from zkpy.server.boot import read_certificates
-from zkpy.server.http.admin_ports import HttpServer, bind_http
+from zkpy.server.listeners import HttpServer, bind_http
 from zkpy.testing.realserver import free_ports
 
 ASKED = b"GET /commands/ruok HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"

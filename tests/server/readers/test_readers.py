@@ -18,12 +18,12 @@ import pytest
 from tests.server.test_process import LIMIT_S, connect, serve, start
 from tests.waiting import until
 from zkpy.embedded.process import TIED
-from zkpy.server.http.step_runner import StepRunner
 from zkpy.server.readers.inquiries import Inquiries
 from zkpy.server.readers.moving import HOLD_S
 from zkpy.server.readers.process import ReaderProcess
 from zkpy.server.readers.reports import PATHS_AT_ONCE, Figures, WatchTable
 from zkpy.server.readers.supervisor import Line, Readers
+from zkpy.server.step_runner import StepRunner
 from zkpy.wire.client import ClientConnection, Request, Role
 from zkpy.wire.codes import OpCode
 from zkpy.wire.reader import NUMBER, Kind, pack

@@ -8,9 +8,9 @@ import sys
 
 from zkpy.cli import controlled_server
 from zkpy.replica.keys import requests
-from zkpy.server import in_process_client
-from zkpy.server.consul import catalog_watch, records, short_connections
-from zkpy.server.http import backups
+from zkpy.server import in_process_client, short_connections
+from zkpy.server.admin import backups
+from zkpy.server.consul import catalog_watch, records
 from zkpy.testing.realserver import RealServer
 
 LIMITS = [

@@ -32,7 +32,7 @@ from zkpy.consul.routes import ROUTES
 from zkpy.etcd.json_codec import to_pieces
 from zkpy.etcd.methods import METHODS
 from zkpy.replica.zookeeper.optable import OPS
-from zkpy.server.http.console import ON_TREE
+from zkpy.server.admin.console import ON_TREE
 from zkpy.testing import Ensemble
 from zkpy.testing.realserver import HOST, RealServer, free_ports
 from zkpy.wire.codes import ErrorCode, OpCode

@@ -3,7 +3,7 @@
 import asyncio
 import logging
 
-from zkpy.server.http.step_runner import StepRunner
+from zkpy.server.step_runner import StepRunner
 from zkpy.server.zookeeper.fourletter import WordAnswers
 
 

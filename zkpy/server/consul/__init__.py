@@ -12,7 +12,6 @@ catalog_watch.py      keeps the catalog in line with the tree
 catalog_reads.py      reads of services, nodes and checks
 registrations.py      the handlers of registrations and heartbeats
 records.py            writes their changes
-short_connections.py  short connections to the core, in sessions that go on
 check_runner.py       looks after registered services
 checks.py             health checks that call services
 grpc_health.py        the call of a gRPC check

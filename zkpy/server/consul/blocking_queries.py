@@ -14,7 +14,7 @@ from zkpy.consul.answers import Answer, refuse
 from zkpy.consul.errors import Refusal
 from zkpy.server.consul.callers import Call
 from zkpy.server.http.long_polls import ChangeSignal
-from zkpy.server.http.step_runner import StepRunner
+from zkpy.server.step_runner import StepRunner
 
 _Topic = TypeVar("_Topic", bound=Hashable)
 Look = Callable[[], Awaitable[Answer]]

@@ -22,8 +22,8 @@ from zkpy.server.consul.blocking_queries import BlockingQueries
 from zkpy.server.consul.callers import Call
 from zkpy.server.consul.catalog_watch import CatalogWatch
 from zkpy.server.consul.long_answers import LongAnswers
-from zkpy.server.http.step_runner import StepRunner
 from zkpy.server.lazy_imports import load
+from zkpy.server.step_runner import StepRunner
 from zkpy.wire.forwarding import Identities
 
 EVERYTHING: Final = ""

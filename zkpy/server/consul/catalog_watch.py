@@ -17,8 +17,8 @@ from zkpy.consul.catalog.model import Catalog
 from zkpy.consul.errors import Refusal
 from zkpy.replica.core import Replica
 from zkpy.server.driver import Driver
-from zkpy.server.http.step_runner import StepRunner
 from zkpy.server.in_process_client import SUPER, InProcessClient, RequestError
+from zkpy.server.step_runner import StepRunner
 from zkpy.state.registration_paths import RECORDS
 from zkpy.state.tree import DataTree
 from zkpy.wire.codes import EventType, KeeperState, OpCode, WatchMode

@@ -29,9 +29,9 @@ from zkpy.consul.errors import Refusal
 from zkpy.server.consul.catalog_watch import CatalogWatch, guarded
 from zkpy.server.consul.checks import Calls
 from zkpy.server.consul.records import Records
-from zkpy.server.http.step_runner import StepRunner
 from zkpy.server.in_process_client import RequestError
 from zkpy.server.log_limits import Complaints
+from zkpy.server.step_runner import StepRunner
 from zkpy.state import paths, registration_paths
 from zkpy.state import znode as zn
 from zkpy.wire.codes import CreateMode, OpCode, Perm

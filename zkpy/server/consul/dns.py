@@ -20,7 +20,7 @@ from zkpy.consul.catalog.dns import fail, find_datacenter
 from zkpy.server.consul.catalog_watch import guarded
 from zkpy.server.consul.datacenters import Datacenters
 from zkpy.server.http.connections import Hub, Room
-from zkpy.server.http.step_runner import StepRunner
+from zkpy.server.step_runner import StepRunner
 
 log = logging.getLogger("zkpy.server")
 

@@ -22,7 +22,7 @@ from zkpy.server.consul.audit import ConsulAudit
 from zkpy.server.consul.blocking_queries import BlockingQueries, Look
 from zkpy.server.consul.callers import Call
 from zkpy.server.driver import Driver
-from zkpy.server.http.step_runner import StepRunner
+from zkpy.server.step_runner import StepRunner
 from zkpy.state.keys import consul_rules, refusals
 from zkpy.state.keys.keyspace import Keyspace
 from zkpy.state.keys.keyspaces import CONSUL

@@ -13,7 +13,7 @@ from zkpy.base.steps import Steps
 from zkpy.consul.answers import PIECE_BYTES, Answer
 from zkpy.consul.errors import Refusal
 from zkpy.server.client_memory import ClientMemory
-from zkpy.server.http.step_runner import StepRunner
+from zkpy.server.step_runner import StepRunner
 
 
 @attrs.define(eq=False)

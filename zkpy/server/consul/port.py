@@ -45,14 +45,14 @@ from zkpy.server.consul.records import Records
 from zkpy.server.consul.registrations import Registrations
 from zkpy.server.consul.sessions import Sessions
 from zkpy.server.consul.signing_key import SigningKey
+from zkpy.server.descriptors import find_limit, share_for_port
 from zkpy.server.driver import Driver
-from zkpy.server.http.step_runner import StepRunner
 from zkpy.server.lazy_imports import load
-from zkpy.server.zookeeper.descriptors import find_limit, share_for_port
+from zkpy.server.step_runner import StepRunner
 
 if TYPE_CHECKING:
+    from zkpy.server.admin.backups import Backups
     from zkpy.server.consul.dns import Resolver
-    from zkpy.server.http.backups import Backups
 
 BODY_BYTES_MAX: Final = 512 * 1024
 """The longest body of a request, as in Consul."""
@@ -188,13 +188,13 @@ class CatalogSite:
 
     @cached_property
     def _backups(self) -> "Backups":
-        from zkpy.server.http.backups import Backups
+        from zkpy.server.admin.backups import Backups
 
         (port,) = reach.entrances_of(self._config, reach.CONSUL)
         return Backups(self._config, self._driver, self._replica, port)
 
     async def send_backup(self, call: Call) -> Response:
-        await load("zkpy.server.http.backups")
+        await load("zkpy.server.admin.backups")
         is_stale = call.query.is_stale
         return await self._backups.answer_consul(call.request, call.identities, is_stale=is_stale)
 

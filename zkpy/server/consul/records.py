@@ -26,8 +26,8 @@ from zkpy.consul.errors import Refusal
 from zkpy.replica.core import Replica
 from zkpy.server.clock import monotonic_ms, wall_ms
 from zkpy.server.consul.catalog_watch import NO_LEADER, CatalogWatch
-from zkpy.server.consul.short_connections import Asked, Login, send_requests
 from zkpy.server.driver import Driver
+from zkpy.server.short_connections import Asked, Login, send_requests
 from zkpy.state import znode as zn
 from zkpy.state.registration_paths import record_path
 from zkpy.wire.codes import ErrorCode, OpCode, Perm

@@ -25,8 +25,8 @@ from zkpy.server.consul.callers import Call, Caller
 from zkpy.server.consul.catalog_watch import CatalogWatch
 from zkpy.server.consul.key_store import KeyStore
 from zkpy.server.consul.long_answers import LongAnswers
-from zkpy.server.http.step_runner import StepRunner
 from zkpy.server.log_limits import Complaints
+from zkpy.server.step_runner import StepRunner
 from zkpy.state import registration_paths
 from zkpy.state.keys import consul_rules
 from zkpy.wire.codes import Perm

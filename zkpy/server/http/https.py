@@ -12,7 +12,7 @@ from typing import Final, cast
 from zkpy.server.certificates.contexts import Certificates
 from zkpy.server.http.connections import Connection, Room
 from zkpy.server.sockets import plain_host
-from zkpy.server.zookeeper.tls_layer import TLS_HANDSHAKE, Sealed
+from zkpy.server.tls_layer import TLS_HANDSHAKE, Sealed
 
 HANDSHAKE_S: Final = 10.0
 ONLY_HTTPS: Final = (

@@ -3,7 +3,7 @@
 import asyncio
 from functools import partial
 
-from zkpy.server.http.step_runner import StepRunner
+from zkpy.server.step_runner import StepRunner
 
 
 class ChangeSignal:

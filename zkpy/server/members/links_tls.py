@@ -26,7 +26,7 @@ from zkpy.server.certificates.facts import CertificateError, Host, host_of, host
 from zkpy.server.members.addresses import Directory
 from zkpy.server.members.links import GREETING_S, STRANGERS_MAX, PeerLink, Peers
 from zkpy.server.sockets import plain_host
-from zkpy.server.zookeeper.tls_layer import TLS_HANDSHAKE, Sealed
+from zkpy.server.tls_layer import TLS_HANDSHAKE, Sealed
 from zkpy.wire.link import Side
 
 SHOWN_MAX: Final = 200

@@ -13,8 +13,8 @@ import attrs
 from zkpy.admin.documents import BY_NAME
 from zkpy.admin.web import is_for_console
 from zkpy.base.web import Request, Response, Site
-from zkpy.server.http.step_runner import StepRunner
 from zkpy.server.readers.reports import CONNECTIONS, RESET, Figures, Listed, asks_for
+from zkpy.server.step_runner import StepRunner
 from zkpy.server.zookeeper.fourletter import WordAnswers
 from zkpy.wire.reader import NUMBER, Kind, pack
 

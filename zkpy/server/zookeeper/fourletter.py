@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Protocol
 
-from zkpy.server.http.step_runner import StepRunner
+from zkpy.server.step_runner import StepRunner
 
 log = logging.getLogger("zkpy.server")
 

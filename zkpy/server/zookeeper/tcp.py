@@ -20,10 +20,10 @@ from zkpy.base.config_values import INT_MAX
 from zkpy.base.hosts import join_address
 from zkpy.base.limits import Limits
 from zkpy.server.client_memory import Load
+from zkpy.server.descriptors import share_for_clients
 from zkpy.server.driver import Driver, Link
 from zkpy.server.sockets import keep_alive, plain_host
 from zkpy.server.zookeeper import memory
-from zkpy.server.zookeeper.descriptors import share_for_clients
 
 log = logging.getLogger("zkpy.server")
 

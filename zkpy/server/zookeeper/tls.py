@@ -22,8 +22,8 @@ from zkpy.server.certificates.facts import CertificateError, validity_of
 from zkpy.server.certificates.subjects import subject_of
 from zkpy.server.log_limits import FailureLog
 from zkpy.server.sockets import plain_host
+from zkpy.server.tls_layer import TLS_HANDSHAKE, Sealed
 from zkpy.server.zookeeper.tcp import TcpClientLink, TcpClients
-from zkpy.server.zookeeper.tls_layer import TLS_HANDSHAKE, Sealed
 
 
 def now() -> datetime:

@@ -23,9 +23,9 @@ from zkpy.consul.errors import Refusal
 from zkpy.consul.tokens import Tokens
 from zkpy.offline.backups import archive
 from zkpy.replica.core import Replica
+from zkpy.server.admin.backup_rights import find_protection, replace_secrets
 from zkpy.server.clock import wall_ms
 from zkpy.server.driver import Driver
-from zkpy.server.http.backup_rights import find_protection, replace_secrets
 from zkpy.server.in_process_client import SUPER, InProcessClient, RequestError
 from zkpy.state.keys.keyspaces import CONSUL
 from zkpy.wire.codes import OpCode

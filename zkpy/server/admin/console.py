@@ -44,12 +44,12 @@ from zkpy.console.overview import describe
 from zkpy.console.sessions import list_sessions
 from zkpy.console.tree import Reader, Refused, check_as_of, check_path, refusal_of
 from zkpy.replica.zookeeper.identities import digest_id
+from zkpy.server.admin.console_sessions import end_session
+from zkpy.server.admin.inner_requests import send_inside
+from zkpy.server.admin.member_poll import MemberPoll
 from zkpy.server.driver import Driver
-from zkpy.server.http.console_sessions import end_session
-from zkpy.server.http.inner_requests import send_inside
-from zkpy.server.http.member_poll import MemberPoll
-from zkpy.server.http.step_runner import StepRunner
 from zkpy.server.in_process_client import InProcessClient, Pool
+from zkpy.server.step_runner import StepRunner
 from zkpy.state.keys.keyspaces import CONSUL, ETCD
 from zkpy.wire.codes import ErrorCode, EventType, KeeperState, OpCode
 from zkpy.wire.records import ExistsRequest, SetWatches

@@ -17,10 +17,10 @@ from zkpy.config.reach import CONSUL, entrances_of
 from zkpy.consul.catalog.check_signatures import ABOVE, NOBODY, find_key
 from zkpy.consul.errors import Refusal
 from zkpy.offline.backups import archive
+from zkpy.server.admin.backup_rights import find_protection, replace_secrets
+from zkpy.server.admin.backups import Backups
 from zkpy.server.boot import build_authenticator
-from zkpy.server.http.admin_ports import ADMIN, CATALOG
-from zkpy.server.http.backup_rights import find_protection, replace_secrets
-from zkpy.server.http.backups import Backups
+from zkpy.server.listeners import ADMIN, CATALOG
 from zkpy.state.apply import ReplicatedState
 from zkpy.state.keys.keyspaces import ETCD, ETCD_AUTH
 from zkpy.wire.codes import OpCode

@@ -12,10 +12,10 @@ from typing import Final
 from zkpy.base.errors import ZkError
 from zkpy.config import Config
 from zkpy.console.tree import Reader, Refused
-from zkpy.server.consul.short_connections import Login, send_requests
+from zkpy.server.admin.backup_rights import find_protection
 from zkpy.server.driver import Driver
-from zkpy.server.http.backup_rights import find_protection
 from zkpy.server.in_process_client import SUPER
+from zkpy.server.short_connections import Login, send_requests
 from zkpy.state.paths import parent
 from zkpy.wire.codes import ErrorCode, OpCode, Perm
 

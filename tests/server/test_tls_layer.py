@@ -13,7 +13,7 @@ from zkpy.base.limits import Limits
 from zkpy.server.certificates.contexts import build_context
 from zkpy.server.members import links as peers
 from zkpy.server.members.links import PeerLink
-from zkpy.server.zookeeper.tls_layer import PIECE_BYTES, RECORD_BYTES, Sealed
+from zkpy.server.tls_layer import PIECE_BYTES, RECORD_BYTES, Sealed
 from zkpy.wire.link import Side
 
 MEGABYTE = 1 << 20

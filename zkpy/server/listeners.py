@@ -32,14 +32,14 @@ if TYPE_CHECKING:
     from zkpy.admin.families import Family
     from zkpy.base.web import Request, Response, Site
     from zkpy.replica.core import Replica
+    from zkpy.server.admin.backups import Backups
+    from zkpy.server.admin.console import Console
     from zkpy.server.certificates.contexts import Certificates
     from zkpy.server.consul.dns import DnsServer
     from zkpy.server.consul.port import CatalogSite
     from zkpy.server.driver import Driver
     from zkpy.server.etcd.port import EtcdPort
-    from zkpy.server.http.backups import Backups
     from zkpy.server.http.connections import Hub
-    from zkpy.server.http.console import Console
     from zkpy.server.readers.supervisor import Readers
 
 log = logging.getLogger("zkpy.server")
@@ -439,8 +439,8 @@ class HttpServer:
         return self._config.admin.console and self._driver is not None and is_free
 
     async def _ask_backup(self, request: "Request") -> "Response":
-        await load("zkpy.server.http.backups")
-        from zkpy.server.http.backups import Backups
+        await load("zkpy.server.admin.backups")
+        from zkpy.server.admin.backups import Backups
 
         if self._backups is None:
             assert self._driver and self._replica
@@ -448,13 +448,13 @@ class HttpServer:
         return await self._backups.answer_admin(request)
 
     async def _ask_console(self, request: "Request") -> "Response":
-        await load("zkpy.server.http.console")
+        await load("zkpy.server.admin.console")
         answer = self._find_console().answer(request)
         return await answer if isinstance(answer, Awaitable) else answer
 
     def _find_console(self) -> "Console":
         if self._console is None:
-            from zkpy.server.http.console import Console
+            from zkpy.server.admin.console import Console
 
             address = self._config.admin.address
             assert self._hub and self._driver and address

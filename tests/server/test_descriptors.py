@@ -11,7 +11,7 @@ import pytest
 from tests.recipes.faults import until
 from tests.server.processes import LIMIT_S, Members
 from tests.simulator.malformed_input import CONNECT
-from zkpy.server.zookeeper.descriptors import MACOS_OPEN_MAX, raise_limit, share_for_clients
+from zkpy.server.descriptors import MACOS_OPEN_MAX, raise_limit, share_for_clients
 from zkpy.wire.client import encode_frame
 
 pytestmark = pytest.mark.served
