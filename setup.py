@@ -41,9 +41,9 @@ COMPILED = """
     zkpy/wire/roles.py zkpy/wire/txn.py
 """
 NOT_COMPILED = """
-    zkpy/**/__init__.py zkpy/replica/status.py zkpy/replica/elapsed.py
-    zkpy/replica/members_in_files.py zkpy/replica/membership.py zkpy/replica/keys/checks.py
-    zkpy/replica/keys/audit.py zkpy/replica/leader/own_changes.py zkpy/zab/origin.py
+    zkpy/**/__init__.py zkpy/replica/status.py zkpy/replica/ttl_clock.py
+    zkpy/replica/static_members.py zkpy/replica/membership.py zkpy/replica/keys/validation.py
+    zkpy/replica/keys/audit.py zkpy/replica/leader/auto_reconfig.py zkpy/zab/origin.py
     zkpy/replica/zookeeper/audit.py zkpy/replica/zookeeper/authentication.py
     zkpy/replica/zookeeper/digest_md5.py zkpy/zab/bootstrap.py zkpy/zab/disk_watch.py
     zkpy/zab/election.py zkpy/zab/retries.py zkpy/zab/stuck_election.py zkpy/zab/sync.py

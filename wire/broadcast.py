@@ -32,7 +32,7 @@ _ENTRY_BYTES: Final = 13
 """The size of an entry without its data."""
 
 
-# A generated __init__ would stay interpreted: see setup.py.
+# A generated __init__ would stay interpreted: see compiled-core.md.
 
 
 @dataclass(init=False, slots=True)

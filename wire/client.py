@@ -142,7 +142,7 @@ class AdminText:
     text: bytes
 
 
-@mypyc_attr(acyclic=True, free_list_len=1)  # see setup.py
+@mypyc_attr(acyclic=True, free_list_len=1)  # see compiled-core.md
 @dataclass(init=False, slots=True)
 class Request:
     """`body` is None for operations without one, and for opcodes that are not in REQUESTS."""
@@ -153,7 +153,7 @@ class Request:
     size: int = field(compare=False, repr=False)
     """Length of its frame; 0 if the request did not arrive in one."""
 
-    # A generated __init__ would stay interpreted: see setup.py.
+    # A generated __init__ would stay interpreted: see compiled-core.md.
     def __init__(self, xid: int, opcode: int, body: Record | None, size: int = 0) -> None:
         self.xid = xid
         self.opcode = opcode

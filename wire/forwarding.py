@@ -77,7 +77,7 @@ class ForwardedWrite:
     body: Record | None
     identities: Identities
 
-    # A generated __init__ would stay interpreted: see setup.py.
+    # A generated __init__ would stay interpreted: see compiled-core.md.
     def __init__(
         self,
         number: int,
@@ -102,7 +102,7 @@ class Forward:
     incarnation: int
     writes: list[ForwardedWrite]
 
-    # A generated __init__ would stay interpreted: see setup.py.
+    # A generated __init__ would stay interpreted: see compiled-core.md.
     def __init__(self, incarnation: int, writes: list[ForwardedWrite]) -> None:
         self.incarnation = incarnation
         self.writes = writes
@@ -178,7 +178,7 @@ class LeaseTimes:
 
 @dataclass(slots=True)
 class Listed:
-    """`server.N`, `group.N` and `weight.N` lines (see `zkpy.replica.members_in_files`)."""
+    """`server.N`, `group.N` and `weight.N` lines (see `zkpy.replica.static_members`)."""
 
     text: str
 

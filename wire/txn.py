@@ -53,7 +53,7 @@ NO_NUMBER: Final = 0
 """The number of a request that no client waits for."""
 
 
-@mypyc_attr(acyclic=True)  # see setup.py
+@mypyc_attr(acyclic=True)  # see compiled-core.md
 @dataclass(init=False, slots=True)
 class TxnHeader:
     """Origin and time of a request. (origin, incarnation, number) names the waiting request.
@@ -71,7 +71,7 @@ class TxnHeader:
     number: int
     time_ms: int
 
-    # A generated __init__ would stay interpreted: see setup.py.
+    # A generated __init__ would stay interpreted: see compiled-core.md.
     def __init__(
         self, session: int, cxid: int, origin: int, incarnation: int, number: int, time_ms: int
     ) -> None:
@@ -83,7 +83,7 @@ class TxnHeader:
         self.time_ms = time_ms
 
 
-@mypyc_attr(acyclic=True)  # see setup.py
+@mypyc_attr(acyclic=True)  # see compiled-core.md
 @dataclass(init=False, slots=True)
 class CreateTxn:
     """`owner` is an ephemeralOwner. `parent_cversion` is the parent's internal cversion after this
@@ -95,7 +95,7 @@ class CreateTxn:
     owner: int
     parent_cversion: int
 
-    # A generated __init__ would stay interpreted: see setup.py.
+    # A generated __init__ would stay interpreted: see compiled-core.md.
     def __init__(
         self, path: str, data: bytes | None, acl: tuple[ACL, ...], owner: int, parent_cversion: int
     ) -> None:
@@ -106,17 +106,17 @@ class CreateTxn:
         self.parent_cversion = parent_cversion
 
 
-@mypyc_attr(acyclic=True)  # see setup.py
+@mypyc_attr(acyclic=True)  # see compiled-core.md
 @dataclass(init=False, slots=True)
 class DeleteTxn:
     path: str
 
-    # A generated __init__ would stay interpreted: see setup.py.
+    # A generated __init__ would stay interpreted: see compiled-core.md.
     def __init__(self, path: str) -> None:
         self.path = path
 
 
-@mypyc_attr(acyclic=True)  # see setup.py
+@mypyc_attr(acyclic=True)  # see compiled-core.md
 @dataclass(init=False, slots=True)
 class SetDataTxn:
     """`version` is the new one."""
@@ -125,7 +125,7 @@ class SetDataTxn:
     data: bytes | None
     version: int
 
-    # A generated __init__ would stay interpreted: see setup.py.
+    # A generated __init__ would stay interpreted: see compiled-core.md.
     def __init__(self, path: str, data: bytes | None, version: int) -> None:
         self.path = path
         self.data = data
@@ -154,7 +154,7 @@ class CreateSessionTxn:
     timeout_ms: int
     password: bytes = field(repr=False)
 
-    # A generated __init__ would stay interpreted: see setup.py.
+    # A generated __init__ would stay interpreted: see compiled-core.md.
     def __init__(self, timeout_ms: int, password: bytes) -> None:
         self.timeout_ms = timeout_ms
         self.password = password
@@ -171,7 +171,7 @@ class ErrorTxn:
 
     code: int
 
-    # A generated __init__ would stay interpreted: see setup.py.
+    # A generated __init__ would stay interpreted: see compiled-core.md.
     def __init__(self, code: int) -> None:
         self.code = code
 
@@ -194,7 +194,7 @@ class KeysTxn:
     operation: int
     request: bytes
 
-    # A generated __init__ would stay interpreted: see setup.py.
+    # A generated __init__ would stay interpreted: see compiled-core.md.
     def __init__(self, space: int, rules: int, operation: int, request: bytes) -> None:
         self.space = space
         self.rules = rules

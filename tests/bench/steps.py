@@ -26,7 +26,7 @@ from zkpy.base.limits import Limits
 from zkpy.base.steps import batched
 from zkpy.replica.keys import work_limit
 from zkpy.replica.keys.work_limit import check_work
-from zkpy.replica.zookeeper.events import EVENT_WORK
+from zkpy.replica.zookeeper.watch_events import EVENT_WORK
 from zkpy.state.keys.keyspaces import CONSUL, ETCD
 from zkpy.state.keys.refusals import Refusal
 from zkpy.state.snapshot import SnapshotWriter

@@ -7,7 +7,7 @@ from tests.simulator.single_server import Solo
 from zkpy.etcd.api import EtcdService
 from zkpy.etcd.calls import Call, Stream
 from zkpy.etcd.methods import METHODS
-from zkpy.replica.readers.relaying import list_unapplied
+from zkpy.replica.readers.relay import list_unapplied
 
 BY_NAME = {method.name.rpartition("/")[2]: method for method in reversed(METHODS)}
 

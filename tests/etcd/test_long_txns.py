@@ -7,7 +7,7 @@ import pytest
 
 from tests.etcd.test_grpc import MIB, Client
 from zkpy.etcd.grpc import INTERNAL
-from zkpy.replica.keys.checks import check
+from zkpy.replica.keys.validation import check
 from zkpy.state.keys.refusals import DUPLICATE_KEY, Refusal
 from zkpy.wire.etcd import (
     DeleteRangeRequest,

@@ -19,7 +19,7 @@ from tests.server.rights.rules import LEASE, May
 from zkpy.etcd import auth, users
 from zkpy.etcd.permissions import INVALID_CHANGE
 from zkpy.etcd.users import USER_NOT_FOUND, Ranges, StoredUser, is_password_of
-from zkpy.replica.keys.rights import ANY_KEY
+from zkpy.replica.keys.authorization import ANY_KEY
 from zkpy.state.keys.keyspaces import ETCD_AUTH
 from zkpy.state.keys.refusals import NO_LEADER, NO_SPACE, TOO_MANY_REQUESTS, Refusal
 from zkpy.state.keys.row import value_of

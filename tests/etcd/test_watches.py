@@ -251,7 +251,7 @@ def test_who_asks_for_a_leader_hears_that_there_is_none():
 
 def test_calls_that_ask_for_a_leader_wait_while_the_leader_changes():
     changing = Scene(voters=(1, 2, 3))
-    changing.api.keys.hold()
+    changing.api.keys.suspend()
     assert changing.start("Watch", needs_leader=True).status is None
     assert changing.start("Range", RangeRequest(key=b"a"), needs_leader=True).status is None
 

@@ -10,7 +10,7 @@ import attrs
 
 from zkpy.base.effects import Entry, EntryKind
 from zkpy.base.zxid import NONE, follows, show
-from zkpy.replica.membership import shown
+from zkpy.replica.membership import config_txn_of
 from zkpy.simulator.histories import Commit
 from zkpy.simulator.world import Violation
 from zkpy.state.apply import ReplicatedState
@@ -77,7 +77,7 @@ def replay(entries, digests):
             commit.header, commit.txn = txns.decode(entry.data)
         elif entry.kind == EntryKind.CONFIG:
             voters = VoterSet.decode(entry.data).at(entry.zxid)
-            commit.header, commit.txn = shown(voters) or (None, None)
+            commit.header, commit.txn = config_txn_of(voters) or (None, None)
         if commit.header is not None and commit.txn is not None:
             state.apply(entry.zxid, commit.header, commit.txn)
         else:

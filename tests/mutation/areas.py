@@ -101,7 +101,8 @@ AREAS = (
         zkpy/replica/zookeeper/digest_md5.py
         zkpy/replica/zookeeper/identities.py
         zkpy/replica/zookeeper/reads.py get_data exists get_acl _read_item _readable _check
-        zkpy/replica/zookeeper/events.py find_readers _check notify _count_checks _acls_at_event
+        zkpy/replica/zookeeper/watch_events.py find_readers _check notify
+        zkpy/replica/zookeeper/watch_events.py _count_checks _acls_at_event
         zkpy/replica/leader/prepare.py _create_as _delete _is_consuls _delete_container
         zkpy/replica/leader/prepare.py _set_data _set_acl _check_version _reconfig _check
         zkpy/replica/leader/consul_znodes.py
@@ -121,10 +122,10 @@ AREAS = (
         zkpy/etcd/users.py
         zkpy/etcd/api.py start permit admits confirm write read update_rights _keep_tokens
         zkpy/etcd/watches.py _why_not
-        zkpy/replica/keys/rights.py
+        zkpy/replica/keys/authorization.py
         """,
         """tests/etcd/test_auth.py tests/etcd/test_roles.py tests/etcd/test_tokens.py
-        tests/replica/keys/test_rights.py tests/etcd/test_backup.py""",
+        tests/replica/keys/test_authorization.py tests/etcd/test_backup.py""",
     ),
     Area(
         "consul-rights",
@@ -136,11 +137,11 @@ AREAS = (
         zkpy/consul/catalog/view.py may_read instances at_node node
         zkpy/server/consul/callers.py
         zkpy/server/consul/checks.py admit _find_addresses _allows _is_callers
-        zkpy/server/consul/key_store.py is_current judge write _pass_judgement _unless_refused
+        zkpy/server/consul/key_store.py is_current authorizer write _authorize _unless_refused
         zkpy/server/consul/keys.py _show_key _begin_list _show_txn
         zkpy/server/consul/port.py answer _answer look
         zkpy/server/consul/registrations.py _own_machine deregister_entity
-        zkpy/server/consul/sessions.py _judge
+        zkpy/server/consul/sessions.py _authorizer
         zkpy/server/consul/signing_key.py
         """,
         """tests/consul/test_rights.py tests/server/consul/test_callers.py

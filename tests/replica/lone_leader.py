@@ -7,7 +7,7 @@ import attrs
 
 from zkpy.base import zxid as zxids
 from zkpy.replica.leader.expiry import SessionExpiry
-from zkpy.replica.leader.pending import Pending
+from zkpy.replica.leader.pending_changes import PendingChanges
 from zkpy.replica.leader.prepare import Preparer, Rules
 from zkpy.state.apply import ReplicatedState
 from zkpy.wire import operations, records
@@ -44,7 +44,7 @@ class Preparing:
 
     def __init__(self, rules=None):
         self.state = ReplicatedState.founded()
-        self.pending = Pending(self.state.tree, self.state.quota)
+        self.pending = PendingChanges(self.state.tree, self.state.quota)
         self.expiry = SessionExpiry(1000)
         self.preparer = Preparer(
             self.state,

@@ -9,7 +9,7 @@ from tests.simulator.single_server import Solo
 from zkpy.base.limits import Limits
 from zkpy.replica.learner import FORWARD_BYTES_MAX, LearnerBackend
 from zkpy.replica.status import Tables, WatchCounts, status_of
-from zkpy.replica.zookeeper.handshake_limit import TokenBucket
+from zkpy.replica.zookeeper.connection_throttle import TokenBucket
 from zkpy.wire import forwarding, operations, records
 from zkpy.wire.client import Request, encode_frame
 from zkpy.wire.codes import XID_AUTH, ErrorCode, OpCode

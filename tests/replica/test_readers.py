@@ -11,9 +11,9 @@ from zkpy.base.limits import Limits
 from zkpy.replica.backend import SESSION
 from zkpy.replica.keys.roles import LearnerKeys
 from zkpy.replica.read_only import ReadOnlyBackend
-from zkpy.replica.readers.moving import pack_client, unpack_client
+from zkpy.replica.readers.client_migration import pack_client, unpack_client
 from zkpy.replica.readers.reader import ALIVE, PAGE_SIZE, READER_BITS, READY, SENT, Reader
-from zkpy.replica.readers.relaying import EVERY, open_relay
+from zkpy.replica.readers.relay import EVERY, open_relay
 from zkpy.replica.zookeeper.digest_md5 import RANDOM_BYTES, Exchange
 from zkpy.replica.zookeeper.local import LocalSessionRules
 from zkpy.simulator.readers import fork
@@ -323,7 +323,7 @@ def test_the_last_words_of_a_client_that_has_left_are_told(crew):
     core, ping = seat.replica, client.connection.send(Request(XID_PING, OpCode.PING, None))
     core.receive_client(client.link, ping, seat.now)
     core.client_down(client.link, seat.now)
-    core.tell_heard()
+    core.report_touched_sessions()
     told = Frames().receive(b"".join(core.outbox.frames))
     assert told == [(Kind.HEARD, SESSION.pack(client.granted.session_id))]
 

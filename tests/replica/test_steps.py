@@ -6,9 +6,9 @@ from tests.simulator.single_server import Solo
 from zkpy.base.limits import Limits
 from zkpy.replica.leader.backend import SCAN_NODES
 from zkpy.replica.leader.expiry import DUE_AT_ONCE
-from zkpy.replica.zookeeper.events import WATCHES_AT_ONCE
 from zkpy.replica.zookeeper.links import LINKS_PER_PASS
 from zkpy.replica.zookeeper.requests import REQUESTS_AT_ONCE
+from zkpy.replica.zookeeper.watch_events import WATCHES_AT_ONCE
 from zkpy.wire.client import Request
 from zkpy.wire.codes import XID_PING, EventType, OpCode
 from zkpy.wire.operations import MultiRequest

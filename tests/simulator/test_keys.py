@@ -6,9 +6,9 @@ from tests.simulator.stages import begin, followers_of, leader_of, run, settle
 from zkpy.etcd.watches import WatchStream
 from zkpy.replica.keys import requests as module
 from zkpy.replica.keys import watches
+from zkpy.replica.keys.authorization import RightsChanges
 from zkpy.replica.keys.leader_role import LeaderKeys
 from zkpy.replica.keys.requests import KeyRequests
-from zkpy.replica.keys.rights import RightsChanges
 from zkpy.replica.keys.watches import KeyWatches
 from zkpy.simulator import keys as simulated
 from zkpy.simulator.simulation import Choice, run_seed

@@ -39,7 +39,7 @@ class EntryKind(IntEnum):
     With data, it records moves of sessions (`replica.leader.moves`)."""
 
 
-@mypyc_attr(acyclic=True)  # see setup.py
+@mypyc_attr(acyclic=True)  # see compiled-core.md
 @dataclass(init=False, slots=True)
 class Entry:
     """One entry of the replicated log."""
@@ -55,7 +55,7 @@ class Entry:
     meaning: Any = field(default=None, compare=False, repr=False)
     """What the proposer has encoded in `data`, so that it need not decode it; None elsewhere."""
 
-    # Written out because each request makes one: see setup.py.
+    # Written out because each request makes one: see compiled-core.md.
     def __init__(self, zxid: int, kind: int, data: bytes, chain: int, meaning: Any = None) -> None:
         self.zxid = zxid
         self.kind = kind
@@ -108,7 +108,7 @@ class Append:
     """The zxid at which the tree had `digest`."""
     digest: int
 
-    # Written out because each batch makes one: see setup.py.
+    # Written out because each batch makes one: see compiled-core.md.
     def __init__(self, entries: list[Entry], committed: int, digest_zxid: int, digest: int) -> None:
         self.entries = entries
         self.committed = committed
@@ -169,7 +169,7 @@ class DiskBatch:
     number: int
     steps: list[DiskStep]
 
-    # Written out because each batch makes one: see setup.py.
+    # Written out because each batch makes one: see compiled-core.md.
     def __init__(self, number: int, steps: list[DiskStep]) -> None:
         self.number = number
         self.steps = steps
@@ -211,7 +211,7 @@ class SnapshotEnd:
 
 @dataclass(slots=True)
 class SaveClock:
-    """Replace the record of this member's clocks: see `zkpy.replica.elapsed`."""
+    """Replace the record of this member's clocks: see `zkpy.replica.ttl_clock`."""
 
     data: bytes
 
@@ -248,7 +248,7 @@ class Ready:
     regroups: bool
     """The voters, or the leader to connect to, are not those of the last pass."""
 
-    # Written out because each pass makes one: see setup.py.
+    # Written out because each pass makes one: see compiled-core.md.
     def __init__(
         self,
         disk: DiskBatch | None = None,

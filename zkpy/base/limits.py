@@ -1,6 +1,6 @@
-"""Every limit and timeout of the core, in one frozen record.
+"""The limits and timeouts of the core that operators or tests can change, in one frozen record.
 
-Every package may import it.  A name ends with its unit.  Every queue needs a limit here.
+A name ends with its unit.  A fixed bound is a constant beside its code.
 """
 
 from collections.abc import Callable

@@ -18,7 +18,7 @@ class Summary:
     greatest: int
     last: int
 
-    # Written out because each connection makes one: see setup.py.
+    # Written out because each connection makes one: see compiled-core.md.
     def __init__(
         self, count: int = 0, total: int = 0, least: int = 0, greatest: int = 0, last: int = 0
     ) -> None:

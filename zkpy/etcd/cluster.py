@@ -71,7 +71,9 @@ def change_members(api: EtcdService, call: Call, request: Message) -> Procedure:
     if api.change_members is None:
         raise Refusal(UNIMPLEMENTED, MEMBERS)
     yield api.confirm(call, request)
-    response: Message = yield Job(partial(api.change_members, request, api.judge(call, request)))
+    response: Message = yield Job(
+        partial(api.change_members, request, api.authorizer(call, request))
+    )
     return response
 
 

@@ -45,7 +45,7 @@ def revoke(api: EtcdService, call: Call, request: LeaseRevokeRequest) -> int:
 
 def time_to_live(api: EtcdService, call: Call, request: LeaseTimeToLiveRequest) -> Procedure:
     time: LeaseTime = yield api.keys.time_to_live(
-        request.ID, api.now, ETCD, api.judge(call, request)
+        request.ID, api.now, ETCD, api.authorizer(call, request)
     )
     response = LeaseTimeToLiveResponse(ID=request.ID, TTL=time.ttl, grantedTTL=time.granted)
     api.sign(response)  # with the revision of these keys
@@ -84,7 +84,7 @@ class KeepAlive(Stream):
         api = self._api
         # A revision from before: the lease may end with the next one.
         header = ResponseHeader(revision=api.status.revision)
-        number = api.keys.renew(request.ID, api.now, ETCD, api.judge(self._call, request))
+        number = api.keys.renew(request.ID, api.now, ETCD, api.authorizer(self._call, request))
         self._open[number] = None
         api.waiting[number] = _Renewal(self, number, header)
 

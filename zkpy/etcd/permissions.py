@@ -8,7 +8,7 @@ from hashlib import blake2b
 from typing import Any, Final
 
 from zkpy.etcd.users import ROOT, Users
-from zkpy.replica.keys.rights import ANY_KEY, LeaseUse
+from zkpy.replica.keys.authorization import ANY_KEY, LeaseUse
 from zkpy.state.keys.keyspace import Keyspace
 from zkpy.state.keys.refusals import Refusal
 from zkpy.wire import etcd, etcd_admin

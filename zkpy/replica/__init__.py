@@ -2,7 +2,7 @@
 
 core.py              Replica: inputs with `now`, outputs as data
 options.py           its settings
-applying.py          the one loop that applies committed entries
+commit_processor.py  the one loop that applies committed entries
 client_server.py     what Replica and the Reader of a reader process do alike for their clients
 serving.py           chooses the backend for the role, and passes the clients on
 digests.py           the digests that the state must have
@@ -10,11 +10,11 @@ backend.py           the interface of the part that depends on the role
 learner.py           the backend of followers and observers, and of members without a leader
 uplink.py            paces what that backend sends to the leader
 read_only.py         the backend of a member that serves reads without a quorum
-elapsed.py           how much time has passed since a transaction, although wall clocks jump
+ttl_clock.py         how much time has passed since a transaction, although wall clocks jump
 snapshots.py         snapshots of the state: made for the disk and for learners, and received
-transfers.py         what the operator is told about snapshots between members
+snapshot_progress.py what the operator is told about snapshots between members
 membership.py        conversion between voter sets (zab) and configurations (clients)
-members_in_files.py  the members that the servers' files name, and the change that follows
+static_members.py    the members that the servers' files name, and the change that follows
 status.py            facts and counters for monitoring
 
 zookeeper/  ZooKeeper's clients: sessions, requests, reads, watches

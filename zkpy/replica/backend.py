@@ -150,7 +150,7 @@ class ReaderProcesses(ReaderLinks):
         """Begin a role, as `Clients` does."""
 
     @abstractmethod
-    def go_on(self, backend: Backend, upstream: Upstream, passage: Passage) -> None:
+    def change_role(self, backend: Backend, upstream: Upstream, passage: Passage) -> None:
         """Begin a role that keeps the connections."""
 
     @abstractmethod

@@ -69,6 +69,6 @@ class ClientServer(ABC):
         if audit is None:
             return []
         if ending:
-            audit.lose()
+            audit.log_all_as_unknown()
         taken, audit.lines = audit.lines, []
         return taken

@@ -42,7 +42,7 @@ class MembershipRules:
     """The configuration in the files.  Unless `enabled`, the members follow it (see `plan`);
     otherwise it has the addresses of servers whose addresses are not in the log."""
     by_etcd: bool = False
-    """`etcdManagesMembers`: voters join with the weight 0 (`leader.own_changes`)."""
+    """`etcdManagesMembers`: voters join with the weight 0 (`leader.auto_reconfig`)."""
 
     @property
     def follows_files(self) -> bool:
@@ -74,7 +74,7 @@ def founding_set(configuration: Configuration, time_ms: int) -> VoterSet:
     return VoterSet(members_of(configuration), None, 0, note_of(header, str(configuration)))
 
 
-def shown(voters: VoterSet) -> tuple[TxnHeader, SetDataTxn] | None:
+def config_txn_of(voters: VoterSet) -> tuple[TxnHeader, SetDataTxn] | None:
     """The change of `/zookeeper/config` that a committed voter set makes, if any."""
     if voters.decided or not voters.note:
         return None

@@ -1,9 +1,9 @@
 """What a member does in its present role: it chooses the backend, and passes the clients on.
 
-Zab decides the role.  Pending changes and session deadlines belong to a backend, and end with it.
-A role ends at once.  The next one serves when the entries that were committed at its beginning are
-applied, which may take passes.
-Clients and their outstanding writes may outlast a role: see `zkpy.replica.zookeeper.keeping`.
+Zab decides the role.  PendingChanges changes and session deadlines belong to a backend, and end
+with it.  A role ends at once.  The next one serves when the entries that were committed at its
+beginning are applied, which may take passes.  Clients and their outstanding writes may outlast a
+role: see `zkpy.replica.zookeeper.keeping`.
 """
 
 import random
@@ -15,7 +15,6 @@ from zkpy.base import zxid as zxids
 from zkpy.base.steps import earlier
 from zkpy.replica.backend import Backend, HoldingBackend
 from zkpy.replica.digests import Digests
-from zkpy.replica.elapsed import ElapsedTime
 from zkpy.replica.keys.requests import KeyRequests
 from zkpy.replica.keys.roles import LearnerKeys
 from zkpy.replica.leader.backend import LeaderBackend
@@ -23,6 +22,7 @@ from zkpy.replica.learner import Carrier, LearnerBackend
 from zkpy.replica.membership import describe_role
 from zkpy.replica.options import ReplicaOptions
 from zkpy.replica.read_only import ReadOnlyBackend
+from zkpy.replica.ttl_clock import TtlClock
 from zkpy.replica.uplink import Uplink
 from zkpy.replica.zookeeper.connections import Clients
 from zkpy.replica.zookeeper.keeping import Passage, choose_passage
@@ -52,7 +52,7 @@ class PresentRole:
         incarnation: int,
         rng: random.Random,
         wall_clock: Callable[[], int],
-        elapsed: ElapsedTime,
+        elapsed: TtlClock,
         now: int,
     ) -> None:
         self._options, self._state, self._zab = options, state, zab
@@ -199,7 +199,7 @@ class PresentRole:
         backend = self.backend
         if passage is Passage.HOLD:
             self._clients.hold(backend)
-            self._keys.hold()
+            self._keys.suspend()
             return
         if passage is Passage.CLOSE:
             if self.withheld:

@@ -350,7 +350,7 @@ def status_of(replica: Replica) -> Status:
         timings=facts.timings if others else Timings(),
         served=replica.clients.counts,
         sizes=table.sizes,
-        told=replica.clients.watches.told,
+        told=replica.clients.watches.fired,
         proposal_sizes=backend.proposal_sizes(),
         membership=_membership_of(replica),
         low_space=replica.role.low_space,

@@ -54,7 +54,7 @@ from zkpy.base.effects import (
     chain_next,
 )
 from zkpy.base.zxid import show
-from zkpy.replica.membership import shown
+from zkpy.replica.membership import config_txn_of
 from zkpy.simulator.cluster import Member, SimulatedEnsemble, Watcher
 from zkpy.simulator.histories import Commit
 from zkpy.simulator.setup import Setup
@@ -414,10 +414,8 @@ class Invariants(Watcher):
             if type(commit.txn) is CloseSessionTxn and commit.header.origin == LEADER:
                 self._check_trust(commit.header.session, now)
         elif entry.kind == EntryKind.CONFIG:
-            commit.header, commit.txn = shown(VoterSet.decode(entry.data).at(entry.zxid)) or (
-                None,
-                None,
-            )
+            voters = VoterSet.decode(entry.data).at(entry.zxid)
+            commit.header, commit.txn = config_txn_of(voters) or (None, None)
         self.commits.append(commit)
 
     def _holds(self, log: DiskLog, zxid: int) -> bool:

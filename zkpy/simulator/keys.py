@@ -191,13 +191,13 @@ class KeysPort:
     def ask(self, op: Op, done: Callable[[Any], None]) -> None:
         """Ask the member's core; call this within `give`."""
         keys, api, asker = self.keys, self.api, _Asker(op.user, done)
-        judge = api.judge(asker, op.asked) if op.space == ETCD else None
+        authorizer = api.authorizer(asker, op.asked) if op.space == ETCD else None
         if op.request is None:
-            number = keys.renew(op.lease, api.now, op.space, judge)
+            number = keys.renew(op.lease, api.now, op.space, authorizer)
         elif isinstance(op.request, RangeRequest):
-            number = keys.read(op.request, api.now, judge=judge)
+            number = keys.read(op.request, api.now, authorizer=authorizer)
         else:
-            number = keys.write(op.request, api.now, op.space, judge)
+            number = keys.write(op.request, api.now, op.space, authorizer)
         op.sender = self.member.sid, self.member.replica.incarnation, number
         api.waiting[number] = asker
 

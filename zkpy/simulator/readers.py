@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from zkpy.base.effects import Ready, Recovered
-from zkpy.replica.readers.moving import pack_client, unpack_client
+from zkpy.replica.readers.client_migration import pack_client, unpack_client
 from zkpy.replica.readers.reader import (
     ALIVE,
     CONTACT,
@@ -22,7 +22,7 @@ from zkpy.replica.readers.reader import (
     Copy,
     Reader,
 )
-from zkpy.replica.readers.relaying import EVERY, TEMPLATE, find_alive, find_contact, open_relay
+from zkpy.replica.readers.relay import EVERY, TEMPLATE, find_alive, find_contact, open_relay
 from zkpy.simulator.cluster import Clock, Member, SimulatedEnsemble
 from zkpy.simulator.network import Socket
 from zkpy.simulator.world import MS, SECOND, exponential
@@ -46,7 +46,7 @@ def fork(copy: Copy) -> Copy:
     """What a new process has of it."""
     forked = Copy(copy_state(copy.state))
     forked.position, forked.roles = copy.position, copy.roles
-    forked.note_role(copy.role)
+    forked.set_role(copy.role)
     return forked
 
 
@@ -110,7 +110,7 @@ class ReaderProcess:
             for frame in self._pull():
                 self.core.take(*frame)
         self.core.take(Kind.MOVE, b"")  # this finishes the backlog
-        self.core.tell_heard()
+        self.core.report_touched_sessions()
         self._send()
         self.alive = False
         new = ReaderProcess(self.number, self.member, copy)
@@ -308,7 +308,7 @@ class ReadingMember(Member):
         self._readers.pop(number).alive = False
         for link in self.links_of(number):
             self.drop(link)
-        self._relay.down(number)
+        self._relay.on_reader_lost(number)
 
     def draw_delay(self) -> int:
         return self.rng.randrange(self.setup.pass_delay + 1) + 1
@@ -329,7 +329,7 @@ class ReadingMember(Member):
         self.page[CONTACT] = find_contact(self.replica)
         self.page[READY] = self.replica.backend.keys.ready
         relay = self._relay
-        renewed, relay.renewed = relay.renewed, False
+        renewed, relay.needs_fork = relay.needs_fork, False
         if renewed:
             for number in list(self._readers):
                 self._end(number)

@@ -35,7 +35,7 @@ class Session:
     password: bytes = field(repr=False)
     """16 random bytes: a secret, so kept out of every log line."""
 
-    # Written out because each session makes one: see setup.py.
+    # Written out because each session makes one: see compiled-core.md.
     def __init__(self, timeout_ms: int, password: bytes) -> None:
         self.timeout_ms = timeout_ms
         self.password = password

@@ -8,7 +8,7 @@ from tests.bench.products import chain, create, delete, quotas_on, store, write
 from tests.replica import lone_leader
 from tests.simulator.single_server import Solo
 from zkpy.replica.leader import session_ends
-from zkpy.replica.leader.pending import Pending
+from zkpy.replica.leader.pending_changes import PendingChanges
 from zkpy.replica.leader.prepare import Rules
 from zkpy.wire.codes import CreateMode, ErrorCode, OpCode
 from zkpy.wire.operations import MultiRequest
@@ -86,7 +86,7 @@ def test_the_usage_that_quotas_keep_current_is_what_they_would_count_anew():
         leader.propose(lone_leader.multi(*rng.sample(steps, rng.randint(1, 2))))
         while len(leader.log) > rng.randrange(8):
             leader.apply_next()
-        anew = Pending(leader.state.tree, table)
+        anew = PendingChanges(leader.state.tree, table)
         anew._latest = leader.pending._latest
         for root in table.quotas:
             assert leader.pending.growth(root) == anew.growth(root)

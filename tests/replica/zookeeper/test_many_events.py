@@ -10,7 +10,7 @@ from tests.replica.test_long_txns import create, wait
 from tests.replica.test_readers import Crew
 from tests.simulator.single_server import Solo
 from zkpy.replica.keys.roles import ENDED
-from zkpy.replica.zookeeper.events import EVENT_WORK
+from zkpy.replica.zookeeper.watch_events import EVENT_WORK
 from zkpy.state.keys.keyspaces import ETCD
 from zkpy.wire import forwarding
 from zkpy.wire.client import Request, WatchEvent
@@ -73,7 +73,7 @@ def test_each_watcher_has_its_event_before_a_reply_with_that_zxid(world, client,
         assert wait(world, bystander, bystander.send(*OTHER)) == 1
         told.append(sum(len(each.watch_events) for each in watchers))
     world.run()
-    assert world.replica.clients.watches.told[CHANGED[0]].count == 1
+    assert world.replica.clients.watches.fired[CHANGED[0]].count == 1
     for each in watchers:
         assert each.watch_events == [CHANGED]
         assert type(next(one for one in each.events if one.zxid >= zxid)) is WatchEvent

@@ -3,9 +3,9 @@
 from tests.replica.test_long_txns import create
 from tests.simulator.single_server import Solo
 from zkpy.replica.zookeeper import connections
-from zkpy.replica.zookeeper.events import WATCHES_AT_ONCE
 from zkpy.replica.zookeeper.links import LINKS_PER_PASS
 from zkpy.replica.zookeeper.requests import REQUESTS_AT_ONCE
+from zkpy.replica.zookeeper.watch_events import WATCHES_AT_ONCE
 from zkpy.wire.client import Request
 from zkpy.wire.codes import XID_PING, OpCode
 from zkpy.wire.operations import MultiRequest

@@ -4,8 +4,8 @@ import pytest
 
 from tests.replica import lone_leader as ask
 from tests.simulator.single_server import Solo
-from zkpy.replica.zookeeper.events import CHECKED, EVENT_WORK
 from zkpy.replica.zookeeper.identities import Authenticator, digest_id
+from zkpy.replica.zookeeper.watch_events import CHECKED, EVENT_WORK
 from zkpy.wire import records
 from zkpy.wire.codes import XID_AUTH, ErrorCode, EventType, OpCode, WatchMode
 from zkpy.wire.operations import MultiRequest

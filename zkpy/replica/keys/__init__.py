@@ -1,10 +1,10 @@
 """Requests to keyspaces, as one member takes them: `Replica.keys`.
 
 requests.py      writes, reads and questions about leases, from the call to the answer
-checks.py        refuses malformed requests before anything is sent
+validation.py    refuses malformed requests before anything is sent
 work_limit.py    refuses requests that would keep a member busy for too long
-answer_room.py   refuses requests whose answers would not fit into the memory
-rights.py        judges a request by the state where it takes effect
+response_limit.py refuses requests whose answers would not fit into the memory
+authorization.py judges a request by the state where it takes effect
 intervals.py     finds the watched ranges that contain a key
 watches.py       what has changed, for each watch
 roles.py         the way of a request to the leader

@@ -83,7 +83,7 @@ class LearnerKeys(KeysRole):
         self._times: dict[tuple[int, int], int] = {}
         """What the leader has last said of leases that were asked about."""
         self._is_refused = False
-        """A leader of version 3 refuses the first key until it has heard all members."""
+        """A write has come back with UNIMPLEMENTED, so writes wait for the leader's next ping."""
 
     @property
     def ready(self) -> bool:

@@ -15,19 +15,17 @@ from zkpy.base.effects import Entry, EntryKind
 from zkpy.base.membership import Configuration, parse_configuration
 from zkpy.base.steps import earlier
 from zkpy.replica.backend import SESSION, Backend
-from zkpy.replica.elapsed import ElapsedTime
+from zkpy.replica.keys.authorization import RightsChanges, find_stamp, read_stamp
 from zkpy.replica.keys.compaction import Compaction
 from zkpy.replica.keys.leader_role import LeaderKeys
-from zkpy.replica.keys.rights import RightsChanges, find_stamp, read_stamp
 from zkpy.replica.keys.roles import FIRST_KEYS_NUMBER
-from zkpy.replica.leader.bound import DataBound, needs_disk_space
+from zkpy.replica.leader.auto_reconfig import AutoReconfig
+from zkpy.replica.leader.data_bound import DataBound, needs_disk_space
 from zkpy.replica.leader.expiry import SessionExpiry
 from zkpy.replica.leader.moves import Moves
-from zkpy.replica.leader.own_changes import OwnChanges
-from zkpy.replica.leader.pending import Pending
+from zkpy.replica.leader.pending_changes import PendingChanges
 from zkpy.replica.leader.prepare import Preparer
 from zkpy.replica.leader.session_ends import LongEnds
-from zkpy.replica.members_in_files import MembersInFiles
 from zkpy.replica.membership import (
     MembershipRules,
     configuration_of,
@@ -36,6 +34,8 @@ from zkpy.replica.membership import (
     version_of,
 )
 from zkpy.replica.options import ReplicaOptions
+from zkpy.replica.static_members import StaticMembers
+from zkpy.replica.ttl_clock import TtlClock
 from zkpy.replica.zookeeper.connections import Clients
 from zkpy.replica.zookeeper.links import ClientLink
 from zkpy.state import znode as zn
@@ -131,7 +131,7 @@ class LeaderBackend(Backend):
         *,
         rng: random.Random,
         wall_clock: Callable[[], int],
-        elapsed: ElapsedTime,
+        elapsed: TtlClock,
         now: int,
     ) -> None:
         super().__init__(now)
@@ -153,7 +153,7 @@ class LeaderBackend(Backend):
         self._counts = clients.counts
         self.since = now
         self._expiry = SessionExpiry(limits.tick_ms)
-        self._pending = Pending(state.tree, state.quota)
+        self._pending = PendingChanges(state.tree, state.quota)
         self._ends = LongEnds(state, self._pending.closing, limits.ephemerals_at_once)
         self._moves = Moves()
         ensemble = Membership(zab, membership, notices) if membership.enabled else None
@@ -180,8 +180,8 @@ class LeaderBackend(Backend):
         """How many znodes the present check may still remove; 0 between two checks."""
         patience_ms = limits.tick_ms * limits.sync_ticks
         files = membership.static if membership.follows_files else None
-        self._plan = None if files is None else MembersInFiles(server_id, files, patience_ms, now)
-        self._own_changes = OwnChanges(zab, membership, self._plan, wall_clock, notices)
+        self._plan = None if files is None else StaticMembers(server_id, files, patience_ms, now)
+        self._auto_reconfig = AutoReconfig(zab, membership, self._plan, wall_clock, notices)
         self._look_at = now
         self._low_space = False
         self._without_room: dict[int, None] = {}
@@ -196,7 +196,7 @@ class LeaderBackend(Backend):
         self.keys = self._leader_keys
         self._rights = RightsChanges(state.zxid)
         self._expiry.inherit(list(state.sessions), state.sessions.timeout_of, now)
-        self._own_changes.look(now)
+        self._auto_reconfig.propose_if_due(now)
 
     # --- writes ---
 
@@ -277,7 +277,7 @@ class LeaderBackend(Backend):
             return
         zxid = self._zab.propose(_TXN, data, (header, txn))
         self._leader_keys.proposed(zxid, txn)
-        self._rights.note(txn, stamp, zxid)
+        self._rights.on_proposed(txn, stamp, zxid)
 
     def _header_of(self, number: int) -> TxnHeader:
         """The header of an own client's write to a keyspace."""
@@ -342,7 +342,7 @@ class LeaderBackend(Backend):
     @property
     def plan_delay(self) -> str:
         """Why the members differ from those in the files of some servers; empty if they do not."""
-        return self._own_changes.explain()
+        return self._auto_reconfig.explain()
 
     @property
     def _voters(self) -> list[int]:
@@ -485,7 +485,7 @@ class LeaderBackend(Backend):
 
     def hear(self, sid: int, ping: Ping) -> None:
         if ping.bytes_max is not None:
-            self._bound.hear(sid, ping.bytes_max, self._others())
+            self._bound.on_ping(sid, ping.bytes_max, self._others())
         self._expiry.hear_member(sid, self.now)
         self._expiry.take_report(sid, ping.round)
         for session in _sessions_in(ping.sessions):
@@ -607,7 +607,7 @@ class LeaderBackend(Backend):
         self._leader_keys.handle_timer()
         if self.now >= self._look_at:
             self._look_at = self.now + self._limits.tick_ms // 8
-            self._own_changes.look(self.now)
+            self._auto_reconfig.propose_if_due(self.now)
         self._remove_due_znodes()
 
     def paused(self, pause_ms: int) -> None:
@@ -623,8 +623,8 @@ class LeaderBackend(Backend):
 
     def _on_listed(self, sid: int, message: forwarding.Listed) -> None:
         if self._plan is not None and self._zab.serving:
-            self._plan.note(sid, message.text)
-            self._own_changes.look(self.now)
+            self._plan.on_listed(sid, message.text)
+            self._auto_reconfig.propose_if_due(self.now)
 
     @property
     def bound_in_force(self) -> int:

@@ -36,7 +36,7 @@ class _Tracked:
     bucket: int
     """The key of its bucket."""
 
-    # Written out because each session makes one: see setup.py.
+    # Written out because each session makes one: see compiled-core.md.
     def __init__(self, timeout_ms: int, heard_ms: int, owner: int) -> None:
         self.timeout_ms = timeout_ms
         self.heard_ms = heard_ms

@@ -21,7 +21,7 @@ from zkpy.base.limits import ENTRY_BYTES_CEILING, WORK_MAX
 from zkpy.base.membership import Configuration
 from zkpy.replica.leader import consul_znodes
 from zkpy.replica.leader.expiry import SessionExpiry
-from zkpy.replica.leader.pending import NodeView, Pending
+from zkpy.replica.leader.pending_changes import NodeView, PendingChanges
 from zkpy.replica.leader.quotas import QuotaGuard
 from zkpy.replica.leader.work_limit import FEW_OPERATIONS, TreeWork
 from zkpy.state import paths
@@ -129,7 +129,7 @@ class Preparer:
     def __init__(
         self,
         state: ReplicatedState,
-        pending: Pending,
+        pending: PendingChanges,
         rules: Rules,
         rng: random.Random,
         expiry: SessionExpiry,
@@ -170,7 +170,7 @@ class Preparer:
         """The transaction for a write.
 
         `body` is the request's record, None where the opcode has none.  The changes are pending
-        until `Pending.seal` or `refuse`.
+        until `PendingChanges.seal` or `refuse`.
         """
         try:
             if type(body) is SetDataRequest:  # a call by the table costs 1 % of a write

@@ -3,7 +3,7 @@
 connections.py      joins the parts below
 links.py            their connections and output
 handshake.py        from the first packet of a connection to its session
-handshake_limit.py  the limit on handshakes
+connection_throttle.py the limit on handshakes
 authentication.py   proves the identities of a connection
 identities.py       these identities, which ACLs are matched against
 digest_md5.py       SASL: the exchange of tokens that adds one
@@ -13,7 +13,7 @@ outstanding.py      the order of requests on each connection; commits matched to
 reads.py            answers from the tree, long ones in steps
 long_reads.py       the turns of long ones
 watches.py          which connections get which event
-events.py           what clients are told by their watches
+watch_events.py     what clients are told by their watches
 contact.py          answers clients only while their sessions cannot have expired
 keeping.py          keeps clients connected through a change of leader
 local.py            sessions that only this server knows

@@ -17,7 +17,7 @@ from typing import Final
 
 from zkpy.base.audit_lines import FAILURE, SUCCESS, UNKNOWN, audit_line
 from zkpy.base.zxid import show
-from zkpy.replica.keys.rights import STAMP
+from zkpy.replica.keys.authorization import STAMP
 from zkpy.replica.zookeeper.links import ClientLink
 from zkpy.replica.zookeeper.outstanding import Outstanding
 from zkpy.state import znode as zn
@@ -107,13 +107,13 @@ class Audit:
         if asked is not None:
             self._tell(asked, asked.request.opcode, asked.request.body, FAILURE, None)
 
-    def lose(self) -> None:
+    def log_all_as_unknown(self) -> None:
         """Log all outstanding writes as `unknown`, because the role or the server ends."""
         for asked in self._under_way.values():
             self._tell(asked, asked.request.opcode, asked.request.body, UNKNOWN, None)
         self._under_way.clear()
 
-    def lose_orphans(self, outstanding: Outstanding) -> None:
+    def log_orphans_as_unknown(self, outstanding: Outstanding) -> None:
         """Log the writes of closed connections as `unknown`, because they are not sent again."""
         for number in [number for number in self._under_way if number not in outstanding]:
             asked = self._under_way.pop(number)

@@ -40,7 +40,7 @@ class Authentication:
         """(when it is due, link, reply) for each failed login.  No further request of such a link
         is served."""
 
-    def welcome(self, link: ClientLink, subject: str | None) -> None:
+    def on_connected(self, link: ClientLink, subject: str | None) -> None:
         """Identify a new connection; `subject` is that of its certificate, if it has shown one."""
         link.identities += self._of_all
         if subject is not None:
@@ -49,7 +49,7 @@ class Authentication:
         if self._authenticator.required:
             link.must_authenticate = self._authenticator.must_authenticate(link.identities)
 
-    def take(self, link: ClientLink, request: Request) -> None:
+    def handle(self, link: ClientLink, request: Request) -> None:
         """Handle an auth packet or a SASL token."""
         if isinstance(request.body, AuthPacket):
             self._authenticate(link, request, request.body)

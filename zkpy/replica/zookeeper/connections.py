@@ -21,7 +21,6 @@ from zkpy.replica.leader.moves import MOVE
 from zkpy.replica.zookeeper.audit import Audit
 from zkpy.replica.zookeeper.authentication import Authentication
 from zkpy.replica.zookeeper.contact import NEVER, Contact
-from zkpy.replica.zookeeper.events import WATCHES_AT_ONCE, Events
 from zkpy.replica.zookeeper.handshake import Handshakes
 from zkpy.replica.zookeeper.identities import Authenticator
 from zkpy.replica.zookeeper.keeping import Keeping, Passage
@@ -29,6 +28,7 @@ from zkpy.replica.zookeeper.links import ClientLink, LinkTable
 from zkpy.replica.zookeeper.local import LocalSessionRules, LocalSessions
 from zkpy.replica.zookeeper.outstanding import Outstanding
 from zkpy.replica.zookeeper.requests import Requests
+from zkpy.replica.zookeeper.watch_events import WATCHES_AT_ONCE, WatchEvents
 from zkpy.state.apply import Applied, ReplicatedState
 from zkpy.state.digest import Change
 from zkpy.wire.codes import OpCode
@@ -75,7 +75,7 @@ class Clients:
         self.failures, self.counts = links.failures, links.counts
         self._authentication = Authentication(authenticator, limits, rng, links)
         self._refusals = self._authentication.refusals
-        self._events = Events(links, limits.request_work_max)
+        self._events = WatchEvents(links, limits.request_work_max)
         self.watches = self._events.watches
         self.requests = requests = Requests(
             Outstanding(server_id, incarnation),
@@ -127,7 +127,7 @@ class Clients:
         self.keeping.withheld_since = self.keeping.out_of_contact_since = None
         self._former.extend(self.links.drop_all())
         if self.audit is not None:
-            self.audit.lose()
+            self.audit.log_all_as_unknown()
         state = self._state
         upstream = self._take_backend(backend, serving)
         self._events.enter(state)
@@ -154,7 +154,7 @@ class Clients:
         self.requests.hold(upstream)
         self.handshakes.hold()
         if self.relay is not None:
-            self.relay.go_on(backend, upstream, Passage.HOLD)
+            self.relay.change_role(backend, upstream, Passage.HOLD)
 
     def resume(self, backend: Backend, passage: Passage, judges_sessions: bool = True) -> None:
         """Serve the held connections again.  A reader leaves the sessions to its main process."""
@@ -167,7 +167,7 @@ class Clients:
             backend.keep([session for session in kept if session in self._state.sessions])
         self.keeping.end()
         if self.relay is not None:
-            self.relay.go_on(backend, upstream, passage)
+            self.relay.change_role(backend, upstream, passage)
         self.requests.send_again(upstream)
         self.handshakes.ask_again(upstream)
 
@@ -232,7 +232,7 @@ class Clients:
 
     def up(self, link_id: int, address: str, now: int, subject: str | None = None) -> None:
         link = self.links.open(link_id, address, now)
-        self._authentication.welcome(link, subject)
+        self._authentication.on_connected(link, subject)
         self.handshakes.expect(link)
 
     def adopt(self, link_id: int, identities: Identities) -> None:
@@ -349,7 +349,7 @@ class Clients:
         events = 0
         if self.watches.count:
             ends_session = type(txn) is CloseSessionTxn or _is_step_of_session_end(header, txn)
-            events = self._events.announce(zxid, applied, ends_session=ends_session)
+            events = self._events.trigger_watches(zxid, applied, ends_session=ends_session)
         requests = self.requests
         if self.audit is not None:
             self.audit.applied(requests.outstanding, header, applied)
@@ -416,7 +416,7 @@ class Clients:
         """Reset all counters except those of packets, which each connection counts too."""
         self.counts.reset()
         self.links.sizes.reset()
-        for told in self.watches.told.values():
+        for told in self.watches.fired.values():
             told.reset()
 
 

@@ -11,8 +11,8 @@ from typing import Final
 from zkpy.base import zxid as zxids
 from zkpy.base.limits import Limits
 from zkpy.replica.backend import Upstream
-from zkpy.replica.leader.bound import OWN_SESSION
-from zkpy.replica.zookeeper.handshake_limit import TokenBucket
+from zkpy.replica.leader.data_bound import OWN_SESSION
+from zkpy.replica.zookeeper.connection_throttle import TokenBucket
 from zkpy.replica.zookeeper.links import LINKS_PER_PASS, ClientLink, LinkTable
 from zkpy.replica.zookeeper.outstanding import Waiting
 from zkpy.replica.zookeeper.requests import Requests

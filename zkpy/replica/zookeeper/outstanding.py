@@ -49,7 +49,7 @@ class Waiting:
     """The error code of a write that was refused without a log entry, to be answered in its turn;
     else 0."""
 
-    # Written out because each request makes one: see setup.py.
+    # Written out because each request makes one: see compiled-core.md.
     def __init__(self, link: Queued, request: Request, number: int, size: int) -> None:
         self.link = link
         self.request = request

@@ -23,12 +23,12 @@ from zkpy.replica.keys.requests import KeyRequests
 from zkpy.replica.keys.roles import FIRST_KEYS_NUMBER
 from zkpy.replica.zookeeper.audit import Audit
 from zkpy.replica.zookeeper.authentication import Authentication
-from zkpy.replica.zookeeper.events import WATCHES_AT_ONCE, Events
 from zkpy.replica.zookeeper.links import LARGE_BYTES, LINKS_PER_PASS, Body, ClientLink, LinkTable
 from zkpy.replica.zookeeper.long_reads import LongReads
 from zkpy.replica.zookeeper.optable import OPS, Op, Work, write_reply
 from zkpy.replica.zookeeper.outstanding import Outstanding, Waiting
 from zkpy.replica.zookeeper.reads import Reads, take_watches
+from zkpy.replica.zookeeper.watch_events import WATCHES_AT_ONCE, WatchEvents
 from zkpy.state.apply import Applied, ReplicatedState
 from zkpy.wire import forwarding
 from zkpy.wire.client import Event, Request, encode_reply
@@ -74,7 +74,7 @@ class Requests:
         limits: Limits,
         links: LinkTable,
         authentication: Authentication,
-        events: Events,
+        events: WatchEvents,
         audit: Audit | None,
         time_slice: TimeSlice,
     ) -> None:
@@ -141,7 +141,7 @@ class Requests:
             else:
                 upstream.sync(number)
         if self._audit is not None:
-            self._audit.lose_orphans(outstanding)
+            self._audit.log_orphans_as_unknown(outstanding)
 
     def forget(self, link: ClientLink) -> None:
         self.resting.pop(link.id, None)
@@ -438,7 +438,7 @@ class Requests:
         self._links.emit(link, encode_reply(XID_PING, self._state.zxid, 0))
 
     def _authenticate(self, link: ClientLink, request: Request) -> None:
-        self._authentication.take(link, request)
+        self._authentication.handle(link, request)
 
     def _close(self, link: ClientLink, request: Request) -> None:
         """Answer closeSession for a session that ended without a transaction."""

@@ -117,7 +117,7 @@ class WatchTable:
         """How many paths have a watch of any kind."""
         self.pair_count = 0
         """How many pairs there are of a connection and a path that it watches."""
-        self.told: dict[EventType, Summary] = {event: Summary() for event in _EVENTS}
+        self.fired: dict[EventType, Summary] = {event: Summary() for event in _EVENTS}
         """How many connections got each event; events without a watch are left out."""
         self.flooded: dict[tuple[Kind, str], None] = {}
         """The kinds and paths of the watches whose events `trigger` has left out."""
@@ -248,7 +248,7 @@ class WatchTable:
                         persistent = matching - self._spend(kinds, path)
                         room -= persistent * (1 + len(path) // EVENT_BYTES)
                         firings.append((list(told), event, path))
-                        self.told[event].add(len(told))
+                        self.fired[event].add(len(told))
         return firings
 
     def _leave_out(self, kinds: tuple[Kind, ...], path: str, event: EventType) -> None:

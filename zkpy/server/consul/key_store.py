@@ -46,7 +46,7 @@ _WORDS: Final = {
 }
 """The refusals of the core in the words of Consul's port."""
 
-Judge = Callable[[Access], None]
+Authorizer = Callable[[Access], None]
 """Raises Refusal unless the ACLs permit a request."""
 
 
@@ -124,45 +124,53 @@ class KeyStore:
     ) -> ConsulResponse:
         """Carry out operations on keys."""
 
-        def judge(access: Access) -> None:
+        def authorizer(access: Access) -> None:
             for each in operations:
                 access.check(each)
 
         if not is_read:
-            return await self.write(operations, call, judge)
-        request, judged = ConsulRequest(operations=operations), self._judge(call.identities, judge)
-        number = self._core.read(request, monotonic_ms(), CONSUL, call.query.is_stale, judged)
+            return await self.write(operations, call, authorizer)
+        request, authorize = (
+            ConsulRequest(operations=operations),
+            self._authorizer(call.identities, authorizer),
+        )
+        number = self._core.read(request, monotonic_ms(), CONSUL, call.query.is_stale, authorize)
         found: ConsulResponse = await self._ask(number)
         return found
 
     async def write(
-        self, operations: list[Operation], call: Call | None = None, judge: Judge | None = None
+        self,
+        operations: list[Operation],
+        call: Call | None = None,
+        authorizer: Authorizer | None = None,
     ) -> ConsulResponse:
-        """The server's own writes have neither a call nor a judge."""
+        """The server's own writes have neither a call nor an authorizer."""
         request = ConsulRequest(operations=operations)
-        judged = self._judge(call.identities, judge) if call and judge else None
-        number = self._core.write(request, monotonic_ms(), CONSUL, judged)
+        authorize = self._authorizer(call.identities, authorizer) if call and authorizer else None
+        number = self._core.write(request, monotonic_ms(), CONSUL, authorize)
         if self._audit is not None:
             return await self._audit.change_keys(call, operations, self._ask(number))
         found: ConsulResponse = await self._ask(number)
         return found
 
-    async def renew(self, session: str, identities: Identities, judge: Judge) -> bool:
+    async def renew(self, session: str, identities: Identities, authorizer: Authorizer) -> bool:
         """Give a session its full time again.  Returns False if it has ended."""
-        lease, judged = consul_rules.lease_of(session), self._judge(identities, judge)
-        left: LeaseTime = await self._ask(self._core.renew(lease, monotonic_ms(), CONSUL, judged))
+        lease, authorize = consul_rules.lease_of(session), self._authorizer(identities, authorizer)
+        left: LeaseTime = await self._ask(
+            self._core.renew(lease, monotonic_ms(), CONSUL, authorize)
+        )
         return left.ttl > 0
 
     async def compact(self, revision: int) -> None:
         request = CompactionRequest(revision=revision)
         await self._ask(self._core.write(request, monotonic_ms(), CONSUL))
 
-    def _judge(self, identities: Identities, judge: Judge) -> Callable[[], None]:
-        return partial(self._pass_judgement, identities, judge)
+    def _authorizer(self, identities: Identities, authorizer: Authorizer) -> Callable[[], None]:
+        return partial(self._authorize, identities, authorizer)
 
-    def _pass_judgement(self, identities: Identities, judge: Judge) -> None:
+    def _authorize(self, identities: Identities, authorizer: Authorizer) -> None:
         try:
-            judge(self.access(identities))
+            authorizer(self.access(identities))
         except Refusal as refusal:
             raise refusals.Refusal(_PERMISSION_DENIED, refusal.text) from None
 

@@ -63,7 +63,7 @@ class Sessions:
         except Refusal:  # another member may have registered the node or the check a moment ago
             await self._watch.sync()
             operation = self._parse(plain, id, caller)
-        response = await self._store.write([operation], call, _judge)
+        response = await self._store.write([operation], call, _authorizer)
         for error in response.errors:
             raise Refusal(500, error.what)
         headers: tuple[tuple[str, str], ...] = ()
@@ -98,11 +98,11 @@ class Sessions:
         return path
 
     async def destroy(self, call: Call) -> Response:
-        await self._store.write([_destruction(call.rest)], call, _judge)
+        await self._store.write([_destruction(call.rest)], call, _authorizer)
         return answers.TRUE
 
     async def renew(self, call: Call) -> Response:
-        is_alive = await self._store.renew(call.rest, call.identities, _judge)
+        is_alive = await self._store.renew(call.rest, call.identities, _authorizer)
         _, rows = self._look_up(call.rest)
         if not is_alive or not rows:
             raise Refusal(404, f"Session id '{call.rest}' not found")
@@ -113,7 +113,7 @@ class Sessions:
         await self._store.catch_up(Query({}))
         ids = await self._step_runner.finish(self._find(lambda e: sessions.node_of(e) == node))
         for some in batched(ids, kv.OPERATIONS_MAX):
-            await self._store.write([*map(_destruction, some)], call, _judge)
+            await self._store.write([*map(_destruction, some)], call, _authorizer)
 
     # --- reads
 
@@ -190,7 +190,7 @@ class Sessions:
         return not any(each.id == id and each.status != CRITICAL for each in found)
 
 
-def _judge(access: kv.Access) -> None:
+def _authorizer(access: kv.Access) -> None:
     if not access.permits("", Perm.WRITE):
         raise Refusal(403, f"Permission denied: sessions need the right to write {kv.RULES}")
 

@@ -1,7 +1,7 @@
 """Carries out MemberAdd, MemberRemove, MemberUpdate and MemberPromote, with `etcdManagesMembers`.
 
 Each is one reconfig, which names all members and the version that it replaces.  etcd's learner is
-an observer.  A new voter begins with the weight 0 (`zkpy.replica.leader.own_changes`).
+an observer.  A new voter begins with the weight 0 (`zkpy.replica.leader.auto_reconfig`).
 """
 
 import asyncio
@@ -15,8 +15,8 @@ import attrs
 from zkpy.base.membership import Configuration, PeerAddress, ServerSpec
 from zkpy.config.etcd_members import IDS
 from zkpy.config.urls import parse_url, to_peer_addresses
+from zkpy.replica.keys.authorization import STAMP, Authorizer
 from zkpy.replica.keys.requests import member_id, server_id
-from zkpy.replica.keys.rights import STAMP, Judge
 from zkpy.server.driver import Driver
 from zkpy.server.etcd.members import Members
 from zkpy.server.in_process_client import SUPER, InProcessClient, RequestError
@@ -69,10 +69,10 @@ class MemberChanges:
         self._members = members
         self._rng = rng
 
-    async def carry_out(self, request: Message, judge: Judge) -> Message | Refusal:
+    async def carry_out(self, request: Message, authorizer: Authorizer) -> Message | Refusal:
         """Return the response, or the refusal."""
         try:
-            changed = await self._change(request, judge)
+            changed = await self._change(request, authorizer)
         except Refusal as refusal:
             return Refusal(refusal.code, refusal.message)
         if isinstance(request, MemberAddRequest | MemberUpdateRequest):
@@ -90,11 +90,11 @@ class MemberChanges:
                 return
             await asyncio.sleep(RETRY_S)
 
-    async def _change(self, request: Message, judge: Judge) -> int:
+    async def _change(self, request: Message, authorizer: Authorizer) -> int:
         """Return the id of the server that the request concerns.  The leader sends a change back if
         the members or the rights are no longer those of the state that is read here."""
         for _ in range(TRIES):
-            judge()
+            authorizer()
             judged = self._members.zxid
             present, version = self._members.read_configuration()
             try:

@@ -16,8 +16,8 @@ import attrs
 from zkpy.base.membership import Configuration
 from zkpy.config import ClientAddress, Config, ServerSpec
 from zkpy.config.member_lines import is_wildcard
-from zkpy.replica.members_in_files import describe_members
 from zkpy.replica.membership import known_to, members_of
+from zkpy.replica.static_members import describe_members
 from zkpy.server.members import dynamic
 from zkpy.server.members.addresses import Directory
 from zkpy.server.sockets import bind, close_all

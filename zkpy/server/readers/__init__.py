@@ -11,7 +11,7 @@ reports.py     what readers count, for these commands
   each to the reader with the fewest.
 - `replica/readers/reader.py` is the replica of a reader: the same clients, reads and watches, but
   its backend sends writes, sessions and syncs to the main process, with the messages that a
-  follower sends to its leader. Requests on keys go the same way. `replica/readers/relaying.py`
+  follower sends to its leader. Requests on keys go the same way. `replica/readers/relay.py`
   gives them to the main process's own backend, and returns the answers. Other members notice
   nothing.
 - All processes see a page of shared memory. It has the number of applied batches that the main

@@ -19,7 +19,7 @@ import socket
 from collections.abc import Iterable
 from typing import Any, Final
 
-from zkpy.replica.readers.moving import Packed
+from zkpy.replica.readers.client_migration import Packed
 from zkpy.wire.reader import NUMBER, Frame
 
 HOLD_S: Final = 0.25

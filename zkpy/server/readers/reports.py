@@ -108,7 +108,7 @@ def take_counts(process: Reporter) -> bytes:
         "latency": _take_summary(metrics.latency),
         "sampled": {name: _take_samples(getattr(metrics, name)) for name in _SAMPLED},
         "sizes": _take_sizes(clients),
-        "told": {int(event): _take_summary(told) for event, told in clients.watches.told.items()},
+        "told": {int(event): _take_summary(told) for event, told in clients.watches.fired.items()},
         "packets": process.count_packets(),
         "now": {
             "connections": len(clients.links),
@@ -267,7 +267,7 @@ class Figures:
             sizes.add_one(greatest)
             sizes.last, sizes.total = last, sizes.total - least - greatest + total
         for event, summary in found["told"].items():
-            clients.watches.told[EventType(int(event))].merge(Summary(*summary))
+            clients.watches.fired[EventType(int(event))].merge(Summary(*summary))
         received, sent = found["packets"]
         clients.links.received_by_closed += received
         clients.links.sent_by_closed += sent

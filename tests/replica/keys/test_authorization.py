@@ -1,8 +1,8 @@
-"""zkpy/replica/keys/rights.py: stamps, and writes that the leader sends back."""
+"""zkpy/replica/keys/authorization.py: stamps, and writes that the leader sends back."""
 
 import pytest
 
-from zkpy.replica.keys.rights import (
+from zkpy.replica.keys.authorization import (
     ANY_KEY,
     LEASES_MAX,
     STAMP,
@@ -45,22 +45,22 @@ def test_a_new_leader_trusts_no_earlier_state():
 
 def test_logins_and_other_writes_change_no_rights():
     changes = RightsChanges(10)
-    changes.note(PUT, [10], 11)
-    changes.note(keyspaces.write(ETCD_AUTH, LeaseGrantRequest(ID=1)), [10], 12)
+    changes.on_proposed(PUT, [10], 11)
+    changes.on_proposed(keyspaces.write(ETCD_AUTH, LeaseGrantRequest(ID=1)), [10], 12)
     assert not changes.is_outdated(ETCD, [10], 0)
-    changes.note(keyspaces.write(ETCD_AUTH, PutRequest(key=b"enabled")), [10], 13)
+    changes.on_proposed(keyspaces.write(ETCD_AUTH, PutRequest(key=b"enabled")), [10], 13)
     assert changes.is_outdated(ETCD, [12], 0) and not changes.is_outdated(CONSUL, [10], 0)
 
 
 def test_only_the_keys_of_other_users_change_the_right_to_a_lease():
     changes = RightsChanges(10)
-    changes.note(PUT, [10, 1, 7], 11)
+    changes.on_proposed(PUT, [10, 1, 7], 11)
     assert not changes.is_outdated(ETCD, [10, 1, 7], 0)
     assert not changes.is_outdated(ETCD, [10, ANY_KEY, 7], 0)
     assert not changes.is_outdated(ETCD, [10, 2, 8], 0)
     assert changes.is_outdated(ETCD, [10, 2, 8, 7], 0)
-    changes.note(PUT, [11, 2, 7], 12)
-    changes.note(PUT, [11, 2, 7], 13)
+    changes.on_proposed(PUT, [11, 2, 7], 12)
+    changes.on_proposed(PUT, [11, 2, 7], 13)
     assert changes.is_outdated(ETCD, [10, 2, 7], 0)
     assert not changes.is_outdated(ETCD, [11, 2, 7], 0)
 
@@ -68,7 +68,7 @@ def test_only_the_keys_of_other_users_change_the_right_to_a_lease():
 def test_a_leader_that_forgets_leases_trusts_no_earlier_state():
     changes = RightsChanges(0)
     for lease in range(1, LEASES_MAX + 3):
-        changes.note(PUT, [0, 1, lease], lease)
+        changes.on_proposed(PUT, [0, 1, lease], lease)
     assert len(changes._uses) < LEASES_MAX and changes.is_outdated(ETCD, [0, 2, 1], 0)
 
 
@@ -109,8 +109,8 @@ def test_the_stamp_of_a_reconfig_is_a_number_of_its_own_scheme():
 
 def test_a_change_of_users_is_judged_like_any_write_and_ends_what_is_known_of_leases():
     changes = RightsChanges(10)
-    changes.note(PUT, [10, 1, 7], 11)
-    changes.note(keyspaces.write(ETCD_AUTH, PutRequest(key=b"enabled")), [11], 12)
+    changes.on_proposed(PUT, [10, 1, 7], 11)
+    changes.on_proposed(keyspaces.write(ETCD_AUTH, PutRequest(key=b"enabled")), [11], 12)
     assert changes.is_outdated(ETCD_AUTH, [11], 0) and not changes._uses
 
 

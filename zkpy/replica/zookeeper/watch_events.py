@@ -55,7 +55,7 @@ class _Verdicts:
         return allowed(acl, _READ, link.identities)
 
 
-class Events:
+class WatchEvents:
     """Sends events, and removes the watches of closed connections."""
 
     def __init__(self, links: LinkTable, work_max: int) -> None:
@@ -82,7 +82,7 @@ class Events:
                 self.leaving.popleft()
             room -= count + 1
 
-    def announce(self, zxid: int, applied: Applied, *, ends_session: bool) -> int:
+    def trigger_watches(self, zxid: int, applied: Applied, *, ends_session: bool) -> int:
         """Send the events of a transaction; returns their number.
 
         A long multi below thousands of recursive watches could take minutes and gigabytes.  It is

@@ -1,7 +1,7 @@
 """The changes of members that a leader proposes by itself.
 
     when                                               it proposes
-    the files of all servers name other members        those members (`members_in_files`)
+    the files of all servers name other members        those members (`static_members`)
     it has been alone, and etcd's flags name others    the others as voters with the weight 0
     a voter with the weight 0 has all data             that voter's weight 1
     the log has no addresses                           the same members, with those of zoo.cfg
@@ -15,28 +15,28 @@ from collections.abc import Callable
 import attrs
 
 from zkpy.base.membership import Configuration
-from zkpy.replica.members_in_files import MembersInFiles, describe_members
 from zkpy.replica.membership import (
     MembershipRules,
     configuration_of,
     founding_set,
     members_of,
 )
+from zkpy.replica.static_members import StaticMembers, describe_members
 from zkpy.zab.zab import Zab
 
 
 @attrs.define
-class OwnChanges:
+class AutoReconfig:
     """It lives as long as one leadership."""
 
     _zab: Zab
     _rules: MembershipRules
-    files: MembersInFiles | None
+    files: StaticMembers | None
     """None unless the members follow the files."""
     _wall_clock: Callable[[], int]
     _notices: list[str]
 
-    def look(self, now: int) -> None:
+    def propose_if_due(self, now: int) -> None:
         """Propose the change that is due, if there is one."""
         zab = self._zab
         if zab.changing_voters or not zab.serving:

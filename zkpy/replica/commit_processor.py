@@ -15,7 +15,7 @@ from zkpy.base.steps import TimeSlice
 from zkpy.replica.client_server import ClientServer
 
 
-class Applier(ClientServer):
+class CommitProcessor(ClientServer):
     """A process that applies entries and serves clients in between."""
 
     def __init__(self, limits: Limits, clock_ns: Callable[[], int]) -> None:
@@ -28,7 +28,7 @@ class Applier(ClientServer):
     def _apply(self, entry: Entry) -> int:
         """Apply one entry and tell the clients; returns its changes and events, at least 1."""
 
-    def _renew_room(self) -> None:
+    def _reset_budget(self) -> None:
         """Call this once in a pass.  All inputs up to the next call share one time slice."""
         self._room = self._changes_max
 

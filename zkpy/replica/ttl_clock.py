@@ -21,7 +21,7 @@ JUMP_MS: Final = 1000
 NOTES_MAX: Final = 1000
 
 
-class ElapsedTime:
+class TtlClock:
     """Time since transactions."""
 
     def __init__(self, saved: bytes, wall_ms: int, now: int) -> None:
@@ -51,14 +51,14 @@ class ElapsedTime:
         rows = [f"{zxid} {lead}" for zxid, lead in zip(self._zxids, self._leads, strict=True)]
         return "\n".join([str(self._wall_lead), *rows]).encode()
 
-    def watch(self, wall_ms: int, now: int) -> None:
+    def check_wall_clock(self, wall_ms: int, now: int) -> None:
         """Note a jump of this server's wall clock; call it every second."""
         lead = wall_ms - self._start - now
         if abs(lead - self._wall_lead) > JUMP_MS:
             self._wall_lead = lead
             self._changed = True
 
-    def note(self, zxid: int, time_ms: int, now: int) -> None:
+    def on_txn(self, zxid: int, time_ms: int, now: int) -> None:
         """A transaction that was made just now carries this time."""
         lead = time_ms - self._start - now
         if abs(lead - self._leads[-1]) > JUMP_MS:

@@ -22,7 +22,7 @@ from zkpy.wire.records import ACL
 from zkpy.wire.txn import CreateSessionTxn
 
 
-@mypyc_attr(acyclic=True)  # see setup.py
+@mypyc_attr(acyclic=True)  # see compiled-core.md
 @dataclass(eq=False, init=False, slots=True)
 class NodeView:
     """The facts of one znode that checks need.  Do not modify it after `put`."""
@@ -37,7 +37,7 @@ class NodeView:
     """Real ephemeralOwner: 0, a session id, or the code of a container or TTL node."""
     acl: tuple[ACL, ...]
 
-    # Written out because each request makes one: see setup.py.
+    # Written out because each request makes one: see compiled-core.md.
     def __init__(
         self,
         version: int,
@@ -76,7 +76,7 @@ _ABOVE_KEY_ACLS: Final = "/zkpy"
 """When a session ends, only the parents of its ephemerals have a change here."""
 
 
-@mypyc_attr(acyclic=True)  # see setup.py
+@mypyc_attr(acyclic=True)  # see compiled-core.md
 class _Change:
     """What a transaction makes of one znode."""
 
@@ -91,7 +91,7 @@ class _Change:
         self.zxid = _UNSEALED
 
 
-class Pending:
+class PendingChanges:
     """Overlay of prepared changes on a tree.
 
     `view` and `draft` read through it.  `put` adds a change to the transaction being prepared;

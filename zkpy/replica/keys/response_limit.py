@@ -21,7 +21,7 @@ AT_ONCE: Final = 4
 """The answers of all open requests together may be this many times as large as one."""
 
 
-class AnswerRoom:
+class ResponseLimit:
     def __init__(self, limits: Limits) -> None:
         share = limits.data.client_bytes // PARTS
         self._bytes_max = max(share, 2 * limits.etcd_request_bytes_max) if share else 0

@@ -14,7 +14,7 @@ bound.  So new sessions, etcd's logins and changes of a service's health have a 
 from collections.abc import Callable
 from typing import Final
 
-from zkpy.replica.leader.pending import NodeView, Pending
+from zkpy.replica.leader.pending_changes import NodeView, PendingChanges
 from zkpy.state import acl as acls
 from zkpy.state.apply import ReplicatedState
 from zkpy.state.keys import consul_rules, keyspaces
@@ -78,7 +78,7 @@ class DataBound:
         """The worst level that was reported since `_reported_at`."""
         self._reported_at = -REPORT_MS
 
-    def hear(self, sid: int, bytes_max: int, members: list[int]) -> None:
+    def on_ping(self, sid: int, bytes_max: int, members: list[int]) -> None:
         """Take the bound in a learner's ping.  `members` are the ids of all other members."""
         self._bounds[sid] = max(bytes_max, 0)
         self.keep_only(members)
@@ -125,7 +125,7 @@ class DataBound:
 
     # --- what is refused while `is_full`
 
-    def refuses(self, header: TxnHeader, txn: Txn, pending: Pending) -> bool:
+    def refuses(self, header: TxnHeader, txn: Txn, pending: PendingChanges) -> bool:
         """Whether the transaction that was just prepared is refused."""
         if isinstance(txn, CreateSessionTxn):
             return header.cxid != OWN_SESSION and self._refuses_session()
@@ -157,7 +157,7 @@ class DataBound:
         return needs_room(request)
 
 
-def needs_disk_space(multi: MultiTxn, pending: Pending) -> bool:
+def needs_disk_space(multi: MultiTxn, pending: PendingChanges) -> bool:
     """Whether a nearly full disk refuses the multi that was just prepared.
 
     A multi that only replaces data is refused too, because a client could repeat it until the log
@@ -168,7 +168,7 @@ def needs_disk_space(multi: MultiTxn, pending: Pending) -> bool:
     return any(isinstance(part, CreateTxn | SetDataTxn) and part.data for part in multi.txns)
 
 
-def _growth_of(pending: Pending) -> int:
+def _growth_of(pending: PendingChanges) -> int:
     """The bytes that the prepared transaction adds to the tree as the writes before it leave it;
     negative if it frees some."""
     growth = 0

@@ -1,10 +1,10 @@
 """Rights to keys are judged by the state at the place where a request takes effect.
 
-A request comes with a `Judge`.  `requests` calls it with the state that answers a read.  A write is
-judged by the member that took it, and then carries a stamp: the zxid of the state that permitted
-it.  The leader knows which of its proposals may change rights.  If one of them is later than the
-stamp, it sends the write back, and the member judges it again by a newer state.  So each write in
-the log is permitted by the state just before it, and applying the log needs no check.
+A request comes with an `Authorizer`.  `requests` calls it with the state that answers a read.  A
+write is judged by the member that took it, and then carries a stamp: the zxid of the state that
+permitted it.  The leader knows which of its proposals may change rights.  If one of them is later
+than the stamp, it sends the write back, and the member judges it again by a newer state.  So each
+write in the log is permitted by the state just before it, and applying the log needs no check.
 
 Rights change with etcd's users and roles, and with the znodes whose ACLs protect Consul's keys.
 The right to use a lease also changes when another user attaches a key to it.
@@ -49,7 +49,7 @@ class LeaseUse:
         self.leases = leases
 
 
-Judge: TypeAlias = Callable[[], LeaseUse | None]
+Authorizer: TypeAlias = Callable[[], LeaseUse | None]
 """Raises `Refusal` unless the member's present state permits a request."""
 
 
@@ -114,7 +114,7 @@ class RightsChanges:
                 return True
         return False
 
-    def note(self, txn: KeysTxn, numbers: list[int], zxid: int) -> None:
+    def on_proposed(self, txn: KeysTxn, numbers: list[int], zxid: int) -> None:
         """The write has been proposed as `zxid`."""
         changes_users = txn.space == ETCD_AUTH and not is_about_a_lease(txn)
         if changes_users or len(self._uses) > LEASES_MAX:

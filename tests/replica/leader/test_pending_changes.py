@@ -6,7 +6,7 @@ import pytest
 
 from tests.replica import lone_leader as ask
 from tests.replica.lone_leader import ANN, BOB, JANE, Preparing
-from zkpy.replica.leader.pending import NodeView, Pending
+from zkpy.replica.leader.pending_changes import NodeView, PendingChanges
 from zkpy.state import lifetimes
 from zkpy.state.quota import QuotaTable
 from zkpy.state.tree import DataTree
@@ -18,7 +18,7 @@ NEW = NodeView(0, 0, 0, 0, 3, 0, OPEN_ACL)
 
 @pytest.fixture
 def pending():
-    return Pending(DataTree.founded(), QuotaTable())
+    return PendingChanges(DataTree.founded(), QuotaTable())
 
 
 def change(pending, zxid, **views):

@@ -11,7 +11,7 @@ from tests.replica.test_own_clients import open_session
 from tests.simulator.single_server import Solo
 from tests.simulator.stages import begin, followers_of, leader_of, play
 from zkpy.base.data_limits import DataLimits
-from zkpy.replica.leader.bound import DataBound
+from zkpy.replica.leader.data_bound import DataBound
 from zkpy.state import snapshot
 from zkpy.state.apply import ReplicatedState
 from zkpy.state.keys.keyspaces import CONSUL, ETCD
@@ -247,10 +247,10 @@ def test_an_ensemble_without_keys_gets_none_for_the_alarm(world, client):
 
 def test_the_lowest_bound_of_all_members_applies():
     bound = DataBound(ReplicatedState.founded(), 1, 900, lambda *line: None)
-    bound.hear(2, 500, [2, 3])
-    bound.hear(3, 0, [2, 3])  # 3 has no bound
+    bound.on_ping(2, 500, [2, 3])
+    bound.on_ping(3, 0, [2, 3])  # 3 has no bound
     assert bound.bytes_max == 500
-    bound.hear(3, 700, [3])  # 2 has left the ensemble
+    bound.on_ping(3, 700, [3])  # 2 has left the ensemble
     assert bound.bytes_max == 700
 
 

@@ -35,7 +35,7 @@ class Transfer:
         self._log(f"{outcome} {self.describe(now)}")
 
 
-class Transfers:
+class SnapshotProgress:
     """The snapshots that one member sends or fetches."""
 
     def __init__(self, zab: Zab, log: Callable[[str], None]) -> None:

@@ -1,4 +1,4 @@
-"""zkpy/replica/keys/answer_room.py, and the sizes that work_limit.py finds for it."""
+"""zkpy/replica/keys/response_limit.py, and the sizes that work_limit.py finds for it."""
 
 import pytest
 
@@ -6,7 +6,7 @@ from tests.replica.keys.test_requests import KeysClient
 from tests.replica.keys.test_work_limit import txn
 from tests.simulator.single_server import Solo
 from zkpy.base.data_limits import DataLimits
-from zkpy.replica.keys.answer_room import AT_ONCE, PARTS
+from zkpy.replica.keys.response_limit import AT_ONCE, PARTS
 from zkpy.state.keys.keyspaces import CONSUL, ETCD
 from zkpy.state.keys.refusals import RESOURCE_EXHAUSTED, TOO_MANY_REQUESTS, Refusal
 from zkpy.wire import etcd as pb
@@ -110,7 +110,9 @@ def test_a_value_that_was_still_on_its_way_does_not_lengthen_an_answer(keys, spa
         reads = ConsulRequest(operations=[Operation(verb=Verb.GET, key=b"new")] * 4)
     keys.keys.write(put, keys.world.now, space)
     number = keys.keys.write(reads, keys.world.now, space)
-    keys.keys.coming = keys.world.replica.zxid + 1  # as in a reader process, the read waits for it
+    keys.keys.backlog_zxid = (
+        keys.world.replica.zxid + 1
+    )  # as in a reader process, the read waits for it
     read = keys.wait(keys.keys.read(reads, keys.world.now, space, is_stale=True))
     assert has_no_room(read) and read.code == RESOURCE_EXHAUSTED
     written = keys.wait(number)

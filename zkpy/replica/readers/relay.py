@@ -111,7 +111,7 @@ class Relay(ReaderProcesses):
         """Reader -> its questions about leases, which its next sync answers."""
         self._questions: dict[int, tuple[int, list[forwarding.Leases]]] = {}
         """Number of that sync -> reader and questions."""
-        self.renewed = False
+        self.needs_fork = False
         """The tree was replaced as a whole: the readers have to be forked anew."""
 
     def enter(
@@ -126,9 +126,9 @@ class Relay(ReaderProcesses):
         self._serving = serving
         self._read_only = read_only
         self._owners.clear()
-        self.go_on(backend, upstream, Passage.CLOSE)
+        self.change_role(backend, upstream, Passage.CLOSE)
 
-    def go_on(self, backend: Backend, upstream: Upstream, passage: Passage) -> None:
+    def change_role(self, backend: Backend, upstream: Upstream, passage: Passage) -> None:
         self._keys, self._sync = backend.keys, backend.sync
         self._asked.clear()
         self._questions.clear()
@@ -161,7 +161,7 @@ class Relay(ReaderProcesses):
         self._out.clear()
         copy = Copy(self._state)
         copy.roles = self._roles
-        copy.note_role(self._pack_role())
+        copy.set_role(self._pack_role())
         return copy
 
     def take_frames(self) -> list[tuple[int, bytes]]:
@@ -176,7 +176,7 @@ class Relay(ReaderProcesses):
 
     def share_snap(self, event: SnapEvent) -> None:
         """The template takes it, too."""
-        self.renewed |= event.step is SnapStep.ADOPT
+        self.needs_fork |= event.step is SnapStep.ADOPT
         body = SNAP.pack(event.step, event.number) + event.data
         self._out.append((TEMPLATE, pack(Kind.SNAPSHOT, body)))
 
@@ -209,7 +209,7 @@ class Relay(ReaderProcesses):
 
     # --- from the readers ---
 
-    def down(self, reader: int) -> None:
+    def on_reader_lost(self, reader: int) -> None:
         """The reader has ended.  Its sessions go on, as after any lost connection."""
         self._entered.pop(reader, None)
         self._asked.pop(reader, None)

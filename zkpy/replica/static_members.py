@@ -22,7 +22,7 @@ from zkpy.zab.quorum import Members, Voter, VoterSet
 UNREADABLE: Final = Members({})
 
 
-class MembersInFiles:
+class StaticMembers:
     """What one leader knows of the files."""
 
     def __init__(self, me: int, files: Configuration, patience_ms: int, now: int) -> None:
@@ -40,7 +40,7 @@ class MembersInFiles:
         """Member -> when it last ran."""
         self._found, self._found_at, self._told = "", now, ""
 
-    def note(self, sid: int, text: str) -> None:
+    def on_listed(self, sid: int, text: str) -> None:
         """A server has told its lines."""
         self._texts[sid] = text
         try:
