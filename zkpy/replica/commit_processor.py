@@ -21,26 +21,29 @@ class CommitProcessor(ClientServer):
     def __init__(self, limits: Limits, clock_ns: Callable[[], int]) -> None:
         self._time_slice = TimeSlice(clock_ns)
         self._changes_max = limits.changes_per_pass
-        self._room = self._changes_max
+        self._budget = self._changes_max
         """How many changes and events this pass may still make."""
 
     @abstractmethod
     def _apply(self, entry: Entry) -> int:
-        """Apply one entry and tell the clients; returns its changes and events, at least 1."""
+        """Apply one entry, and notify the clients.  Returns the number of its changes and events,
+        which is at least 1."""
 
     def _reset_budget(self) -> None:
         """Call this once in a pass.  All inputs up to the next call share one time slice."""
-        self._room = self._changes_max
+        self._budget = self._changes_max
 
     def _apply_some(self, entries: list[Entry], slices: int = 1) -> int:
         """Apply the first entries, for up to `slices` time slices; returns how many it applied."""
-        if self._room == self._changes_max:
+        if self._budget == self._changes_max:
             self._time_slice.start(slices)
         done = 0
-        while done < len(entries) and self._room > 0:
+        while done < len(entries) and self._budget > 0:
             entry = entries[done]
             done += 1
             work = self._apply(entry)
-            is_late = self._time_slice.is_up(work, len(entry.data))
-            self._room = 0 if is_late else self._room - work
+            if self._time_slice.is_up(work, len(entry.data)):
+                self._budget = 0
+            else:
+                self._budget -= work
         return done

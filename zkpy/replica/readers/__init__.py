@@ -1,6 +1,6 @@
 """Reader processes, without IO.
 
-reader.py    the replica of a reader process
-relay.py     the clients of this server's readers, for the backend of the main process
-client_migration.py a reader's clients, when they go to its next process
+reader.py            the replica of a reader process
+relay.py             passes the requests of readers to the backend of the main process
+client_migration.py  moves a reader's clients to its next process
 """

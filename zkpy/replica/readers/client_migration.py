@@ -1,7 +1,7 @@
-"""Clients that go from one process of a reader to the next, without noticing.
+"""Moves a client from one process of a reader to the next one, without a new connection.
 
 Both processes have applied the same entries then, so nothing has to be compared, and no event can
-be lost.  A client can go while none of its requests is under way.
+be lost.  A client can move only while none of its requests is under way.
 """
 
 from typing import Any, Final
@@ -9,43 +9,59 @@ from typing import Any, Final
 from zkpy.replica.zookeeper.connections import Clients
 from zkpy.replica.zookeeper.digest_md5 import RANDOM_BYTES, Exchange
 
-_LINK: Final = (
-    *("address", "host", "session", "timeout_ms", "password", "identities", "identity_bytes"),
-    *("must_authenticate", "opened_ms", "heard_ms", "relayed_ms"),
-    *("last_opcode", "last_xid", "last_zxid", "received", "sent"),
+_LINK_ATTRIBUTES: Final = (
+    "address",
+    "host",
+    "session",
+    "timeout_ms",
+    "password",
+    "identities",
+    "identity_bytes",
+    "must_authenticate",
+    "opened_ms",
+    "heard_ms",
+    "relayed_ms",
+    "last_opcode",
+    "last_xid",
+    "last_zxid",
+    "received",
+    "sent",
 )
-"""Attributes of a `ClientLink` that go with it."""
+"""The attributes of a `ClientLink` that move with the client."""
 
 Packed = tuple[list[Any], bool, bytes, list[bytes], dict[str, int]]
-"""The attributes; whether its SASL exchange is over; a part of the next request; frames that the
-client has not been sent; its watches."""
+"""A packed client has the attributes of its link, whether it has used SASL, the beginning of its
+next request, its unsent frames, and its watches."""
 
 
 def pack_client(clients: Clients, link_id: int) -> Packed | None:
-    """Pack a client so that another process can take it over; None if a request is under way, or
-    if its output is withheld: the time until it is disconnected must not begin anew."""
+    """Pack a client so that another process can take it over.
+
+    Returns None if a request is under way.  A client whose output is withheld cannot move either,
+    because the time until it is disconnected must not begin anew."""
     link = clients.links.by_id.get(link_id)
-    if (
-        link is None
-        or clients.keeping.withholds
-        or not (link.session or link_id in clients.handshakes.silent)
-        or (link.queue or link.held or link.barred or link.bodies)
-        or (link.sasl is not None and not link.sasl.over)
-    ):
+    if link is None or clients.keeping.withholds:
         return None
-    values = [getattr(link, name) for name in _LINK]
+    if not link.session and link_id not in clients.handshakes.silent:
+        return None  # Its handshake has begun.
+    if link.queue or link.held or link.barred or link.bodies:
+        return None
+    if link.sasl is not None and not link.sasl.over:
+        return None
+    values = [getattr(link, name) for name in _LINK_ATTRIBUTES]
     watches = clients.watches.held_by(link_id)
     return values, link.sasl is not None, link.connection.unfinished, link.out, watches
 
 
 def unpack_client(clients: Clients, link_id: int, packed: Packed) -> None:
-    values, has_exchanged, unfinished, out, watches = packed
+    values, has_used_sasl, unfinished, out, watches = packed
     link = clients.links.open(link_id, "", 0)
-    for name, value in zip(_LINK, values, strict=True):
+    for name, value in zip(_LINK_ATTRIBUTES, values, strict=True):
         setattr(link, name, value)
-    if has_exchanged:  # a connection has only one
+    if has_used_sasl:  # A connection has only one exchange.
         exchange = Exchange({}, bytes(RANDOM_BYTES))
-        exchange.over = exchange.has_begun = True
+        exchange.over = True
+        exchange.has_begun = True
         link.sasl = exchange
     if link.session:
         link.connection.resume(unfinished)

@@ -1,4 +1,4 @@
-"""The clients of this server's readers, as the present role sees them.
+"""Relays requests and answers between the reader processes and the backend of the main process.
 
 A reader (`zkpy.replica.readers.reader`) sends what a learner sends to its leader.  A `Relay` passes
 that on as if this process had the clients itself, so other members know nothing of readers.
@@ -9,8 +9,8 @@ connection that its session has left (C12).  The relay can: it knows which reade
 connection.
 
 Roles.  When a role ends, a reader closes its connections or later sends their requests again, but
-what it sent before may still arrive.  Nothing counts from a reader that has not entered the present
-role.
+what it sent before may still arrive.  The relay ignores a reader until that reader has entered the
+present role.
 """
 
 from collections.abc import Callable, Sequence
@@ -37,14 +37,14 @@ from zkpy.wire.records import OpenSession
 from zkpy.wire.txn import KeysTxn, TxnHeader
 
 EVERY: Final = 0
-"""In place of a reader's number: all readers, and the template that they are forked from."""
+"""This address stands for all readers, and the template that they are forked from."""
 TEMPLATE: Final = -1
 _CREATE_SESSION: Final = int(OpCode.CREATE_SESSION)
 _CLOSE_SESSION: Final = int(OpCode.CLOSE_SESSION)
 
 
 def open_relay(replica: Replica) -> "Relay":
-    """From now on, this member has readers.  They go on from `Relay.begin_copy`."""
+    """Give the member a relay.  Its readers begin with the state from `Relay.begin_copy`."""
     clients = replica.clients
     outstanding = clients.requests.outstanding
     contact = clients.contact or Contact()
@@ -71,14 +71,19 @@ def find_alive(replica: Replica, now: int) -> int:
     members would replace a frozen leader earlier, it is dated back by the difference (C13)."""
     if replica.role.withheld:
         return SILENCED
-    tick_ms, failover_ms = replica.options.limits.tick_ms, replica.zab.failover_ms
-    return now - (tick_ms - failover_ms) if 0 < failover_ms < tick_ms else now
+    tick_ms = replica.options.limits.tick_ms
+    failover_ms = replica.zab.failover_ms
+    if 0 < failover_ms < tick_ms:
+        return now - (tick_ms - failover_ms)
+    return now
 
 
 def find_contact(replica: Replica) -> int:
     """The value of CONTACT after a pass."""
     contact = replica.clients.contact
-    return contact.confirmed if contact is not None and replica.role.needs_contact else NEVER
+    if contact is not None and replica.role.needs_contact:
+        return contact.confirmed
+    return NEVER
 
 
 class Relay(ReaderProcesses):
@@ -100,16 +105,16 @@ class Relay(ReaderProcesses):
         self._out: list[tuple[int, bytes]] = []
         self._owners: dict[int, int] = {}
         """Session -> the reader that has its connection."""
-        self._stand_in = ClientLink(0, "", 0, 0)
-        """Stands for the connection that a message is about."""
+        self._proxy_link = ClientLink(0, "", 0, 0)
+        """The backend gets this link in place of the connection, which lies in a reader."""
         self._roles = 0
         self._entered: dict[int, int] = {}
         """Reader -> how many roles it has entered."""
         self._find_place = find_place
         self._keys = KeysRole()
-        self._asked: dict[int, list[forwarding.Leases]] = {}
+        self._lease_queries: dict[int, list[forwarding.Leases]] = {}
         """Reader -> its questions about leases, which its next sync answers."""
-        self._questions: dict[int, tuple[int, list[forwarding.Leases]]] = {}
+        self._lease_queries_by_sync: dict[int, tuple[int, list[forwarding.Leases]]] = {}
         """Number of that sync -> reader and questions."""
         self.needs_fork = False
         """The tree was replaced as a whole: the readers have to be forked anew."""
@@ -129,9 +134,10 @@ class Relay(ReaderProcesses):
         self.change_role(backend, upstream, Passage.CLOSE)
 
     def change_role(self, backend: Backend, upstream: Upstream, passage: Passage) -> None:
-        self._keys, self._sync = backend.keys, backend.sync
-        self._asked.clear()
-        self._questions.clear()
+        self._keys = backend.keys
+        self._sync = backend.sync
+        self._lease_queries.clear()
+        self._lease_queries_by_sync.clear()
         self._upstream = upstream
         self._passage = passage
         self._roles += 1
@@ -139,8 +145,14 @@ class Relay(ReaderProcesses):
 
     def _pack_role(self) -> bytes:
         place = self._find_place()
-        ensemble = place.leader, place.epoch, place.cluster_id
-        return ROLE.pack(self._serving, self._read_only, *ensemble, self._passage)
+        return ROLE.pack(
+            self._serving,
+            self._read_only,
+            place.leader,
+            place.epoch,
+            place.cluster_id,
+            self._passage,
+        )
 
     def has(self, session: int) -> bool:
         return session in self._owners
@@ -150,7 +162,8 @@ class Relay(ReaderProcesses):
         return list(self._owners)
 
     def keep_only(self, may_stay: Callable[[int], bool]) -> list[int]:
-        for session in [session for session in self._owners if not may_stay(session)]:
+        leaving = [session for session in self._owners if not may_stay(session)]
+        for session in leaving:
             self.close(session)
         return list(self._owners)
 
@@ -165,45 +178,50 @@ class Relay(ReaderProcesses):
         return copy
 
     def take_frames(self) -> list[tuple[int, bytes]]:
-        """(reader, `EVERY` or `TEMPLATE`; frame), in the order to send them."""
-        taken, self._out = self._out, []
+        """Return (address, frame) in the order of sending.  An address is the number of a reader,
+        `EVERY` or `TEMPLATE`."""
+        taken = self._out
+        self._out = []
         return taken
 
     def share(self, entries: Sequence[Entry], digest: int) -> None:
         if entries:
-            packed = pack_entries(digest, [(each.zxid, each.kind, each.data) for each in entries])
-            self._out.append((EVERY, packed))
+            fields = [(entry.zxid, entry.kind, entry.data) for entry in entries]
+            self._out.append((EVERY, pack_entries(digest, fields)))
 
     def share_snap(self, event: SnapEvent) -> None:
-        """The template takes it, too."""
-        self.needs_fork |= event.step is SnapStep.ADOPT
+        """Pass a step of the leader's snapshot to the template."""
+        if event.step is SnapStep.ADOPT:
+            self.needs_fork = True
         body = SNAP.pack(event.step, event.number) + event.data
         self._out.append((TEMPLATE, pack(Kind.SNAPSHOT, body)))
 
     def answer(self, number: int, message: forwarding.Message) -> None:
-        if number in self._questions:
-            asking, questions = self._questions.pop(number)
-            for each in questions:
-                times = forwarding.encode(self._keys.times_of(each))
-                self._out.append((asking, pack(Kind.ANSWER, times)))
-        code = message.code if isinstance(message, forwarding.Refused) else 0
+        if number in self._lease_queries_by_sync:
+            asking_reader, queries = self._lease_queries_by_sync.pop(number)
+            for query in queries:
+                times = forwarding.encode(self._keys.times_of(query))
+                self._out.append((asking_reader, pack(Kind.ANSWER, times)))
+        code = 0
+        if isinstance(message, forwarding.Refused):
+            code = message.code
         if number > FIRST_KEYS_NUMBER and code == ErrorCode.UNIMPLEMENTED:
             self._keys.refused()  # the reader repeats it once `ready`
         reader = (abs(number) & FIRST_KEYS_NUMBER - 1) >> READER_BITS
         if isinstance(message, forwarding.Claimed) and message.timeout_ms:
-            self._dismiss(message.session, reader)
+            self._close_connection(message.session, except_at=reader)
             self._owners[message.session] = reader
             self._contact.note(message.timeout_ms)
         if reader:  # otherwise it was a connection of this process, which is gone
             self._out.append((reader, pack(Kind.ANSWER, forwarding.encode(message))))
 
     def close(self, session: int) -> None:
-        self._dismiss(session, 0)
+        self._close_connection(session, except_at=0)
 
-    def _dismiss(self, session: int, but: int) -> None:
-        """Close the session's connection to a reader, unless it is this one."""
-        owner = self._owners.get(session, but)
-        if owner != but:
+    def _close_connection(self, session: int, except_at: int) -> None:
+        """Close the session's connection, unless the reader `except_at` has it."""
+        owner = self._owners.get(session, except_at)
+        if owner != except_at:
             del self._owners[session]
             self._out.append((owner, pack(Kind.LEAVE, NUMBER.pack(session))))
 
@@ -212,51 +230,54 @@ class Relay(ReaderProcesses):
     def on_reader_lost(self, reader: int) -> None:
         """The reader has ended.  Its sessions go on, as after any lost connection."""
         self._entered.pop(reader, None)
-        self._asked.pop(reader, None)
+        self._lease_queries.pop(reader, None)
 
     def receive(self, reader: int, kind: int, body: bytes, now: int) -> None:
         if kind == Kind.ENTERED:
             self._entered[reader] = NUMBER.unpack(body)[0]
         elif kind == Kind.UNAPPLIED:  # the answer does not depend on the role
-            entries = [(each.zxid, each.kind, each.data) for each in self._list_unapplied()]
+            entries = [(entry.zxid, entry.kind, entry.data) for entry in self._list_unapplied()]
             self._out.append((reader, pack_entries(self._state.digest, entries, kind)))
         if self._entered.get(reader) != self._roles:
             return
-        self._stand_in.heard_ms = now
+        self._proxy_link.heard_ms = now
         if kind == Kind.HEARD:
             for (session,) in SESSION.iter_unpack(body):
-                self._hear(session)
+                self._touch_session(session)
         elif kind == Kind.REQUEST:
             self._on_request(reader, forwarding.decode(body))
         elif kind == Kind.HAND_OVER:
             self._move_leader(NUMBER.unpack(body)[0])
 
-    def _hear(self, session: int) -> None:
-        stand_in = self._stand_in
-        stand_in.session = session
-        stand_in.is_local = self._local is not None and session in self._local
-        self._upstream.left(stand_in)
+    def _touch_session(self, session: int) -> None:
+        proxy_link = self._proxy_link
+        proxy_link.session = session
+        proxy_link.is_local = self._local is not None and session in self._local
+        self._upstream.left(proxy_link)
 
     def _on_request(self, reader: int, message: forwarding.Message) -> None:
         if isinstance(message, forwarding.Forward):
             for write in message.writes:
                 self._submit(reader, write)
         elif isinstance(message, forwarding.Claim):
-            self._claim(message)
+            self._revalidate_session(message)
         elif isinstance(message, forwarding.KeysWrite):
             self._write_keys(message)
         elif isinstance(message, forwarding.Leases):
-            if self._keys.ready:  # otherwise there are none
-                self._asked.setdefault(reader, []).append(message)
+            if self._keys.ready:  # Otherwise there are no leases.
+                self._lease_queries.setdefault(reader, []).append(message)
                 self._keys.ask_for(message)
         else:
             assert isinstance(message, forwarding.Sync)
-            if message.number < FIRST_KEYS_NUMBER:
-                self._upstream.sync(message.number)
-                return
-            if reader in self._asked:
-                self._questions[message.number] = reader, self._asked.pop(reader)
-            self._sync(message.number)
+            self._on_sync(reader, message.number)
+
+    def _on_sync(self, reader: int, number: int) -> None:
+        if number < FIRST_KEYS_NUMBER:
+            self._upstream.sync(number)
+            return
+        if reader in self._lease_queries:
+            self._lease_queries_by_sync[number] = reader, self._lease_queries.pop(reader)
+        self._sync(number)
 
     def _write_keys(self, message: forwarding.KeysWrite) -> None:
         if self._keys.ready:
@@ -268,7 +289,7 @@ class Relay(ReaderProcesses):
     def _submit(self, reader: int, write: forwarding.ForwardedWrite) -> None:
         if write.opcode == _CREATE_SESSION:
             self._owners[write.session] = reader
-            if self._open(reader, write):
+            if self._open_local_session(reader, write):
                 return
         elif self._owners.get(write.session) != reader:
             self.answer(write.number, forwarding.Refused(write.number, ErrorCode.SESSION_MOVED))
@@ -280,27 +301,30 @@ class Relay(ReaderProcesses):
         )
         self._upstream.submit(header, write.opcode, write.body, write.identities)
 
-    def _open(self, reader: int, write: forwarding.ForwardedWrite) -> bool:
+    def _open_local_session(self, reader: int, write: forwarding.ForwardedWrite) -> bool:
         """Open a session without a transaction, if that is possible."""
         assert isinstance(write.body, OpenSession)
-        timeout_ms, stand_in = write.body.timeout_ms, self._stand_in
+        timeout_ms = write.body.timeout_ms
+        proxy_link = self._proxy_link
         self._contact.note(timeout_ms)
-        stand_in.session = write.session
-        password = self._upstream.open(stand_in, timeout_ms)
+        proxy_link.session = write.session
+        password = self._upstream.open(proxy_link, timeout_ms)
         if password is None:
             return False
         opened = NUMBER.pack(write.number) + NUMBER.pack(timeout_ms) + password
         self._out.append((reader, pack(Kind.OPENED, opened)))
         return True
 
-    def _claim(self, message: forwarding.Claim) -> None:
+    def _revalidate_session(self, message: forwarding.Claim) -> None:
         """As in `Handshakes`, the old connection ends before the leader is asked."""
-        session, stand_in = message.session, self._stand_in
-        held = self._state.sessions.get(session)
-        if held is not None and compare_digest(held.password, message.password):
-            self._dismiss(session, 0)
-        stand_in.id, stand_in.password = message.link, message.password
-        timeout_ms = self._upstream.claim(stand_in, session)
+        session = message.session
+        proxy_link = self._proxy_link
+        stored = self._state.sessions.get(session)
+        if stored is not None and compare_digest(stored.password, message.password):
+            self.close(session)
+        proxy_link.id = message.link
+        proxy_link.password = message.password
+        timeout_ms = self._upstream.claim(proxy_link, session)
         if timeout_ms is not None:
             self.answer(message.link, forwarding.Claimed(message.link, session, timeout_ms))
 

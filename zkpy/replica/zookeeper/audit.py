@@ -80,11 +80,11 @@ class Audit:
 
     def applied(self, outstanding: Outstanding, header: TxnHeader, applied: Applied) -> None:
         if header.origin == LEADER and not header.session:
-            self._tell_deleted(applied.changes)
+            self._log_deleted(applied.changes)
         elif header.origin == outstanding.server and header.incarnation == outstanding.incarnation:
             self._decided(header.number, applied)
 
-    def _tell_deleted(self, changes: Sequence[Change]) -> None:
+    def _log_deleted(self, changes: Sequence[Change]) -> None:
         """Log what the leader deleted: empty containers and expired TTL znodes."""
         for path, before, after in changes:
             if before is not None and after is None:
