@@ -60,7 +60,7 @@ def old_command(older, member):
 
 def take_back(older, member):
     """Start a stopped member with the older release, after the step that the manual gives."""
-    step_back = example("docs/reference/etcd-flags.md", "mv member/snap/db/*")
+    step_back = example("docs/guides/operations/update.md", "mv member/snap/db/*")
     subprocess.run(["sh", "-ec", step_back], cwd=member.data, check=True)
     member.spawn(old_command(older, member))
 
