@@ -54,7 +54,9 @@ def test_a_subtree_comes_back_and_nothing_else_changes(tmp_path):
         stack.callback(spare.terminate)
         until(lambda: opens_session(port))
         changes = {"2191": str(port), "zk1:2181": ensemble.hosts}
-        run(example("docs/guides/operations/undo.md", "zkpy dump", changes))
+        with pytest.raises(subprocess.CalledProcessError) as failure:
+            run(example("docs/guides/operations/undo.md", "zkpy dump", changes))
+        assert failure.value.returncode == 3, "order 18 differs"
 
         stop.set()
         writer.result()

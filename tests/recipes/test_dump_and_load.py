@@ -15,6 +15,7 @@ from zkpy.base.errors import ConfigError
 from zkpy.cli.client import pipeline
 from zkpy.cli.client.requests import create_container
 from zkpy.cli.main import zkpy
+from zkpy.cli.subtrees import plan
 from zkpy.recipes.config import ConfigPublisher, ConfigSubscriber
 from zkpy.recipes.queue import Queue
 from zkpy.testing.proxy import LIMIT_S, Fault
@@ -61,13 +62,15 @@ def test_data_and_acls_survive_and_ephemerals_are_left_out(run, client, root):
     dumped = run("dump", f"{root}/a/", AS_ANN)
     assert f"Left out 1 ephemeral znode ({root}/a/alive)" in dumped.stderr
     assert dumped.stdout.replace("\n", "").isprintable()
+    assert dumped.stdout.isascii(), "PowerShell would decode other bytes with its code page"
     assert len(json.loads(dumped.stdout)) == 9
 
     assert "--auth" in run("load", "-", f"{root}/b/c", file=dumped.stdout, code=1).stderr
     assert client.exists(f"{root}/b") is None
     run("load", "-", f"{root}/b/c", AS_BOB, file=dumped.stdout)
     assert read_tree(client, f"{root}/b/c") == expected
-    assert "Created 0" in run("load", "-", f"{root}/b/c", AS_BOB, file=dumped.stdout).stdout
+    assert "Created 0" in run("load", "-", f"{root}/b/c", AS_ANN, file=dumped.stdout).stdout
+    assert "hides" in run("load", "-", f"{root}/b/c", AS_BOB, file=dumped.stdout, code=3).stderr
 
 
 @pytest.mark.parametrize("acl", [ANN, ANN + READ_ACL_UNSAFE], ids=["data", "digest"])
@@ -104,7 +107,7 @@ def test_nothing_is_overwritten_unless_told(run, client, root):
     assert listed.startswith(f"create {root}/a\noverwrite {root}\n")
     assert client.get(root) == before
     children = {"a": (b"", OPEN_ACL_UNSAFE, {})}
-    run("load", "-", "--keep-existing", file=file)
+    run("load", "-", "--keep-existing", file=file, code=3)
     assert read_tree(client, root) == (b"later", OPEN_ACL_UNSAFE, children)
     run("load", "-", "--overwrite", AS_BOB, file=file)
     assert read_tree(client, root) == (b"old", READ_ACL_UNSAFE, children)
@@ -124,7 +127,7 @@ def test_the_acl_of_the_file_never_discloses_the_data_that_it_replaces(run, clie
     client.create(root, b"later secret", acl=ANN)
     file = [{"path": root, "data": "old", "acl": [acl]}]
     load_without_writing_data(run, file, "--overwrite", AS_ANN)
-    run("load", "-", "--keep-existing", AS_ANN, file=file)
+    run("load", "-", "--keep-existing", AS_ANN, file=file, code=3)
     with pytest.raises(NoAuthError):
         client.get(root)
     run("load", "-", "--overwrite", AS_ANN, file=file)
@@ -138,7 +141,7 @@ def test_a_later_configuration_keeps_its_acl(run, client, root):
     file = run("dump", root).stdout
     publisher.publish(Settings(2))
     client.set_acls(root, ANN)
-    run("load", "-", "--overwrite", AS_ANN, file=file)
+    run("load", "-", "--overwrite", AS_ANN, file=file, code=3)
     with pytest.raises(NoAuthError):
         client.get(root)
 
@@ -164,6 +167,7 @@ def test_a_znode_that_appears_during_a_load_keeps_its_data(run, client, root, mo
         write(loader, operations)
 
     monkeypatch.setattr(pipeline, "write", write_after_another_client)
+    monkeypatch.setattr(plan, "WRITES_AT_ONCE", 0)
     file = [{"path": item, "data": "x" * pipeline.BATCH_BYTES, "version": 1}]
     run("load", "-", file=file, code=1)
     assert client.get(item)[0] == b"later"
@@ -197,6 +201,68 @@ def test_a_dump_never_has_new_data_with_an_old_acl(run, client, root, monkeypatc
 def test_the_whole_file_is_checked_first(run, client, root, last, said):
     assert said in run("load", "-", root, file=[{"path": "/a"}, last], code=1).stderr
     assert client.exists(root) is None
+
+
+@pytest.mark.parametrize(
+    ("room", "version", "sequence", "fits"),
+    [
+        (1_000_000, 3000, 400, True),
+        (1_000_000, 9000, 1, False),
+        (2000, 30, 1, False),
+        (0, 2, 1, False),
+    ],
+)
+def test_numbers_come_back_and_each_multi_leaves_the_right_data(
+    run, client, root, monkeypatch, room, version, sequence, fits
+):
+    send, seen = pipeline._send, []
+
+    def send_and_read(loader, multi, batch):
+        result = send(loader, multi, batch)
+        if batch[0].path == root and result.get():
+            seen.append(loader.get(root)[0])
+        return result
+
+    data = "x" * (0xFFFFF - 47 - len(root) - room)
+    file = [{"path": root, "data": data, "version": version, "sequence": sequence}]
+    with monkeypatch.context() as patch:
+        patch.setattr(pipeline, "_send", send_and_read)
+        run("load", "-", file=file)
+    assert set(seen) == {data.encode()}
+    assert (len(seen) == 1) is fits
+    assert json.loads(run("dump", root).stdout) == file
+
+
+@pytest.mark.parametrize(
+    ("field", "option"), [("version", "--skip-versions"), ("sequence", "--skip-numbers")]
+)
+def test_numbers_go_back_only_if_the_operator_accepts_that(run, client, root, field, option):
+    file = [{"path": root, "data": ""}, {"path": f"{root}/a", "data": "", field: 2_000_000}]
+    refusal = run("load", "-", "--keep-existing", file=file, code=1).stderr
+    assert f"{option} 2000000," in refusal and "--accept-loss" in refusal
+    file[1][field] = 50
+    file.append({"path": f"{root}/b", "data": "", field: 30})
+    run("load", "-", option, "79", file=file, code=1)
+    assert client.exists(root) is None
+    assert f"{root}/a " in run("load", "-", option, "79", "--accept-loss", file=file).stderr
+    assert [znode.get(field) for znode in json.loads(run("dump", root).stdout)[1:]] == [None, 30]
+    run("load", "-", option, "50", file=file)
+    assert json.loads(run("dump", root).stdout)[1:] == file[1:]
+
+
+def test_data_that_is_sent_again_counts_against_the_limit(run, root):
+    file = [{"path": root, "data": "x" * 1_048_000, "version": 10_000}]
+    assert "--skip-versions" in run("load", "-", file=file, code=1).stderr
+
+
+def test_every_znode_that_still_differs_is_named(run, client, root):
+    paths = [client.create(f"{root}/epoch-{number}", b"1", makepath=True) for number in range(9)]
+    file = [{"path": root}, *({"path": path, "data": "40", "version": 40} for path in paths)]
+    said = run("load", "-", "--keep-existing", file=file, code=3).stderr
+    assert said.splitlines()[:-1] == [f"{path} has other data." for path in paths]
+    run("load", "-", "--overwrite", file=file)
+    assert json.loads(run("dump", root).stdout)[1:] == file[1:]
+    run("load", "-", "--keep-existing", file=file)
 
 
 def test_a_loaded_queue_keeps_its_order_and_its_tokens(run, client, root):
@@ -235,13 +301,14 @@ def test_a_loaded_configuration_is_accepted_and_continues(run, client, root):
         subscriber.wait(timeout=LIMIT_S)
         assert (subscriber.revision, subscriber.refused) == (3, None)
     assert publisher.rollback(1) == 4
-    assert f"rollback {root} 3" in run("load", "-", "--overwrite", file=file).stderr
+    assert f"rollback {root} 3" in run("load", "-", "--overwrite", file=file, code=3).stderr
     assert publisher.current().revision == client.exists(root).version == 4
 
 
 def test_a_second_load_finishes_one_that_was_cut(run, proxy, root, when, monkeypatch):
     monkeypatch.setattr(pipeline, "BATCH_BYTES", 1)
     monkeypatch.setattr(pipeline, "BATCHES_AHEAD", 0)
+    monkeypatch.setattr(plan, "WRITES_AT_ONCE", 1)
     read_only = {"data": "x", "acl": ["world:anyone:r"]}
     for request in range(1, 100):
         top = f"{root}-{request}"

@@ -1,9 +1,10 @@
 """`zkpy load FILE [PATH]`: creates the znodes of a dump in a running ensemble."""
 
 import io
+import sys
 import tempfile
 from pathlib import PurePosixPath
-from typing import Any
+from typing import Any, Final
 
 import click
 from kazoo.exceptions import KazooException
@@ -17,14 +18,16 @@ from zkpy.cli.options import timeout_option
 from zkpy.cli.parameters import ZnodePath
 from zkpy.cli.recipe_client import Connection, connection_options
 from zkpy.cli.subtrees import dump_file
-from zkpy.cli.subtrees.plan import Plan, list_paths
+from zkpy.cli.subtrees.plan import Plan, Shortfall, list_paths
+
+STILL_DIFFERS: Final = 3
 
 
 @click.command()
 @click.argument("file", type=click.File("rb"))
 @click.argument("path", type=ZnodePath(), required=False)
 @click.option("--overwrite", is_flag=True, help="Replace the data and ACLs of znodes that differ.")
-@click.option("--keep-existing", is_flag=True, help="Leave znodes that differ as they are.")
+@click.option("--keep-existing", is_flag=True, help="Leave znodes that differ, and name them.")
 @click.option("--dry-run", is_flag=True, help="List what would change, and write nothing.")
 @click.option(
     "--skip-numbers",
@@ -32,7 +35,20 @@ from zkpy.cli.subtrees.plan import Plan, list_paths
     default=200_000,
     show_default=True,
     help="Skip at most N sequence numbers, so that sequential znodes continue where they were. "
-    "Each number costs a create and a delete.",
+    "Each number costs a create and a delete. With 0, the numbers may go back.",
+)
+@click.option(
+    "--skip-versions",
+    type=Whole(0),
+    default=1_000_000,
+    show_default=True,
+    help="Skip at most N versions, so that versions continue where they were. Each version costs "
+    "an empty write. With 0, the versions may go back.",
+)
+@click.option(
+    "--accept-loss",
+    is_flag=True,
+    help="Let the largest versions and sequence numbers go back if they exceed these limits.",
 )
 @click.option(
     "--max-buffer",
@@ -51,6 +67,8 @@ def load(
     keep_existing: bool,
     dry_run: bool,
     skip_numbers: int,
+    skip_versions: int,
+    accept_loss: bool,
     max_buffer: int,
     timeout: float,
     connection: Connection,
@@ -59,7 +77,10 @@ def load(
 
     FILE comes from `zkpy dump`; - is standard input. The subtree goes to PATH, or to the place
     where it was. The command checks the whole file first, and by default writes nothing if an
-    existing znode differs from it. It deletes no znode. After an interruption, run it again.
+    existing znode differs from it, or if a version or a sequence number would go back. It deletes
+    no znode. After an interruption, run it again.
+
+    The exit code is 3 if the load has ended, but some znodes still differ from the file.
 
     The server may be Apache ZooKeeper 3.6 or later.
     """
@@ -79,21 +100,40 @@ def load(
                     "or --overwrite, or name another PATH. --overwrite --dry-run lists all changes"
                 )
             plan.keep_later_configurations()
-            plan.skip_numbers(skip_numbers)
+            numbers = plan.skip_numbers(skip_numbers)
+            versions = plan.skip_versions(skip_versions, client, max_buffer)
+            is_over_limit = (numbers.steps and skip_numbers) or (versions.steps and skip_versions)
+            _report_loss(numbers, "sequence number", "--skip-numbers")
+            _report_loss(versions, "version", "--skip-versions")
+            if is_over_limit and not accept_loss:
+                raise ConfigError(
+                    "nothing was written, because programs such as Kafka, ClickHouse and queues "
+                    "lose data when their numbers go back. Raise the limit, or add --accept-loss "
+                    "if no program depends on the numbers of these znodes"
+                )
             is_authenticated = bool(connection.identities or connection.tls.certificate)
             plan.check_writes(client, max_buffer, is_authenticated=is_authenticated)
             if not dry_run:
-                _write(client, plan)
+                _write(client, plan, max_buffer)
     _report(plan, dry_run=dry_run)
+    _fail_if_different(plan)
 
 
-def _write(client: Client, plan: Plan) -> None:
+def _report_loss(shortfall: Shortfall, noun: str, option: str) -> None:
+    for step in shortfall.steps:
+        click.echo(f"The {noun} of {step.path} is beyond the limit.", err=True)
+    if shortfall.steps:
+        needed = f"{option} {shortfall.needed_limit}"
+        click.echo(f"A load with {needed}, which takes longer, restores every {noun}.", err=True)
+
+
+def _write(client: Client, plan: Plan, request_bytes: int) -> None:
     first = [(step.path, step.first_acl) for step in plan.steps if step.sets_acl]
     unfinished = [step for step in plan.steps if step.is_unfinished or step.needs_interim_acl]
     try:
         _create_ancestors(client, plan.steps[0].path)
         pipeline.set_acls(client, first)
-        pipeline.write(client, plan.operations(client))
+        pipeline.write(client, plan.operations(client, request_bytes))
         pipeline.set_acls(client, [(step.path, step.acl) for step in unfinished])
     except (ConfigError, KazooException, KeyboardInterrupt):
         click.echo("The load is incomplete. Run it again to continue.", err=True)
@@ -125,5 +165,17 @@ def _report(plan: Plan, *, dry_run: bool) -> None:
         )
     else:
         click.echo(f"Created {count}, overwrote {len(overwritten):,} and kept {kept:,}.")
-    for note in plan.notes:
-        click.echo(note, err=True)
+
+
+def _fail_if_different(plan: Plan) -> None:
+    kept = [step for step in plan.steps if step.why_kept]
+    for step in kept:
+        click.echo(f"{step.path} {step.why_kept}.", err=True)
+    if kept:
+        click.echo(
+            f"The file still differs from {counted(len(kept), 'znode', grouped=True)}. A running "
+            "program may have begun an epoch or a counter again from nothing. To replace other "
+            "data and ACLs, stop the programs that write here, and load with --overwrite.",
+            err=True,
+        )
+        sys.exit(STILL_DIFFERS)

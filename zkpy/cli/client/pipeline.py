@@ -36,7 +36,7 @@ BURST: Final = 200
 BATCHES_AHEAD: Final = 8
 BATCH_BYTES: Final = 64 * 1024
 OPERATION_BYTES: Final = 128
-"""Each operation counts this much beside its own bytes, so a multi holds up no client for long."""
+"""Each request counts this much beside its own bytes, so a multi holds up no client for long."""
 PROGRESS_S: Final = 2.0
 
 
@@ -82,11 +82,10 @@ def in_bursts(requests: Iterator[tuple[str, Any]]) -> Iterator[tuple[str, Any]]:
 @attrs.define
 class Operation:
     path: str
-    request: Any
+    requests: list[Any]
+    """The requests go into the same multi."""
     size: int
     """About how many bytes the server has to handle for it."""
-    joins_previous: bool = False
-    """Whether it must be in one multi with the operation before it."""
     needs_previous: bool = False
     """Whether it could overwrite another client's data if the operation before it fails."""
 
@@ -95,11 +94,12 @@ def _batches(operations: Iterable[Operation]) -> Iterator[list[Operation]]:
     batch: list[Operation] = []
     size = 0
     for operation in operations:
-        if batch and size + operation.size > BATCH_BYTES and not operation.joins_previous:
+        needed = operation.size + OPERATION_BYTES * len(operation.requests)
+        if batch and size + needed > BATCH_BYTES:
             yield batch
             batch, size = [], 0
         batch.append(operation)
-        size += operation.size + OPERATION_BYTES
+        size += needed
     if batch:
         yield batch
 
@@ -127,20 +127,22 @@ class _MultiRead(Transaction):  # type: ignore[misc]  # kazoo has no types
 
 def _send(client: Client, multi: type[Transaction], batch: list[Operation]) -> Any:
     result = client.handler.async_result()
-    if len(batch) == 1:  # The largest znodes do not fit into a multi.
-        client._call(batch[0].request, result)
+    requests = [request for operation in batch for request in operation.requests]
+    if len(requests) == 1:  # The largest znodes do not fit into a multi.
+        client._call(requests[0], result)
     else:
-        client._call(multi([operation.request for operation in batch]), result)
+        client._call(multi(requests), result)
     return result
 
 
 def _run(
     client: Client, multi: type[Transaction], operations: Iterable[Operation]
 ) -> Iterator[tuple[str, Any]]:
-    """Yield the path of each operation, with its reply or its exception."""
+    """Yield the path of each request, with its reply or its exception."""
     sent: deque[Iterator[tuple[str, Any]]] = deque()
     for batch in _batches(operations):
-        while len(sent) > BATCHES_AHEAD or (sent and batch[0].needs_previous):
+        must_wait = any(operation.needs_previous for operation in batch)
+        while len(sent) > BATCHES_AHEAD or (sent and must_wait):
             yield from sent.popleft()
         sent.append(_replies(batch, _send(client, multi, batch)))
     for replies in sent:
@@ -148,10 +150,11 @@ def _run(
 
 
 def _replies(batch: list[Operation], result: Any) -> Iterator[tuple[str, Any]]:
-    if len(batch) == 1:
-        yield batch[0].path, outcome(result)
+    paths = [operation.path for operation in batch for _ in operation.requests]
+    if len(paths) == 1:
+        yield paths[0], outcome(result)
     else:
-        yield from zip([operation.path for operation in batch], result.get(), strict=True)
+        yield from zip(paths, result.get(), strict=True)
 
 
 def outcome(result: Any) -> Any:
@@ -204,7 +207,7 @@ def read(
                 acl, stat = reply
                 acls.append((acl, stat))
                 request = GetData(rooted(client, path), watcher=None)
-                yield Operation(path, request, len(path) + stat.dataLength)
+                yield Operation(path, [request], len(path) + stat.dataLength)
 
     for path, reply in _run(client, _MultiRead, ask_for_data()):
         acl, earlier = acls.popleft()

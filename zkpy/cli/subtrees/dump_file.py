@@ -58,10 +58,8 @@ def encode(znode: Znode) -> bytes:
         fields["version"] = znode.version
     if znode.sequence:
         fields["sequence"] = znode.sequence
-    line = json.dumps(fields, ensure_ascii=False)
-    if not line.isprintable():  # A terminal or an editor would not show all characters.
-        line = json.dumps(fields)
-    return line.encode()
+    # Only ASCII survives a shell that decodes the output with its code page, as PowerShell does.
+    return json.dumps(fields, ensure_ascii=True).encode()
 
 
 def read(file: io.BufferedReader, name: str) -> Iterator[Znode]:

@@ -4,9 +4,12 @@ The plan follows from the file and the ensemble alone, so a second load finishes
 Three things cannot simply be given to a create:
 
 - The next sequence number.  Children that come and go within a multi raise it.
-- The version.  Writing the same data again raises it.
+- The version.  Empty writes raise it.  Each multi ends with the real data, so no client reads them.
 - An ACL that forbids the load's own later writes.  Until the load ends, the ACL has two more
   entries: one for the loading client, and `UNFINISHED`, by which a second load recognises it.
+
+Programs use versions and sequence numbers as epochs and ids, and a load cannot tell which do.  So
+every number rises to that in the file, unless the operator accepts the loss.
 
 No request changes both data and ACL.  While a load replaces both, only the clients that both ACLs
 admit may read the znode, so neither ACL discloses the data that belongs to the other.
@@ -16,7 +19,7 @@ import posixpath
 import re
 import secrets
 from collections.abc import Iterable, Iterator
-from typing import IO, Final
+from typing import IO, Any, Final
 
 import attrs
 from kazoo.protocol.serialization import Create, Delete, SetData
@@ -32,8 +35,10 @@ from zkpy.formats import configurations
 
 UNFINISHED: Final = ACL(0, Id("ip", "0.0.0.0"))
 LOADER: Final = ACL(Permissions.ALL, AUTH_IDS)
-ATTEMPTS_MAX: Final = 20
-"""The version of an item of a queue counts its attempts.  A higher version is not restored."""
+WRITES_AT_ONCE: Final = 4000
+"""The most writes to one znode in a multi, during which the server answers no other client."""
+BYTES_A_VERSION: Final = 1024
+"""Data that has to be sent again costs one version for this many bytes."""
 PATHS_LISTED: Final = 5
 _REQUEST_HEADER_BYTES: Final = 8
 _NUMBERED: Final = re.compile(r"[0-9]{10}\Z")
@@ -80,7 +85,6 @@ class Step:
     """Where the data is in the plan's temporary file."""
     size: int | None = None
     version: int = 0
-    """The version that the znode needs."""
     is_configuration: bool = False
     children: list["Step"] = attrs.Factory(list)
 
@@ -94,6 +98,15 @@ class Step:
     found_sequence: int = 0
     found_size: int = 0
     skipped_numbers: int = 0
+    why_kept: str = ""
+    """Why the znode is not as the file says after the load."""
+
+    @property
+    def data_writes(self) -> int:
+        gap = self.version - self.found_version
+        if self.sets_data:
+            return max(gap, 1)
+        return max(gap, 0)
 
     @property
     def missing_children(self) -> int:
@@ -105,7 +118,7 @@ class Step:
             return False
         if self.acl == OPEN_ACL:
             return bool(self.withheld)
-        return bool(self.missing_children or self.skipped_numbers or self.version or self.sets_data)
+        return bool(self.missing_children or self.skipped_numbers or self.data_writes)
 
     @property
     def first_acl(self) -> list[ACL]:
@@ -114,10 +127,30 @@ class Step:
             entries += [LOADER, UNFINISHED]
         return entries
 
-    def keep(self) -> None:
+    def keep(self, why: str) -> None:
         """Leave the data, the ACL and the version of the existing znode as they are."""
         self.is_missing = self.sets_data = self.sets_acl = False
         self.version = 0
+        self.why_kept = why
+
+
+@attrs.frozen
+class Shortfall:
+    """The znodes whose numbers go back, and the limit with which none would."""
+
+    steps: list[Step]
+    needed_limit: int
+
+
+def _spend(limit: int, costs: dict[Step, int]) -> Shortfall:
+    """Spend the limit on the cheapest znodes first."""
+    total = 0
+    behind = []
+    for step in sorted(costs, key=lambda step: costs[step]):
+        total += costs[step]
+        if total > limit:
+            behind.append(step)
+    return Shortfall(behind, total)
 
 
 class Plan:
@@ -126,7 +159,6 @@ class Plan:
     def __init__(self, znodes: Iterable[Znode], target: str | None, spool: IO[bytes]) -> None:
         self._spool = spool
         self.steps = sorted(map(self._make_step, znodes), key=lambda step: step.path)
-        self.notes: list[str] = []
         if not self.steps:
             raise ConfigError("the file has no znodes")
         top = self.steps[0]
@@ -142,13 +174,12 @@ class Plan:
             step.path = posixpath.join(known[parent].path, posixpath.basename(step.path))
 
     def _make_step(self, znode: Znode) -> Step:
-        step = Step(znode.path, znode.acl, znode.sequence, self._spool.tell())
+        step = Step(
+            znode.path, znode.acl, znode.sequence, self._spool.tell(), version=znode.version
+        )
         if znode.data is not None:
             step.size = self._spool.write(znode.data)
         step.is_configuration = _is_configuration(znode)
-        is_item = 0 < znode.version <= ATTEMPTS_MAX and _NUMBERED.search(znode.path)
-        if step.is_configuration or is_item:
-            step.version = znode.version
         return step
 
     def _data(self, step: Step) -> bytes | None:
@@ -160,26 +191,20 @@ class Plan:
     def compare(self, client: Client) -> list[Step]:
         """Read the znodes that exist, and return the steps that would overwrite one."""
         steps = {step.path: step for step in self.steps}
-        untouchable: list[str] = []
         level = [self.steps[0].path]
         while level:
-            known = len(untouchable)
+            untouchable: list[str] = []
             existing = pipeline.read(client, level, untouchable)
             for found, stat in pipeline.with_progress(existing, "znodes compared"):
                 if stat.ephemeralOwner:
                     untouchable.append(found.path)
                 else:
                     self._compare_znode(steps[found.path], found)
-            for path in untouchable[known:]:
-                steps[path].keep()
+            for path in untouchable:
+                steps[path].keep("is ephemeral, or an ACL hides it from the identity of --auth")
                 steps[path].found_sequence = 1 << 31  # No numbers are skipped below it.
             parents = [steps[path] for path in level if not steps[path].is_missing]
             level = [child.path for parent in parents for child in parent.children]
-        if untouchable:
-            self.notes.append(
-                "Existing znodes are neither compared nor changed if they are ephemeral or an ACL "
-                f"hides them. That concerns {list_paths(untouchable)}."
-            )
         return [step for step in self.steps if step.sets_data or step.sets_acl]
 
     def _compare_znode(self, step: Step, found: Znode) -> None:
@@ -197,48 +222,45 @@ class Plan:
 
     def keep_existing(self, differing: list[Step]) -> None:
         for step in differing:
-            step.keep()
-        listed = list_paths([step.path for step in differing], "existing znode")
-        self.notes.append(
-            f"The load does not change {listed}, for which the file has other data or another ACL. "
-            "If you need what the file has, load it with --overwrite, or at another PATH."
-        )
+            if step.sets_data and step.sets_acl:
+                step.keep("has other data and another ACL")
+            elif step.sets_data:
+                step.keep("has other data")
+            else:
+                step.keep("has another ACL")
 
     def keep_later_configurations(self) -> None:
         """A version cannot go back, and subscribers refuse a revision that differs from it."""
         for step in self.steps:
             if step.is_configuration and step.sets_data and step.found_version >= step.version:
-                self.notes.append(
-                    f"{step.path} keeps its later configuration. To publish the loaded one, run "
-                    f"`zkpy config rollback {step.path} {step.version}`."
+                step.keep(
+                    "has a later configuration; to publish the loaded one, run "
+                    f"`zkpy config rollback {step.path} {step.version}`"
                 )
-                step.keep()
 
-    def skip_numbers(self, limit: int) -> None:
-        """Spend the limit on the parents of sequential znodes first, and on small gaps first."""
-        urgent, others = [], []
+    def skip_numbers(self, limit: int) -> Shortfall:
+        gaps = {}
         for step in self.steps:
-            needed = _number_after_children(step)
-            gap = (step.sequence or needed) - step.found_sequence - step.missing_children
-            if gap > 0 and needed:
-                urgent.append((gap, step.path, step))
-            elif gap > 0 and (step.is_missing or step.is_unfinished or step.acl == OPEN_ACL):
-                others.append((gap, step.path, step))
-        total = 0
-        behind = []
-        for gap, path, step in sorted(urgent) + sorted(others):
-            total += gap
-            if gap <= limit:
-                step.skipped_numbers = gap
-                limit -= gap
-            else:
-                behind.append(path)
-        if behind:
-            self.notes.append(
-                f"Sequence numbers go back below {list_paths(behind)}. Locks do not mind, but new "
-                "items of a queue would overtake the loaded ones or collide with them. Before "
-                f"producers start, load again with --skip-numbers {total}, or let the queue drain."
-            )
+            sequence = step.sequence or _number_after_children(step)
+            gap = sequence - step.found_sequence - step.missing_children
+            if gap > 0:
+                step.skipped_numbers = gaps[step] = gap
+        shortfall = _spend(limit, gaps)
+        for step in shortfall.steps:
+            step.skipped_numbers = 0
+        return shortfall
+
+    def skip_versions(self, limit: int, client: Client, request_bytes: int) -> Shortfall:
+        costs = {}
+        for step in self.steps:
+            if step.version > step.found_version:
+                writes = max(_writes_at_once(client, step, request_bytes), 1)
+                repeated_bytes = step.data_writes // writes * (step.size or 0)
+                costs[step] = step.data_writes + repeated_bytes // BYTES_A_VERSION
+        shortfall = _spend(limit, costs)
+        for step in shortfall.steps:
+            step.version = 0
+        return shortfall
 
     def check_writes(self, client: Client, request_bytes: int, *, is_authenticated: bool) -> None:
         """Refuse what would stop the load halfway, or would disclose data."""
@@ -251,48 +273,80 @@ class Plan:
                     "--auth, such as digest:NAME:PASSWORD. Any identity will do, and it has rights "
                     "only until the load ends"
                 )
-            size = _REQUEST_HEADER_BYTES + self._create(client, step, b"").size + (step.size or 0)
-            if size > request_bytes and (step.is_missing or step.sets_data):
+            size = _create_bytes(client, step)
+            if size > request_bytes and (step.is_missing or step.data_writes):
                 raise ConfigError(
                     f"{step.path} is too large: it needs a request of {size} bytes. If the "
                     "servers' jute.maxbuffer permits that, pass its value as --max-buffer"
                 )
 
-    def _create(self, client: Client, step: Step, data: bytes | None) -> Operation:
-        path = rooted(client, step.path)
-        request = Create(path, data, step.first_acl, flags=0)
-        return Operation(step.path, request, len(request.serialize()))
-
-    def operations(self, client: Client) -> Iterator[Operation]:
+    def operations(self, client: Client, request_bytes: int) -> Iterator[Operation]:
         for step in pipeline.with_progress(self.steps, f"of {len(self.steps):,} znodes loaded"):
-            path, data = rooted(client, step.path), self._data(step)
-            if step.is_missing:
-                yield self._create(client, step, data)
-            last = step.version
-            if step.sets_data:
-                last = max(last, step.found_version + 1)
-            size = len(path) + max(step.size or 0, step.found_size)
-            for version in range(step.found_version, last):
-                request = SetData(path, data, version)
-                yield Operation(step.path, request, size, needs_previous=bool(step.version))
-            if step.skipped_numbers:
-                yield from _skip_numbers(step, posixpath.join(path, secrets.token_hex(8)))
+            if step.is_missing or step.data_writes or step.skipped_numbers:
+                yield from _operations(client, step, self._data(step), request_bytes)
 
 
-def _skip_numbers(step: Step, child: str) -> Iterator[Operation]:
-    create = Create(child, b"", list(OPEN_ACL), flags=0)
-    delete = Delete(child, -1)
-    text = f"of {step.skipped_numbers:,} sequence numbers skipped below {step.path}"
-    for _ in pipeline.with_progress(range(step.skipped_numbers), text):
-        yield Operation(step.path, create, len(child))
-        yield Operation(step.path, delete, len(child), joins_previous=True)
+def _create_bytes(client: Client, step: Step) -> int:
+    create = Create(rooted(client, step.path), b"", step.first_acl, flags=0)
+    return _REQUEST_HEADER_BYTES + len(create.serialize()) + (step.size or 0)
+
+
+def _writes_at_once(client: Client, step: Step, request_bytes: int) -> int:
+    """Return how many empty writes fit into one multi with the znode's create and data."""
+    write_bytes = len(rooted(client, step.path).encode()) + pipeline.OPERATION_BYTES
+    room = max(request_bytes - _create_bytes(client, step), 0)
+    return min(room // write_bytes, WRITES_AT_ONCE)
+
+
+def _operations(
+    client: Client, step: Step, data: bytes | None, request_bytes: int
+) -> Iterator[Operation]:
+    """Yield the writes for one znode.  The first multi has as many of them as fit."""
+    path = rooted(client, step.path)
+    size = _create_bytes(client, step) + step.found_size
+    room = _writes_at_once(client, step, request_bytes)
+    versions = range(step.found_version, step.found_version + step.data_writes)
+    child = posixpath.join(path, secrets.token_hex(8))
+    skip = [Create(child, b"", list(OPEN_ACL), flags=0), Delete(child, -1)]
+
+    def join(requests: list[Any], data_bytes: int, *, needs_previous: bool = False) -> Operation:
+        paths_bytes = len(requests) * len(path.encode())
+        return Operation(step.path, requests, data_bytes + paths_bytes, needs_previous)
+
+    first = _set_data(path, data, versions[:room])
+    first_skips = min(step.skipped_numbers, (room - len(first)) // len(skip))
+    if step.is_missing and first:
+        first.insert(0, Create(path, b"", step.first_acl, flags=0))
+    elif step.is_missing:
+        first.append(Create(path, data, step.first_acl, flags=0))
+    first += skip * first_skips
+    if first:
+        yield join(first, size)
+
+    stride = max(room, 1)
+    starts = range(room, len(versions), stride)
+    for start in pipeline.with_progress(starts, f"of {len(starts):,} multis sent to {step.path}"):
+        writes = _set_data(path, data, versions[start : start + stride])
+        yield join(writes, size, needs_previous=True)
+
+    later_skips = step.skipped_numbers - first_skips
+    text = f"of {later_skips:,} sequence numbers skipped below {step.path}"
+    for _ in pipeline.with_progress(range(later_skips), text):
+        yield join(skip, data_bytes=0)
+
+
+def _set_data(path: str, data: bytes | None, versions: range) -> list[Any]:
+    """Return one write for each expected version.  Only the last write has the data."""
+    writes = [SetData(path, b"", version) for version in versions[:-1]]
+    if versions:
+        writes.append(SetData(path, data, versions[-1]))
+    return writes
 
 
 def _number_after_children(step: Step) -> int:
     """Return the number after that of the last sequential child, or 0 if there is none."""
     numbers = [int(child.path[-10:]) for child in step.children if _NUMBERED.search(child.path)]
-    end = step.sequence or _SEQUENCE_GUESSED_MAX
-    return max((number + 1 for number in numbers if number < end), default=0)
+    return max((number + 1 for number in numbers if number < _SEQUENCE_GUESSED_MAX), default=0)
 
 
 def _is_configuration(znode: Znode) -> bool:
