@@ -47,6 +47,7 @@ NOT_COMPILED = """
     zkpy/replica/zookeeper/audit.py zkpy/replica/zookeeper/authentication.py
     zkpy/replica/zookeeper/digest_md5.py zkpy/zab/bootstrap.py zkpy/zab/disk_watch.py
     zkpy/zab/election.py zkpy/zab/retries.py zkpy/zab/stuck_election.py zkpy/zab/sync.py
+    zkpy/zab/admission.py zkpy/zab/other_ensembles.py zkpy/zab/reports.py
 """
 """Modules with attrs classes, which mypyc cannot compile, or that run too seldom to gain."""
 COMPILER_COMMAND = shlex.split(os.environ.get("CC") or sysconfig.get_config_var("CC") or "cc")

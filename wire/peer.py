@@ -415,7 +415,7 @@ class Notification:
     """Epoch of the leader; 0 while looking for one."""
     doubts: bool = False
     """The sender has not heard its leader for `failoverTimeout` (`zab.doubts`)."""
-    is_told: bool = False
+    has_permit: bool = False
     """An operator lets that candidate, which is blank, found an ensemble without the voters that do
     not answer.  So the others elect it, and need not wait for those voters, either."""
     token: int = NO_TOKEN

@@ -38,7 +38,7 @@ def encode_notification(notification: Notification, key: bytes | None = None) ->
         *(_MAGIC, PROTOCOL_VERSION, n.role, n.standing, n.cluster_id, n.sid, n.incarnation),
         *(n.sequence, n.echo, n.round, n.leader, n.zxid, n.epoch),
     )
-    data += _TAIL.pack(n.zxid, n.doubts, n.is_told) + _TOKEN.pack(n.token)
+    data += _TAIL.pack(n.zxid, n.doubts, n.has_permit) + _TOKEN.pack(n.token)
     return data + (hmac.digest(key, data, "sha256") if key else bytes(_MAC_BYTES))
 
 
@@ -62,7 +62,7 @@ def decode_notification(data: bytes, keys: Sequence[bytes] = ()) -> Notification
             "datagram without a valid signature: compare electionKeyFile on all members"
         )
     n = Notification(role, standing, *fields)
-    n.zxid, n.doubts, n.is_told = _TAIL.unpack_from(data, _HEAD.size)
+    n.zxid, n.doubts, n.has_permit = _TAIL.unpack_from(data, _HEAD.size)
     if has_token:
         (n.token,) = _TOKEN.unpack_from(data, _HEAD.size + _TAIL.size)
     return n

@@ -93,9 +93,9 @@ def test_servers_that_all_answer_are_not_said_to_be_missing():
         run(stage, MS // 4)
         for member in stage.ensemble.members.values():
             if member.replica.zab.role is Role.LOOKING:
-                looked += not member.replica.zab.election.silent
+                looked += not member.replica.zab.status(0).silent
                 why = status_of(member.replica).why_idle
-                assert bool(why) == bool(member.replica.zab.election.silent), why
+                assert bool(why) == bool(member.replica.zab.status(0).silent), why
     assert looked
 
 

@@ -312,7 +312,7 @@ def test_a_vote_survives_encoding():
     assert len(data) == NOTIFICATION_BYTES <= 512
     assert decode_notification(data) == NOTE
     blank = attrs.evolve(NOTE, cluster_id=NO_CLUSTER, leader=-1, zxid=-1, echo=0)
-    changes = {"doubts": True}, {"is_told": True}, {"token": 2**64 - 1}
+    changes = {"doubts": True}, {"has_permit": True}, {"token": 2**64 - 1}
     for vote in (blank, *(attrs.evolve(NOTE, **each) for each in changes)):
         assert decode_notification(encode_notification(vote)) == vote
 

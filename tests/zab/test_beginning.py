@@ -61,12 +61,12 @@ def why_waiting(voter):
 # --- blank members
 
 
-@pytest.mark.parametrize(("is_told", "leader"), [(False, None), (True, 2)])
-def test_two_blank_members_go_on_without_the_third_only_if_an_operator_says_so(is_told, leader):
+@pytest.mark.parametrize(("has_permit", "leader"), [(False, None), (True, 2)])
+def test_two_blank_members_go_on_without_the_third_only_if_an_operator_says_so(has_permit, leader):
     voter = blank()
-    repeat(voter, 1000, 2, **BLANK, is_told=is_told)
+    repeat(voter, 1000, 2, **BLANK, has_permit=has_permit)
     assert voter.zab.leader == leader
-    assert (why_waiting(voter) is None) == is_told
+    assert (why_waiting(voter) is None) == has_permit
 
 
 def test_a_blank_member_says_that_it_waits_until_all_have_answered():
@@ -79,15 +79,15 @@ def test_a_blank_member_says_that_it_waits_until_all_have_answered():
 
 def test_the_operators_word_makes_a_blank_member_the_best_candidate():
     voter = blank()
-    assert not any(vote.is_told for _, vote in voter.hear(2, **BLANK))
-    voter.zab.go_on(voter.now)
-    assert voter.vote == 1 and all(vote.is_told for _, vote in voter.said())
+    assert not any(vote.has_permit for _, vote in voter.hear(2, **BLANK))
+    voter.zab.permit_bootstrap(voter.now)
+    assert voter.vote == 1 and all(vote.has_permit for _, vote in voter.said())
 
 
 def test_the_operators_word_does_not_disturb_a_member_that_has_a_leader():
     voter = blank()
     voter.hear_of_leader()
-    voter.zab.go_on(voter.now)
+    voter.zab.permit_bootstrap(voter.now)
     assert voter.said() == [] and voter.hear(2)[0][1].leader == 3
 
 
@@ -113,7 +113,7 @@ def test_one_word_of_a_member_with_data_ends_all_foundings_in_this_process(stand
     voter = blank(TOLD)
     voter.hear(2, standing=standing)
     voter.pass_time(FORGOTTEN_MS)
-    repeat(voter, 1000, 3, **BLANK, is_told=True)
+    repeat(voter, 1000, 3, **BLANK, has_permit=True)
     assert voter.vote == NO_VOTE and voter.zab.leader is None
 
 
@@ -123,7 +123,7 @@ def test_a_member_that_was_about_to_join_founds_nothing_after_a_restart():
 
 
 @pytest.mark.parametrize(
-    ("options", "sids", "is_told", "joins"),
+    ("options", "sids", "has_permit", "joins"),
     [
         (ELECTING, [2, 3], False, True),
         (ELECTING, [3], True, True),
@@ -131,18 +131,18 @@ def test_a_member_that_was_about_to_join_founds_nothing_after_a_restart():
         (replace(ELECTING, autocreate=False), [2, 3], True, False),
     ],
 )
-def test_a_blank_member_joins_a_founding_that_it_could_have_begun(options, sids, is_told, joins):
+def test_a_blank_member_joins_a_founding_that_it_could_have_begun(options, sids, has_permit, joins):
     voter = blank(options)
     for sid in sids:
         role = Role.LEADING if sid == 3 else Role.FOLLOWING
-        voter.hear(sid, **FOUNDER, role=role, leader=3, is_told=is_told)
+        voter.hear(sid, **FOUNDER, role=role, leader=3, has_permit=has_permit)
     voter.pass_time(ELECTING.resend_ms)
     assert (voter.zab.leader == 3) == joins
 
 
 def test_a_vote_that_is_told_to_found_does_not_beat_a_log_with_a_voter_set():
     voter = Voter(record_of(CLUSTER, epoch=1))
-    voter.hear(2, standing=Standing.FOUNDING, zxid=0, is_told=True)
+    voter.hear(2, standing=Standing.FOUNDING, zxid=0, has_permit=True)
     assert voter.vote == 1
 
 
@@ -175,7 +175,7 @@ def test_a_founder_may_begin_again_once_the_others_of_its_founding_are_gone():
     voter = unfinished()
     voter.hear(2, **FOUNDER)
     voter.pass_time(FORGOTTEN_MS)
-    assert voter.zab.member.may_found and voter.said()[-1][1].is_told
+    assert voter.zab.member.may_found and voter.said()[-1][1].has_permit
 
 
 def test_a_founding_without_a_quorum_is_not_resumed():
@@ -206,7 +206,7 @@ def test_a_blank_member_elects_the_one_with_the_backup_and_is_no_candidate():
     voter = blank(TOLD)
     voter.hear(2, **COPY | {"leader": NO_VOTE, "zxid": -1})
     assert voter.vote == NO_VOTE and "restored data serves when" in why_waiting(voter)
-    repeat(voter, 1000, 2, **COPY, is_told=True)
+    repeat(voter, 1000, 2, **COPY, has_permit=True)
     assert voter.zab.leader == 2
 
 
@@ -220,7 +220,7 @@ def test_a_blank_member_that_has_heard_of_a_backup_founds_no_empty_ensemble():
 def test_the_backup_of_a_server_that_no_file_names_is_not_restored():
     voter = blank()
     voter.hear(9, **COPY)
-    voter.hear(2, **BLANK, is_told=True)
+    voter.hear(2, **BLANK, has_permit=True)
     assert not voter.zab.member.may_found
 
 
@@ -240,7 +240,7 @@ def test_a_restored_member_joins_only_an_ensemble_from_its_backup(cluster_id, le
 
 def test_a_restored_member_joins_no_founding_without_its_backup():
     voter = restored()
-    voter.hear_of_leader(**FOUNDER, is_told=True)
+    voter.hear_of_leader(**FOUNDER, has_permit=True)
     assert voter.zab.leader is None
 
 
@@ -356,7 +356,7 @@ def test_of_two_seeds_that_held_their_data_the_smaller_one_gives_the_other_time(
 def test_a_founder_does_not_go_on_asking_like_a_seed():
     voter = blank()
     for sid in (2, 3):
-        voter.hear(sid, **BLANK | {"leader": 1, "is_told": False})
+        voter.hear(sid, **BLANK | {"leader": 1, "has_permit": False})
     voter.pass_time(ELECTING.beat_ms)
     assert voter.zab.role is Role.LEADING
     assert [vote for _, vote in voter.said() if vote.echo == 0] == []
@@ -426,7 +426,7 @@ def test_a_new_reason_for_waiting_is_logged_at_once():
 
 def test_a_founder_without_a_voter_set_adopts_the_vote_of_kin_that_is_told_to_found():
     voter = Voter(record_of(OTHER, epoch=1), [])
-    voter.hear(2, **FOUNDER, zxid=0, is_told=True)
+    voter.hear(2, **FOUNDER, zxid=0, has_permit=True)
     assert voter.vote == 2
 
 

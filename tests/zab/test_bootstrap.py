@@ -3,10 +3,10 @@
 import pytest
 
 from zkpy.wire.peer import NO_CLUSTER, Standing
-from zkpy.zab.bootstrap import Beginner, Permit, explain_restore, find_restore
+from zkpy.zab.bootstrap import BootstrapCheck, Permit, explain_restore, find_restore
 from zkpy.zab.origin import id_with
 from zkpy.zab.quorum import VoterSet
-from zkpy.zab.stuck_election import Report
+from zkpy.zab.reports import Report
 
 OURS, THEIRS = b"one ensemble....", b"another ensemble"
 PATIENCE = 3000
@@ -19,13 +19,13 @@ REPAIRED = Report(Standing.SUSPECT, NO_CLUSTER, False, leader=1)
 RUNS = Report(Standing.MEMBER, THEIRS, False, leader=3)
 
 
-def beginner(cluster_id, permit):
-    return Beginner(1, 50, cluster_id, VoterSet.of([1, 2, 3]), [2, 3], permit, PATIENCE)
+def check_for(cluster_id, permit):
+    return BootstrapCheck(1, 50, cluster_id, VoterSet.of([1, 2, 3]), [2, 3], permit, PATIENCE)
 
 
 @pytest.mark.parametrize("permit", list(Permit))
 def test_a_blank_member_needs_the_word_of_all(permit):
-    blank = beginner(NO_CLUSTER, permit)
+    blank = check_for(NO_CLUSTER, permit)
     assert blank.may_begin({2: BLANK, 3: BLANK}, 0, 0)
     assert not blank.may_begin({2: BLANK}, 9 * PATIENCE, 0)
     said = blank.explain({2: BLANK}, 0)
@@ -46,7 +46,7 @@ def test_a_blank_member_needs_the_word_of_all(permit):
     ],
 )
 def test_a_seed_begins_when_no_other_ensemble_can_run(words, permit, waited):
-    seed = beginner(OURS, permit)
+    seed = check_for(OURS, permit)
     assert seed.may_begin(words, waited, waited)
     assert not waited or not seed.may_begin(words, waited - 1, waited - 1)
 
@@ -63,7 +63,7 @@ def test_a_seed_begins_when_no_other_ensemble_can_run(words, permit, waited):
     ],
 )
 def test_a_seed_never_begins_beside_another_ensemble(words, permit, why):
-    seed = beginner(OURS, permit)
+    seed = check_for(OURS, permit)
     assert not seed.may_begin(words, 9 * PATIENCE, 9 * PATIENCE)
     assert why in seed.explain(words, 9 * PATIENCE)
 
@@ -105,7 +105,7 @@ def test_no_backup_is_restored_beside_other_data(other, why):
     ],
 )
 def test_a_seed_waits_only_for_members_that_may_hold_other_data(word, waits):
-    assert beginner(OURS, Permit.TOLD).may_begin({2: BLANK, 3: word}, 0, 0) != waits
+    assert check_for(OURS, Permit.TOLD).may_begin({2: BLANK, 3: word}, 0, 0) != waits
 
 
 @pytest.mark.parametrize(
@@ -114,4 +114,4 @@ def test_a_seed_waits_only_for_members_that_may_hold_other_data(word, waits):
 def test_a_seed_gives_time_only_to_one_with_a_better_vote(zxid, since, begins):
     words = {2: Report(Standing.MEMBER, THEIRS, True, 2, zxid, since), 3: BLANK}
     now = PATIENCE - (zxid < 50)
-    assert beginner(OURS, Permit.HELD).may_begin(words, now, now) == begins
+    assert check_for(OURS, Permit.HELD).may_begin(words, now, now) == begins

@@ -45,10 +45,10 @@ def test_a_member_adopts_a_better_vote_and_sends_it():
 
 def test_an_operator_who_lets_it_go_on_again_and_again_does_not_disturb_the_search():
     voter = Voter()
-    voter.zab.go_on(voter.now)
+    voter.zab.permit_bootstrap(voter.now)
     assert voter.said(), "the others learn of it"
     voter.hear(3)
-    voter.zab.go_on(voter.now)
+    voter.zab.permit_bootstrap(voter.now)
     assert voter.vote == 3 and not voter.said()
 
 

@@ -232,7 +232,7 @@ def test_a_seed_serves_at_once_with_a_permit_or_if_its_files_name_no_other_voter
 
 def test_a_waiting_seed_serves_within_a_beat_when_an_operator_lets_it():
     driver = seed(Permit.NONE)
-    driver.zab.go_on(driver.now)
+    driver.zab.permit_bootstrap(driver.now)
     driver.pass_time(OPTIONS.beat_ms)
     assert driver.zab.serving
 

@@ -13,7 +13,8 @@ from tests.zab.voters import ELECTING, Voter
 from zkpy.wire.peer import Ack, AckEpoch, Role, SnapBegin, Standing, Trunc
 from zkpy.zab.election import JOINERS_MAX
 from zkpy.zab.quorum import VoterSet
-from zkpy.zab.stuck_election import Report, why_stuck
+from zkpy.zab.reports import Report
+from zkpy.zab.stuck_election import why_stuck
 
 OLD, NEW, OBSERVER, REMOVED = 2, 5, 4, 9
 """With server 1, OLD is a quorum of the old voters only, and NEW of the new ones only."""
@@ -174,7 +175,7 @@ DECISIONS = {
 }
 NEVER_JOINT = {
     # A founding has the voters of the files.
-    "_update_founding",
+    "update_terms",
     "_has_enough",
     "is_only_ensemble",
     "may_begin",

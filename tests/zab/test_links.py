@@ -268,7 +268,7 @@ INPUTS = {
     "snapshot_end": lambda zab: zab.snapshot_end(3, 0),
     "send": lambda zab: zab.send(2, b""),
     "resign": lambda zab: zab.resign("a test", 1000),
-    "go_on": lambda zab: zab.go_on(1000),
+    "permit_bootstrap": lambda zab: zab.permit_bootstrap(1000),
     "link_up": lambda zab: zab.link_up(4, 1000),
     "snap_loaded": lambda zab: zab.snap_loaded(1000),
 }

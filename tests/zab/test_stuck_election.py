@@ -5,9 +5,9 @@ import pytest
 from tests.zab.scripted import VOTERS
 from tests.zab.voters import Voter
 from zkpy.wire.peer import Role, Standing
-from zkpy.zab.election import REMIND_MS
 from zkpy.zab.quorum import VoterSet
-from zkpy.zab.stuck_election import Report, why_stuck
+from zkpy.zab.reports import Report
+from zkpy.zab.stuck_election import REMIND_MS, why_stuck
 
 X, Y, NONE = b"one ensemble....", b"another ensemble", bytes(16)
 SOUND = Report(Standing.MEMBER, X, True)
@@ -57,8 +57,12 @@ def test_a_joint_set_needs_sound_voters_in_both_sets():
     assert why_stuck(joint, words | {4: SOUND}) is None
 
 
+def why_waiting(voter):
+    return voter.zab.status(voter.now).why_waiting
+
+
 def is_lost(voter):
-    return voter.zab.election.why_stuck is not None
+    return "no leader can be elected" in (why_waiting(voter) or "")
 
 
 def alarm(voter):
@@ -123,11 +127,11 @@ def test_members_of_other_ensembles_explain_a_missing_leader():
     hear_stranger(voter, 3, Role.LEADING)
     hear_stranger(voter, 2, Role.FOLLOWING)
     voter.pass_time(voter.zab.options.resend_cap_ms)
-    why = voter.zab.election.strangers
+    why = why_waiting(voter)
     assert why is not None and voter.zab.role is Role.LOOKING
     assert all(f"server {sid} belongs to another ensemble" in why for sid in (2, 3))
     voter.pass_time(20_000)
-    assert voter.zab.election.strangers is None, "they have been silent for too long"
+    assert why_waiting(voter) is None, "they have been silent for too long"
 
 
 def test_a_follower_reports_members_of_other_ensembles():
@@ -137,7 +141,7 @@ def test_a_follower_reports_members_of_other_ensembles():
     assert voter.zab.dial == 3
     told = hear_stranger(voter, 2)
     assert told is not None and told.startswith("server 2 belongs to another ensemble")
-    assert voter.zab.election.strangers is None
+    assert why_waiting(voter) is None
 
 
 @pytest.mark.parametrize(
@@ -151,7 +155,7 @@ def test_a_follower_reports_members_of_other_ensembles():
 def test_members_that_may_join_are_not_reported_as_strangers(changes):
     voter = Voter()
     assert hear_stranger(voter, 2, **changes) is None
-    assert voter.zab.election.strangers is None
+    assert why_waiting(voter) is None
 
 
 def test_a_leader_ends_the_alarm():
@@ -165,8 +169,8 @@ def test_a_leader_ends_the_alarm():
 
 def test_voters_are_silent_until_a_datagram_comes():
     voter = Voter()
-    silent = voter.zab.election.silent
+    silent = voter.zab.status(voter.now).silent
     assert silent and voter.zab.member.me not in silent
     for sid in silent:
         voter.hear(sid)
-        assert sid not in voter.zab.election.silent
+        assert sid not in voter.zab.status(voter.now).silent

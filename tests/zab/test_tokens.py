@@ -33,7 +33,7 @@ def test_a_blank_member_stays_out_of_a_cluster_with_another_token():
     driver.sent()
     assert "server 3 has another --initial-cluster-token" in driver.last.alarm
     driver.pass_time(5000)
-    assert driver.zab.dial is None and "server 2 has" in driver.zab.election.other_tokens
+    assert driver.zab.dial is None and "server 2 has" in driver.zab.status(driver.now).why_waiting
 
 
 @pytest.mark.parametrize(
@@ -53,7 +53,12 @@ def test_only_a_token_of_its_own_lets_a_member_found_beside_data(
 ):
     options = replace(ELECTING, token=OURS, has_own_token=has_own_token, permit=Permit.TOLD)
     driver = Driver(None, [], options=options)
-    blank = {"standing": Standing.BLANK, "cluster_id": NO_CLUSTER, "is_told": True, "token": OURS}
+    blank = {
+        "standing": Standing.BLANK,
+        "cluster_id": NO_CLUSTER,
+        "has_permit": True,
+        "token": OURS,
+    }
     other = {"standing": standing, "cluster_id": cluster_id, "token": THEIRS}
     for sequence in range(1, 50):
         for sid, fields in (3, blank), (2, other):

@@ -400,7 +400,7 @@ class Server:
         ends = (serving, self._outcome)
         while not (await asyncio.wait(ends, timeout=LOOK_S, return_when=FIRST_COMPLETED))[0]:
             if markers.exists(self.config.data_dir, markers.INITIALIZE):
-                self.driver.go_on()
+                self.driver.permit_bootstrap()
         self._complaint.cancel()
         self.driver.after_pass.remove(look)
 

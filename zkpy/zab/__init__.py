@@ -50,7 +50,9 @@ Lasting state  member (what outlives a role), window (the log in memory), stagin
 Queues         outbox (for other members), inbox (for the replica), disk_queue (for the disk)
 Leader's parts progress (each learner), batches and stream (when and what it sends), rounds (pings),
                founding, hand_over
-First start    bootstrap (who may begin an ensemble), origin (the backup of a restored one)
+First start    bootstrap (who may begin an ensemble), origin (the backup of a restored one),
+               admission (which members belong together), reports (what the others say about
+               themselves), other_ensembles (other tokens and cluster ids)
 Trouble        silence and doubts (when a silent leader is left), retries, stuck_election,
                disk_watch
 Metrics        counts, leader_metrics

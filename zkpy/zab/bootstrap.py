@@ -33,8 +33,8 @@ from enum import IntEnum
 from zkpy.wire.peer import NO_CLUSTER
 from zkpy.zab.origin import NO_ORIGIN, origin_of
 from zkpy.zab.quorum import VoterSet
+from zkpy.zab.reports import Report
 from zkpy.zab.standing import FOUNDERS, SETTLED
-from zkpy.zab.stuck_election import Report
 
 
 class Permit(IntEnum):
@@ -49,8 +49,8 @@ class Permit(IntEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Beginner:
-    """A member that could begin an ensemble."""
+class BootstrapCheck:
+    """Decides by the table above whether one member may begin an ensemble."""
 
     me: int
     last: int
@@ -122,7 +122,7 @@ class Beginner:
     def explain(self, reports: Mapping[int, Report], now: int) -> str:
         """Why it waits, for the operator."""
         silent = self.silent(reports)
-        go_on = "`zkpy init` with this server's zoo.cfg or --data-dir lets it go on"
+        advice = "`zkpy init` with this server's zoo.cfg or --data-dir lets it go on"
         if self.restores:
             return (
                 "no ensemble yet: restored data serves when a majority of the voters is there, "
@@ -139,7 +139,7 @@ class Beginner:
                 f"there. {_unheard(silent)}"
             )
             if self._has_enough(silent):
-                text += f". {go_on} without {_them(silent)}"
+                text += f". {advice} without {_them(silent)}"
             return text
         running = self.running(reports)
         holders = self.holders(reports, now)
@@ -154,11 +154,11 @@ class Beginner:
         if holders:
             return (
                 f"{_named(holders)} and this server have data of different ensembles. Start those "
-                f"whose data is not needed with empty data directories; or {go_on} beside them"
+                f"whose data is not needed with empty data directories; or {advice} beside them"
             )
         return (
             "this server's files name other voters, which might run another ensemble, and it has "
-            f"data of its own. {_unheard(silent)}. {go_on} without {_them(silent)}"
+            f"data of its own. {_unheard(silent)}. {advice} without {_them(silent)}"
         )
 
 

@@ -7,7 +7,7 @@ heard of: greatest last zxid, then greatest server id. Votes are compared within
 round replaces an earlier one. A candidate wins with the votes of a quorum, after a short wait for a
 better vote.
 
-Members take part in three ways:
+Members take part in three ways, and `admission` decides which members belong together:
 
     electors   members with a record of this ensemble, or, while a founding is possible,
                blank ones (among themselves); only voters are candidates, and decide
@@ -27,17 +27,15 @@ count; it gets one short answer, from which the sender learns the echo.
 
 from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from zkpy.base import zxid as zxids
-from zkpy.wire.peer import NO_CLUSTER, NO_TOKEN, NO_VOTE, Notification, Role, Standing
-from zkpy.zab.bootstrap import Beginner, Permit, explain_restore, find_restore
+from zkpy.wire.peer import NO_VOTE, Notification, Role
+from zkpy.zab.admission import Admission
+from zkpy.zab.bootstrap import Permit
 from zkpy.zab.doubts import Doubts
 from zkpy.zab.member import Member
-from zkpy.zab.origin import origin_of
 from zkpy.zab.retries import Retries
-from zkpy.zab.standing import FOUNDERS, RECORDED, SETTLED
-from zkpy.zab.stuck_election import Report, why_stuck
 
 FRESH_RESENDS: Final = 3
 """Answers and votes are forgotten after this many resend periods of the longest kind."""
@@ -47,19 +45,17 @@ If a datagram with this very round is forged, later elections stay in it and tel
 sequence alone."""
 JOINERS_MAX: Final = 64
 """Limit on remembered senders that no configuration names, since any host can claim to be one."""
-REMIND_MS: Final = 60_000
-"""The alarm that no leader can be elected is repeated after this time."""
 
 
 class Vote(NamedTuple):
     """A candidate, with the fields of a `Notification`.  The greater vote is better."""
 
-    is_told: bool
+    has_permit: bool
     zxid: int
     leader: int
 
 
-NOBODY: Final = Vote(is_told=False, zxid=-1, leader=NO_VOTE)
+NOBODY: Final = Vote(has_permit=False, zxid=-1, leader=NO_VOTE)
 
 
 @dataclass(slots=True)
@@ -84,8 +80,9 @@ class _Claim:
 class Election:
     """Lives as long as the process; `begin` starts a search and `end` ends it."""
 
-    def __init__(self, local: Member) -> None:
+    def __init__(self, local: Member, admission: Admission) -> None:
         self.local = local
+        self._admission = admission
         self.round = 0
         self.looking = False
         self.vote = NOBODY
@@ -102,21 +99,6 @@ class Election:
         self._resend_at = 0
         self._finalize_at: int | None = None
         self._checked_at = -1
-        self.why_stuck: str | None = None
-        """Why this search cannot succeed (see `stuck_election`)."""
-        self._strangers: dict[int, bytes] = {}
-        """Server -> cluster id of another ensemble that was reported to the operator."""
-        self._other_tokens: set[int] = set()
-        """Members whose last datagram was ignored for its token."""
-        self._reports: dict[int, tuple[Report, int]] = {}
-        """Voter -> its last report about itself since this search began, and when it came."""
-        self._last_alarm = ""
-        self._remind_at = 0
-        self._began = 0
-        """When this search began."""
-        self._has_begun = False
-        """This member is a seed, and has begun its ensemble: see `bootstrap`."""
-        self._ask_at = 0
 
     # --- from the owner
 
@@ -135,11 +117,9 @@ class Election:
         self._epoch = 0
         self.round = min(self.round + step, ROUND_MAX)
         self._interval = self.local.options.resend_ms
-        self._reports.clear()
         self.doubts.forget()
-        self.why_stuck = None
-        self._began = now
-        self._update_founding()
+        self._admission.begin_search(now)
+        self._update_terms()
         self._restart(now)
 
     def _restart(self, now: int) -> None:
@@ -152,7 +132,6 @@ class Election:
     def end(self, role: Role, leader: int, epoch: int) -> None:
         """A leader, or its epoch, is known: only answer from here on."""
         self.looking = False
-        self.why_stuck = None
         self._role = role
         self._epoch = epoch
         self.vote = self._vote_for(leader)
@@ -171,7 +150,7 @@ class Election:
         local = self.local
         return Vote(local.permit > Permit.NONE and local.may_found, local.log.last, leader)
 
-    def go_on(self, now: int) -> None:
+    def permit_bootstrap(self, now: int) -> None:
         """An operator lets this member begin an ensemble now.  The shell repeats it while the
         operator's mark is there: only the first time begins the search again."""
         is_news = self.local.permit < Permit.HELD
@@ -194,21 +173,22 @@ class Election:
             # Adopting it would leave no later round: the next one could not be encoded, so one
             # datagram would have crashed this process (ZOOKEEPER-3769).
             return False
-        if self._has_other_token(datagram):
-            self._alarm_about_token(datagram.sid)
-            self._meet_other_cluster(datagram, now)
+        terms = self._admission.terms
+        if not self._admission.check_token(datagram):
+            self._restart_if_changed(terms, now)
             return False
         peer = self._peers.get(datagram.sid)
         known = peer is not None and peer.incarnation == datagram.incarnation
         if peer is not None and known and datagram.sequence <= peer.sequence:
             return False
-        self._other_tokens.discard(datagram.sid)
         self._remember(datagram)
-        self._meet(datagram, now)
+        self._admission.record(datagram, now)
+        self._update_terms()
+        self._restart_if_changed(terms, now)
         asks = datagram.role == Role.LOOKING
         if self.looking:
             asks = self._record(datagram, now)
-        elif self._is_kin(datagram) and local.voters.is_voter(datagram.sid):
+        elif self._admission.is_same_ensemble(datagram) and local.voters.is_voter(datagram.sid):
             self.doubts.record(datagram, self.vote.leader, self._epoch, now)
         if self.doubts.needs_answer(datagram, local.options.resend_ms, now):
             self.doubts.record_answer(datagram.sid, local.options.resend_ms, now)
@@ -223,72 +203,29 @@ class Election:
         peers = self._peers
         peers.pop(datagram.sid, None)
         peers[datagram.sid] = datagram
-        named = self._named()
+        named = self.local.known_members
         joiners = [sid for sid in peers if sid not in named]
         if len(joiners) > JOINERS_MAX:
-            for known in self._by_sender():
-                known.pop(joiners[0], None)
+            oldest = joiners[0]
+            del peers[oldest]
+            self._ballots.pop(oldest, None)
+            self._claims.pop(oldest, None)
+            self._admission.forget(oldest)
 
-    def _named(self) -> set[int]:
-        local = self.local
-        return set(local.voters.everyone() + local.options.voters.everyone())
-
-    def _by_sender(self) -> list[dict[int, Any]]:
-        return [self._peers, self._reports, self._ballots, self._claims, self._strangers]
-
-    def _meet(self, datagram: Notification, now: int) -> None:
-        """The first member that is not blank voids all that blank members have agreed on."""
-        local = self.local
-        before = local.may_found, local.restores
-        local.maybe_veto(datagram.standing, datagram.cluster_id)
-        report = self._report_of(datagram, now)
-        self._reports[datagram.sid] = report, now
-        if self._is_stranger(report):
-            self._alarm_about_stranger(datagram)
-        self._update_founding()
-        if self.looking and before != (local.may_found, local.restores):
-            self._restart(now)
-
-    def _update_founding(self) -> None:
-        """Decide which founding this member can take part in, by what it hears at present."""
-        local = self.local
-        if local.standing not in FOUNDERS:
-            return
-        reports = self._heard_of_listed
-        kin = {
-            sid: report for sid, report in reports.items() if report.cluster_id == local.cluster_id
-        }
-        is_behind = any(
-            report.leader in kin and report.zxid > local.log.last for report in kin.values()
-        )
-        has_quorum = local.standing is Standing.FOUNDING and local.voters.won([local.me, *kin])
-        resumes = is_behind and has_quorum
-        if resumes and not local.resumes and self.looking:
-            # Within one round, its vote to found would come back from those that have adopted it.
+    def _update_terms(self) -> None:
+        needs_new_round = self._admission.update_terms()
+        if needs_new_round and self.looking:
             self.round = min(self.round + 1, ROUND_MAX)
-        local.set_founding(find_restore(local.origin, reports), resumes=resumes)
 
-    @property
-    def _heard_of_listed(self) -> dict[int, Report]:
-        listed = self.local.options.voters.everyone()
-        return {sid: report for sid, report in self._heard.items() if sid in listed}
-
-    def _report_of(self, datagram: Notification, now: int) -> Report:
-        looks = datagram.role == Role.LOOKING
-        since = now
-        if datagram.sid in self._reports:
-            before, _ = self._reports[datagram.sid]
-            if before.looks == looks and before.cluster_id == datagram.cluster_id:
-                since = before.since
-        return Report(
-            datagram.standing, datagram.cluster_id, looks, datagram.leader, datagram.zxid, since
-        )
+    def _restart_if_changed(self, terms: tuple[bool, bytes], now: int) -> None:
+        if self.looking and terms != self._admission.terms:
+            self._restart(now)
 
     def _record(self, datagram: Notification, now: int) -> bool:
         """Record a vote or an answer; whether the sender needs an answer."""
         if datagram.role == Role.LOOKING:
             self._claims.pop(datagram.sid, None)
-            if not self._may_agree(datagram):
+            if not self._admission.may_vote_with(datagram):
                 return False
             return self._record_ballot(datagram, now)
         self._ballots.pop(datagram.sid, None)
@@ -298,7 +235,7 @@ class Election:
     def _record_ballot(self, datagram: Notification, now: int) -> bool:
         if datagram.round < self.round:
             return True
-        vote = Vote(datagram.is_told, datagram.zxid, datagram.leader)
+        vote = Vote(datagram.has_permit, datagram.zxid, datagram.leader)
         later = datagram.round > self.round
         if later:
             self.round = datagram.round
@@ -321,30 +258,8 @@ class Election:
             self._interval = self.local.options.resend_ms
             self._broadcast(now)
 
-    def _may_agree(self, datagram: Notification) -> bool:
-        """Whether both members can take part in the same election.
-
-        Members of one ensemble can, whatever voter sets they know. The set known here may be an old
-        one, and a newer set, unknown here, may need this member. Each member decides at the count
-        which votes it counts.
-        """
-        if self._is_kin(datagram):
-            # A vote that is told to found beats a longer log, which it would find again and again.
-            return not (datagram.is_told and self.local.voters.version)
-        voters = self.local.voters
-        blank = self.local.may_found and datagram.standing in FOUNDERS
-        known = datagram.leader == NO_VOTE or voters.is_voter(datagram.leader)
-        return blank and known and voters.is_voter(datagram.sid)
-
-    def _is_kin(self, datagram: Notification) -> bool:
-        return (
-            self.local.standing in RECORDED
-            and datagram.standing in RECORDED
-            and datagram.cluster_id == self.local.cluster_id
-        )
-
     def _record_claim(self, datagram: Notification, now: int) -> None:
-        if not self._may_join(datagram):
+        if not self._admission.may_join(datagram):
             self._claims.pop(datagram.sid, None)
             return
         old = self._claims.get(datagram.sid)
@@ -354,96 +269,6 @@ class Election:
         self._claims[datagram.sid] = _Claim(
             datagram.role, datagram.leader, datagram.epoch, datagram.round, since, now
         )
-
-    def _may_join(self, datagram: Notification) -> bool:
-        """Members stay with their ensemble. Blank ones join any, except a founding that is
-        vetoed.  Restored ones join only an ensemble from their backup."""
-        local = self.local
-        if local.standing in SETTLED and any(local.cluster_id):
-            return datagram.cluster_id == local.cluster_id
-        origin = origin_of(datagram.cluster_id)
-        if datagram.standing == Standing.MEMBER or datagram.cluster_id == local.cluster_id:
-            return not local.origin or origin == local.origin
-        agrees = local.may_found and origin == local.restores
-        return agrees and (datagram.is_told or self._has_all())
-
-    # --- members of other ensembles
-
-    def _is_stranger(self, report: Report) -> bool:
-        """Whether that member belongs to another ensemble: neither will ever join the other."""
-        own = self.local.cluster_id
-        both = self.local.standing in SETTLED and report.standing in SETTLED
-        return both and NO_CLUSTER not in (own, report.cluster_id) and own != report.cluster_id
-
-    def _has_other_token(self, datagram: Notification) -> bool:
-        """A member without data must not found or join a cluster that it is not meant for.  Once
-        it has data, the cluster id or the origin keeps it apart."""
-        local = self.local
-        own = self.local.options.token
-        if datagram.token == own or NO_TOKEN in (datagram.token, own) or local.origin:
-            return False
-        return local.standing in FOUNDERS or local.cluster_id == NO_CLUSTER
-
-    def _meet_other_cluster(self, datagram: Notification, now: int) -> None:
-        """Data with another token vetoes an empty ensemble too, unless an operator has given this
-        member a token.  A restored backup that waits for its ensemble vetoes in any case."""
-        local = self.local
-        if local.options.has_own_token and datagram.standing in SETTLED:
-            return
-        could_found = local.may_found
-        local.maybe_veto(datagram.standing, datagram.cluster_id)
-        if self.looking and could_found != local.may_found:
-            self._restart(now)
-
-    def _alarm_about_token(self, sid: int) -> None:
-        if sid in self._named() and sid not in self._other_tokens:
-            self._other_tokens.add(sid)
-            self.local.outbox.raise_alarm(_describe_token(sid))
-
-    def _alarm_about_stranger(self, datagram: Notification) -> None:
-        """Report it once: it sends again and again, and may share its number with one of ours."""
-        if self._strangers.get(datagram.sid) != datagram.cluster_id:
-            self._strangers[datagram.sid] = datagram.cluster_id
-            stranger = self._describe_stranger(datagram.sid, datagram.cluster_id)
-            self.local.outbox.raise_alarm(
-                f"{stranger}, so the two cannot work together. "
-                "Check that dataDir is right on both. If one of them has no data to keep, start it "
-                "with an empty directory, and it joins the other"
-            )
-
-    def _describe_stranger(self, sid: int, cluster_id: bytes) -> str:
-        return (
-            f"server {sid} belongs to another ensemble "
-            f"(cluster id {cluster_id.hex()}, this server's is {self.local.cluster_id.hex()})"
-        )
-
-    @property
-    def silent(self) -> list[int]:
-        """Voters from which nothing has come lately, while this member looks for a leader."""
-        if not self.looking:
-            return []
-        others = [sid for sid in self.local.voters.voters() if sid != self.local.me]
-        return [sid for sid in others if sid not in self._reports]
-
-    @property
-    def strangers(self) -> str | None:
-        """Members of other ensembles that answer while this one looks for a leader."""
-        if not self.looking:
-            return None
-        reports = [(sid, self._reports[sid][0]) for sid in sorted(self._reports)]
-        texts = [
-            self._describe_stranger(sid, report.cluster_id)
-            for sid, report in reports
-            if self._is_stranger(report)
-        ]
-        return "; ".join(texts) or None
-
-    @property
-    def other_tokens(self) -> str | None:
-        """Members that this one ignores for their token while it looks for a leader."""
-        if not self.looking or not self._other_tokens:
-            return None
-        return "; ".join(_describe_token(sid) for sid in sorted(self._other_tokens))
 
     # --- time
 
@@ -462,42 +287,22 @@ class Election:
         if self.looking and now >= self._resend_at:
             cap = self.local.options.resend_cap_ms
             self._interval = min(2 * self._interval, cap)
-            before = self.local.may_found, self.local.restores
+            terms = self._admission.terms
             self._forget(now)
-            self._update_founding()
-            if before == (self.local.may_found, self.local.restores):
+            self._update_terms()
+            if terms == self._admission.terms:
                 self._broadcast(now)
             else:
                 self._restart(now)
-            self._alarm_if_stuck(now)
+            self._admission.alarm_if_stuck(now)
 
     def _forget(self, now: int) -> None:
         oldest = now - FRESH_RESENDS * self.local.options.resend_cap_ms
-        self._reports = {
-            sid: (report, at) for sid, (report, at) in self._reports.items() if at >= oldest
-        }
+        self._admission.forget_before(oldest)
         self._ballots = {
             sid: ballot for sid, ballot in self._ballots.items() if ballot.at >= oldest
         }
         self._claims = {sid: claim for sid, claim in self._claims.items() if claim.at >= oldest}
-
-    def _alarm_if_stuck(self, now: int) -> None:
-        """Report that no leader can be elected, and repeat it from time to time.
-
-        A blank member does not: it knows only a configuration file, which may name more voters than
-        the ensemble has so far.
-        """
-        local = self.local
-        self.why_stuck = None
-        if local.standing in FOUNDERS:
-            self.why_stuck = explain_restore(local.me, local.origin, self._heard_of_listed)
-        if local.standing is not Standing.BLANK and self.why_stuck is None:
-            me = Report(local.standing, local.cluster_id, looks=True)
-            self.why_stuck = why_stuck(local.voters, {**self._heard, local.me: me})
-        if self.why_stuck and (self.why_stuck != self._last_alarm or now >= self._remind_at):
-            local.outbox.raise_alarm(self.why_stuck)
-            self._last_alarm = self.why_stuck
-            self._remind_at = now + REMIND_MS
 
     # --- decisions
 
@@ -512,10 +317,9 @@ class Election:
         elected = self._count_votes(now)
         if elected is None or not self._may_try(elected, now):
             return None
-        if not self._may_begin(now):
+        if not self._admission.may_begin(now, winner_has_permit=self.vote.has_permit):
             return None
-        if self.local.voters_to_ask and self._beginner().is_seed:
-            self._has_begun = True
+        self._admission.record_election()
         return elected
 
     def epoch_of(self, leader: int) -> int:
@@ -527,72 +331,6 @@ class Election:
 
     def _may_try(self, leader: int, now: int) -> bool:
         return self.retries.allows(leader, self.epoch_of(leader), now)
-
-    # --- beginning an ensemble
-
-    def _beginner(self) -> Beginner:
-        local = self.local
-        return Beginner(
-            local.me,
-            local.log.last,
-            NO_CLUSTER if local.may_found else local.cluster_id,
-            local.options.voters,
-            local.voters_to_ask,
-            local.permit,
-            local.options.founding_wait_ms,
-            bool(local.restores),
-        )
-
-    @property
-    def _heard(self) -> dict[int, Report]:
-        return {sid: report for sid, (report, _) in self._reports.items()}
-
-    def _has_all(self) -> bool:
-        """Whether all voters in the files have answered."""
-        return not self._beginner().silent(self._heard)
-
-    def _may_begin(self, now: int) -> bool:
-        """Whether this member may lead, or follow, as the election has decided."""
-        local = self.local
-        if self._has_begun or not local.voters_to_ask:
-            return True
-        if local.may_found and self.vote.is_told:
-            return True
-        return self._beginner().may_begin(self._heard, now - self._began, now)
-
-    def why_waiting(self, now: int) -> str | None:
-        """Why this member does not begin an ensemble, for the operator."""
-        if not self.looking or self._has_begun or not self.local.voters_to_ask:
-            return None
-        beginner = self._beginner()
-        heard = self._heard
-        if beginner.may_begin(heard, now - self._began, now):
-            return None
-        return beginner.explain(heard, now)
-
-    def ask_others(self, now: int) -> None:
-        """A seed that leads goes on asking the voters that its log does not name.
-
-        The echo in the question is wrong: that has an answer in any case, and changes nothing at
-        the other end.
-        """
-        if self._has_begun and now >= self._ask_at:
-            self._ask_at = now + self.local.options.resend_cap_ms
-            for sid in self.local.voters_to_ask:
-                self.local.outbox.send_vote(sid, self._make_datagram(echo=0))
-
-    def find_rival(self, now: int) -> str | None:
-        """Why a seed that leads has to stop: there is another ensemble of the same servers."""
-        if not self._has_begun or not self.local.voters_to_ask:
-            return None
-        beginner = self._beginner()
-        if not beginner.running(self._heard):
-            return None
-        return beginner.explain(self._heard, now)
-
-    def yield_to_rival(self) -> None:
-        """This seed has to ask the other voters before it begins again."""
-        self._has_begun = False
 
     def _claimed_leader(self, now: int) -> int | None:
         """A member that says that it leads, the one with the latest epoch first."""
@@ -676,6 +414,11 @@ class Election:
                 echo = self._peers[sid].incarnation
             self.local.outbox.send_vote(sid, self._make_datagram(echo))
 
+    def probe(self, sid: int) -> None:
+        """Ask a member for its state.  The echo in the question is wrong: that has an answer in any
+        case, and changes nothing at the other end."""
+        self.local.outbox.send_vote(sid, self._make_datagram(echo=0))
+
     def _answer(self, datagram: Notification) -> None:
         self.local.outbox.send_vote(datagram.sid, self._make_datagram(datagram.incarnation))
 
@@ -696,13 +439,6 @@ class Election:
             self.vote.zxid,
             self._epoch,
             self.doubts.is_own,
-            self.vote.is_told,
+            self.vote.has_permit,
             local.options.token,
         )
-
-
-def _describe_token(sid: int) -> str:
-    return (
-        f"server {sid} has another --initial-cluster-token, so it belongs to another cluster, and "
-        "this server does not join it"
-    )

@@ -248,6 +248,11 @@ class Member:
         return self.restores != NO_ORIGIN
 
     @property
+    def known_members(self) -> set[int]:
+        """The members that the log or the configuration file names."""
+        return set(self.voters.everyone() + self.options.voters.everyone())
+
+    @property
     def voters_to_ask(self) -> list[int]:
         """Voters in the files that this member has to ask before it begins an ensemble: see
         `bootstrap`.  The list is empty if it cannot begin one."""

@@ -1,7 +1,7 @@
 """Whether this search for a leader can succeed, or needs an operator (rule D5).
 
 The input is what voters say about themselves in their datagrams; the result is None, or why no
-leader can be elected. Pure: no time, no messages.
+leader can be elected.
 
 The verdict needs a report of *every* voter, since one that is merely slow or away may still
 complete the quorum. And none of them may have a leader, since the voter set known here may be an
@@ -10,12 +10,17 @@ elect a leader with it.
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from typing import Final
 
-from zkpy.wire.peer import NO_VOTE, Standing
+from zkpy.wire.peer import Standing
+from zkpy.zab.bootstrap import explain_restore
+from zkpy.zab.member import Member
 from zkpy.zab.quorum import VoterSet
-from zkpy.zab.standing import RECORDED, SETTLED
+from zkpy.zab.reports import Report, Reports
+from zkpy.zab.standing import FOUNDERS, RECORDED, SETTLED
 
+REMIND_MS: Final = 60_000
+"""The alarm that no leader can be elected is repeated after this time."""
 _FAULTS = {
     Standing.SUSPECT: "has damaged data",
     Standing.BLANK: "has no data",
@@ -24,20 +29,34 @@ _FAULTS = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class Report:
-    """One voter's report about itself."""
+class StuckAlarm:
+    """Reports that no leader can be elected, and repeats it from time to time."""
 
-    standing: int
-    cluster_id: bytes
-    looks: bool
-    """The voter has no leader either."""
-    leader: int = NO_VOTE
-    """The member that it follows or votes for."""
-    zxid: int = 0
-    """The last zxid of that member."""
-    since: int = 0
-    """When the voter began to say so."""
+    def __init__(self, local: Member) -> None:
+        self._local = local
+        self.reason: str | None = None
+        """Why the present search cannot succeed."""
+        self._last_alarm = ""
+        self._remind_at = 0
+
+    def clear(self) -> None:
+        self.reason = None
+
+    def update(self, reports: Reports, now: int) -> None:
+        """A blank member does not count the voters: it knows only a configuration file, which may
+        name more voters than the ensemble has so far."""
+        local = self._local
+        self.reason = None
+        if local.standing in FOUNDERS:
+            listed = reports.of_members(local.options.voters)
+            self.reason = explain_restore(local.me, local.origin, listed)
+        if local.standing is not Standing.BLANK and self.reason is None:
+            me = Report(local.standing, local.cluster_id, looks=True)
+            self.reason = why_stuck(local.voters, {**reports.by_sender, local.me: me})
+        if self.reason and (self.reason != self._last_alarm or now >= self._remind_at):
+            local.outbox.raise_alarm(self.reason)
+            self._last_alarm = self.reason
+            self._remind_at = now + REMIND_MS
 
 
 def why_stuck(voters: VoterSet, reports: Mapping[int, Report]) -> str | None:

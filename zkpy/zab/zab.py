@@ -13,6 +13,7 @@ from zkpy.base.effects import DiskBatch, Entry, Identity, SnapEvent, SnapStep
 from zkpy.base.steps import earlier
 from zkpy.base.zxid import COUNTER_MAX
 from zkpy.wire.peer import Notification, Ping, Role, Standing
+from zkpy.zab.admission import Admission
 from zkpy.zab.counts import Counts, Timings
 from zkpy.zab.election import Election
 from zkpy.zab.leader import Leading, Phase
@@ -104,7 +105,8 @@ class Zab:
         self.keep_until: int | None = None
         """Until when clients may wait after the loss of a leader; None while this member serves,
         and if it was the leader itself."""
-        self.election = Election(self.member)
+        self._admission = Admission(self.member)
+        self.election = Election(self.member, self._admission)
         self._doubts = self.election.doubts
         """Each input reads it, and the election is not compiled."""
         self.active: ActiveRole = Looking(self.member, self.election, {})
@@ -209,7 +211,6 @@ class Zab:
 
     def status(self, now: int) -> ZabStatus:
         member = self.member
-        election = self.election
         hearing = self.active.hearing
         log = self.log
         if self.role is Role.LEADING:
@@ -218,14 +219,18 @@ class Zab:
         else:
             has_links = True
             lag = max(0, log.position(log.committed) - log.position(log.saved))
-        why = election.other_tokens or election.why_stuck or election.why_waiting(now)
+        silent: list[int] = []
+        why_waiting: str | None = None
+        if self.election.looking:
+            silent = self._admission.silent
+            why_waiting = self._admission.why_waiting(now)
         return ZabStatus(
             is_in_touch=has_links and not (hearing.doubts or hearing.is_cut_off),
             lag=lag,
             is_blank=member.standing is Standing.BLANK,
             has_slow_disk=member.disk_watch.is_slow,
-            silent=list(election.silent),
-            why_waiting=why or election.strangers,
+            silent=silent,
+            why_waiting=why_waiting,
             timings=member.timings,
         )
 
@@ -346,9 +351,9 @@ class Zab:
 
     # --- inputs
 
-    def go_on(self, now: int) -> None:
+    def permit_bootstrap(self, now: int) -> None:
         """An operator lets this member begin an ensemble now (see `bootstrap`)."""
-        self.election.go_on(now)
+        self.election.permit_bootstrap(now)
         self._finish_input(now)
 
     def receive(self, sid: int, message: object, now: int) -> None:
@@ -411,9 +416,9 @@ class Zab:
         if is_news and notification.role == Role.LOOKING and rounds_ahead >= 0:
             self.active.hear_looking(notification, again=rounds_ahead > 0)
         if self.role is Role.LEADING:
-            rival = self.election.find_rival(now)
+            rival = self._admission.find_rival(now)
             if rival is not None:
-                self.election.yield_to_rival()
+                self._admission.yield_to_rival()
                 self.active.fail(rival)
         self._finish_input(now)
 
@@ -446,7 +451,8 @@ class Zab:
         self.member.handle_timer(now)
         self.active.handle_timer(now)
         if self.role is Role.LEADING:
-            self.election.ask_others(now)
+            for sid in self._admission.take_voters_to_ask(now):
+                self.election.probe(sid)
         self._finish_input(now)
 
     def deadline(self) -> int | None:

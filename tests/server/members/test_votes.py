@@ -478,10 +478,10 @@ def test_a_joiner_cannot_echo_the_number_that_members_are_told(booth):
 @pytest.mark.parametrize("role", [LOOKING, FOLLOWING])
 def test_only_a_vote_for_a_member_that_takes_no_connection_is_void(booth, role):
     """A leader that others follow may be reached later, and no permit goes with a void vote."""
-    votes, said = booth.votes(), attrs.evolve(vote(2, role=role), zxid=5, is_told=True)
+    votes, said = booth.votes(), attrs.evolve(vote(2, role=role), zxid=5, has_permit=True)
     votes._links.is_one_way.return_value = True
     take(votes, said)
-    void = attrs.evolve(said, leader=NO_VOTE, zxid=-1, is_told=False)
+    void = attrs.evolve(said, leader=NO_VOTE, zxid=-1, has_permit=False)
     assert booth.heard == [(2, void if role == LOOKING else said)]
 
 

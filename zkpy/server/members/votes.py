@@ -189,7 +189,9 @@ class Votes:
         takes_login = self._keyring is None or self._keyring.can_follow(leader)
         can_follow = takes_login and not self._links.is_one_way(leader)
         if notification.role == Role.LOOKING and not can_follow:
-            self._receive(sid, attrs.evolve(notification, leader=NO_VOTE, zxid=-1, is_told=False))
+            self._receive(
+                sid, attrs.evolve(notification, leader=NO_VOTE, zxid=-1, has_permit=False)
+            )
         elif takes_login:
             self._receive(sid, notification)
 
