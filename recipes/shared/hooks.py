@@ -7,14 +7,13 @@ byte for each request to a socket that wakes its connection's thread.  That sock
 and then blocks every sender, that thread included.  `Hooks` wraps some methods of one client, and
 replaces the writing end of that socket.  Requests stay in kazoo's own queue until the `Window` has
 room, so their order and their errors are kazoo's.  `poll` and `wake_when_ready` only save processor
-time.
+time.  `DialHooks` makes kazoo keep the rule of `dialing.py`.
 
 A forked process shares the sockets of its parent's clients, and with gevent it even runs their
 greenlets.  So `Hooks.leave_to_parent` cuts it off from each client before any other code runs.
 """
 
 import contextlib
-import copy
 import math
 import os
 import select
@@ -26,6 +25,7 @@ import weakref
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from functools import partial
+from types import FunctionType
 from typing import Any, Final, NoReturn
 
 import kazoo.version
@@ -36,6 +36,7 @@ from kazoo.protocol.connection import ConnectionHandler
 from kazoo.protocol.paths import _prefix_root
 from kazoo.protocol.serialization import (
     Auth,
+    Connect,
     Create,
     GetACL,
     GetChildren,
@@ -44,8 +45,10 @@ from kazoo.protocol.serialization import (
     Sync,
 )
 from kazoo.protocol.states import KeeperState
+from kazoo.retry import KazooRetry
 from kazoo.security import OPEN_ACL_UNSAFE
 
+from zkpy.recipes.shared.dialing import Address, Dialing
 from zkpy.recipes.shared.interrupts import Latch, make_safe
 from zkpy.recipes.shared.window import Window
 
@@ -95,6 +98,129 @@ class Bell:
         self._writer.close()
 
 
+class HandlerView:
+    """A handler whose methods one connection may replace, although clients may share a handler."""
+
+    def __init__(self, handler: object) -> None:
+        self._handler = handler
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._handler, name)
+
+
+def dialing_of(client: KazooClient) -> Dialing:
+    """From the first call on, the client keeps the rule for dialling.  It may be running."""
+    if not hasattr(client, "_zkpy_dialing"):
+        DialHooks(client)
+    dialing: Dialing = client._zkpy_dialing
+    return dialing
+
+
+class DialHooks:
+    """Shortens kazoo's waits while it connects.  The commands use it without the other hooks."""
+
+    def __init__(self, client: KazooClient) -> None:
+        self._client = client
+        self._dialing = Dialing(client._session_timeout / 1000, len(client.hosts))
+        self._has_resolved = False
+        connection = self._connection = client._connection
+        if connection._socket is not None:
+            with contextlib.suppress(OSError):  # The connection has ended.
+                self._dialing.on_connection(self._peer(), time.monotonic())
+        self._kazoos_handler = connection.handler
+        self._kazoos_resolve = connection._expand_client_hosts
+        self._kazoos_attempt = connection._connect_attempt
+        self._kazoos_invoke = connection._invoke
+        connection.handler = HandlerView(connection.handler)
+        connection.handler.create_connection = self._create_connection
+        connection._expand_client_hosts = self._resolve
+        connection._connect_attempt = self._attempt
+        connection._invoke = self._invoke
+        client._zkpy_dialing = self._dialing
+
+    def _peer(self) -> Address:
+        ip, port = self._connection._socket.getpeername()[:2]
+        return ip, port
+
+    def _resolve(self) -> list[tuple[str, str, int]]:
+        """The name, IP address and port for each attempt of a round."""
+        servers: list[tuple[str, str, int]] = self._kazoos_resolve()
+        while not servers and self._pause_for_names():
+            servers = self._kazoos_resolve()
+        self._begin_round(servers)
+        # A fixed order is a circle, in which the server that has failed comes last anyway.
+        if self._client.randomize_hosts:
+            servers.sort(key=lambda server: self._dialing.rank(server[1:]))
+        return servers
+
+    def _begin_round(self, servers: list[tuple[str, str, int]]) -> None:
+        self._has_resolved = True
+        self._dialing.on_round([server[1:] for server in servers])
+
+    def _pause_for_names(self) -> bool:
+        """Make a short pause, or return False to leave the pause to kazoo.  The name of a container
+        is gone while it restarts, and kazoo then makes no attempt."""
+        self._dialing.on_attempt(time.monotonic())
+        pause = self._dialing.longest_pause(time.monotonic())
+        if pause == math.inf or not has_default_pauses(self._connection.retry_sleeper):
+            return False
+        return not self._client._stopped.wait(pause)
+
+    def _attempt(self, host: str, ip: str, port: int, retry: KazooRetry) -> object:
+        """Return when the attempt has failed, or its connection has ended."""
+        if not self._has_resolved and len(self._client.hosts) == 1:
+            # The round began before the hooks, and one name has all addresses.
+            self._begin_round(self._kazoos_resolve())
+        self._dialing.on_attempt(time.monotonic())
+        outcome = self._kazoos_attempt(host, ip, port, retry)
+        if has_default_pauses(retry):
+            retry._cur_delay = min(retry._cur_delay, self._dialing.longest_pause(time.monotonic()))
+        return outcome
+
+    def _create_connection(self, address: Address, **options: Any) -> Any:
+        share = self._dialing.share(address, time.monotonic())
+        # TCP needs one round trip, and no work of the server.  But kazoo has one limit for TCP and
+        # the handshake of TLS.
+        if not options.get("use_ssl"):
+            share /= 2
+        # kazoo sets no limit at all when a read-only client looks for a better server.
+        options["timeout"] = min(share, self._client._session_timeout / 1000)
+        try:
+            return self._kazoos_handler.create_connection(address=address, **options)
+        except TimeoutError:
+            self._dialing.on_timeout(address, time.monotonic())
+            raise
+
+    def _invoke(self, timeout: float, request: object, xid: int | None = None) -> Any:
+        if not isinstance(request, Connect):
+            return self._kazoos_invoke(timeout, request, xid)
+        with self._connection._socket_error_handling():
+            address = self._peer()
+        share = self._dialing.share(address, time.monotonic())
+        try:
+            answer, zxid = self._kazoos_invoke(min(timeout, share), request)
+        except self._kazoos_handler.timeout_exception:
+            self._dialing.on_timeout(address, time.monotonic())
+            raise
+        if answer.time_out > 0:
+            self._dialing.on_grant(answer.time_out / 1000)
+            self._dialing.on_connection(address, time.monotonic())
+        return answer, zxid
+
+
+def has_default_pauses(retry: KazooRetry) -> bool:
+    """Whether the program has left the pauses to kazoo.  A program that counts the tries would give
+    up sooner after shorter pauses."""
+    default = KazooRetry()
+    is_endless = retry.max_tries in (None, -1) and retry.deadline is None
+    return is_endless and (retry.delay, retry.backoff) == (default.delay, default.backoff)
+
+
+def is_kazoos_own(method: object) -> bool:
+    """A decorator copies the name and module of its function, and a proxy even the class."""
+    return type(method) is FunctionType and method.__globals__.get("__name__") == "kazoo.client"
+
+
 class Hooks(ABC):
     """Takes part in the work of a client's connection thread, which calls all `on_` methods."""
 
@@ -107,15 +233,14 @@ class Hooks(ABC):
         """The size of the last request."""
         connection = self._connection = client._connection
         connection._zkpy_is_forked = is_forked(client)
+        self.dialing = dialing_of(client)
         if has_plain_threads(client):
             client.handler.async_result = partial(safe_result, client.handler)
             make_queue_safe(client)
             if sys.platform != "win32" and hasattr(select, "poll"):
-                connection.handler = copy.copy(client.handler)
                 connection.handler.select = poll
         _HOOKED.add(self)
-        self._kazoos_call = client._call
-        if getattr(client._call, "__module__", None) == "kazoo.client":  # not a program's own
+        if "_call" not in vars(client):  # A program's own wrapper stays.
             client._call = self._call
         # No call lies between these lines, so no signal's exception leaves half of the hooks.
         # The connection's thread is running, so the hook that sends heartbeats comes last.
@@ -161,8 +286,10 @@ class Hooks(ABC):
 
     def _call(self, request: object, answer: Any) -> object:
         """Queue a request.  kazoo's own method takes a signal's exception for a closed client."""
-        if self.client._state in CLOSED_STATES:
-            return self._kazoos_call(request, answer)
+        # A program may decorate the method at any time, or override it.
+        method = type(self.client)._call
+        if self.client._state in CLOSED_STATES or not is_kazoos_own(method):
+            return method(self.client, request, answer)
         self.client._queue.append((request, answer))
         self.ring()
         if self._connection._write_sock is None:
@@ -210,6 +337,8 @@ class Hooks(ABC):
 
     def _connect(self, *address: object) -> Any:
         self._window = Window()
+        if self._timeout < math.inf:
+            self.dialing.on_grant(self._timeout)  # The handshake may have come before the hooks.
         self.on_dial()
         # Before the handshake, since kazoo's listeners may send.
         self.ring()
@@ -266,6 +395,8 @@ class Hooks(ABC):
         return self._window.has_room(self._timeout, is_read=getattr(request, "type", 0) in READS)
 
     def _change(self, state: str) -> None:
+        if state == KeeperState.CLOSED:
+            self.dialing.end_outage()
         with self.on_change(state):
             self._kazoos_change(state)
 
@@ -280,7 +411,6 @@ class Hooks(ABC):
         connection._zkpy_is_forked = True
         connection._zkpy_never = client.handler.event_object()
         # A greenlet of the connection gets no further than its next use of a socket.
-        connection.handler = copy.copy(connection.handler)
         connection.handler.select = self._drop
         connection._socket = socket.socket()
         connection._socket.close()

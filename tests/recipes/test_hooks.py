@@ -1,6 +1,7 @@
 """The parts that stand in for kazoo's own, and what a fork leaves of a client."""
 
 import contextlib
+import functools
 import queue
 import socket
 import threading
@@ -69,7 +70,7 @@ def test_only_the_connection_of_kazoos_own_handler_gets_another_select():
     plain, own = KazooClient(), KazooClient(handler=Own())
     Session.of(plain), Session.of(own)
     assert plain._connection.handler.select is poll and plain.handler.select is not poll
-    assert own._connection.handler is own.handler
+    assert own._connection.handler.select == own.handler.select
 
 
 def test_kazoos_own_handler_may_have_another_kind_of_queue(monkeypatch):
@@ -84,7 +85,7 @@ def test_system_without_poll_or_fork_is_served(monkeypatch):
     monkeypatch.delattr("os.register_at_fork")
     client = KazooClient()
     Session.of(client)
-    assert client._connection.handler is client.handler and not module_lock().locked()
+    assert client._connection.handler.select is not poll and not module_lock().locked()
 
 
 class OtherResult(AsyncResult):
@@ -131,6 +132,26 @@ def test_programs_own_wrapper_still_sees_each_request(client):
 
     paths, client._call = [], trace
     Session.of(client)
+    assert client.exists("/") and paths == ["/"]
+
+
+@pytest.mark.parametrize("comes_first", [True, False], ids=["before the hooks", "after the hooks"])
+def test_decorator_on_kazoos_class_sees_each_request(comes_first, client, monkeypatch):
+    paths = []
+    undecorated = KazooClient._call
+
+    @functools.wraps(undecorated)
+    def trace(caller, request, answer):
+        if caller is client:
+            paths.append(request.path)
+        return undecorated(caller, request, answer)
+
+    if not comes_first:
+        Session.of(client)
+    monkeypatch.setattr(KazooClient, "_call", trace)
+    Session.of(client)
+    assert client.exists("/") and paths == ["/"]
+    monkeypatch.undo()
     assert client.exists("/") and paths == ["/"]
 
 

@@ -92,7 +92,8 @@ class Link:
     """The client's socket.  As with TLS, a read takes in all that has arrived, and `select` knows
     nothing of the rest."""
 
-    def __init__(self, network):
+    def __init__(self, network, address):
+        self._address = address
         self._network, self._server, self._number = network, network.server, next(_numbers)
         self._data = bytearray()
         self._is_new = True
@@ -129,6 +130,9 @@ class Link:
     def pending(self):
         return len(self._data)
 
+    def getpeername(self):
+        return self._address
+
     def setblocking(self, blocks):
         """It never blocks."""
 
@@ -158,10 +162,10 @@ class Handler(SequentialThreadingHandler):
             self._network.clock.until(readable, timeout)
         return readable(), writers, []
 
-    def create_connection(self, address, **options):
+    def create_connection(self, address, timeout, **options):
         if self._network.refuses:
             raise ConnectionRefusedError
-        link = Link(self._network)
+        link = Link(self._network, address)
         if options:  # Without options, kazoo only asks whether the server is read-only.
             self._network.link = link
             self._network.held.clear()

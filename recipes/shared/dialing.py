@@ -1,0 +1,86 @@
+"""`Dialing`: which server a client tries next, for how long, and after what pause (pure).
+
+A machine without power neither answers nor refuses.  kazoo waits a whole session timeout for it,
+may try it first again after a new shuffle, and doubles its pauses while the session runs out.  So
+the recipes and the commands keep one rule:
+
+- An attempt gets a share of the timeout.
+- The server that has failed last is tried last.
+- Pauses are short until the outage has lasted for a timeout.
+
+Times are in seconds.
+"""
+
+import math
+from typing import Final
+
+Address = tuple[str, int]
+
+SHORT_PAUSE: Final = 1 / 40
+"""The part of the timeout between two rounds of attempts."""
+GROWTH: Final = 1.5
+"""If several servers are too late, the link may be slow, so each one makes the share of the others
+this much longer.  Two silent servers of three still leave time for the third."""
+
+
+class Dialing:
+    """The attempts of one client."""
+
+    def __init__(self, timeout: float, address_count: int) -> None:
+        self._timeout = timeout
+        self._start_timeout = math.inf
+        self._address_count = address_count
+        self._last_used: dict[Address, float] = {}
+        """When each address last gave a connection, or let an attempt time out."""
+        self._timed_out: set[Address] = set()
+        """The addresses that were too late in this outage."""
+        self._outage_began = math.inf
+
+    def on_start(self, timeout: float) -> None:
+        """The program will wait only that long for the next connection."""
+        self._start_timeout = timeout
+
+    def on_grant(self, timeout: float) -> None:
+        self._timeout = timeout
+
+    def on_round(self, addresses: list[Address]) -> None:
+        self._address_count = len(addresses)
+        self._last_used = {address: self.rank(address) for address in addresses}
+        self._timed_out.intersection_update(addresses)
+
+    def on_attempt(self, now: float) -> None:
+        self._outage_began = min(self._outage_began, now)
+
+    def on_timeout(self, address: Address, now: float) -> None:
+        self._last_used[address] = now
+        self._timed_out.add(address)
+
+    def on_connection(self, address: Address, now: float) -> None:
+        self._last_used[address] = now
+        self.end_outage()
+
+    def end_outage(self) -> None:
+        self._timed_out.clear()
+        self._outage_began = self._start_timeout = math.inf
+
+    def rank(self, address: Address) -> float:
+        """The address with the lowest rank is tried first."""
+        return self._last_used.get(address, -math.inf)
+
+    def share(self, address: Address, now: float) -> float:
+        """The time for a handshake.  It has no limit if there is no other address to try."""
+        if self._address_count <= 1:
+            return math.inf
+        share = min(self._timeout, self._start_timeout) / self._address_count
+        share *= GROWTH ** len(self._timed_out - {address})
+        if self._is_long_outage(now):
+            share *= 2  # The only server that works may be the slow one.
+        return share
+
+    def longest_pause(self, now: float) -> float:
+        if self._is_long_outage(now):
+            return math.inf
+        return SHORT_PAUSE * self._timeout
+
+    def _is_long_outage(self, now: float) -> bool:
+        return now > self._outage_began + self._timeout

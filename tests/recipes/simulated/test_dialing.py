@@ -1,0 +1,227 @@
+"""The rule for dialling, with kazoo's own loop and several machines, in simulated time."""
+
+import contextlib
+import itertools
+import math
+import socket
+
+import pytest
+from kazoo.client import KazooClient
+from kazoo.retry import KazooRetry
+
+from tests.recipes.simulated.network import Handler, T
+from zkpy.recipes.locks import Lock
+from zkpy.recipes.shared.session import Session, State
+
+IPS = [f"127.0.0.{number}" for number in range(1, 6)]
+NAME = "ensemble.invalid"
+
+
+class Machines(Handler):
+    """Several addresses that lead to the one server."""
+
+    def __init__(self, network):
+        super().__init__(network)
+        self.ips = IPS[:3]
+        self.connect_s = dict.fromkeys(IPS, 0)
+        self.frozen = set()
+        self.refusing = set()
+        self.has_names = True
+        self.attempts = []
+
+    def make_client(self, hosts=None, retry=None, **options):
+        policy = KazooRetry(sleep_func=self.sleep_func, **{"max_tries": -1, **(retry or {})})
+        options.setdefault("timeout", T)
+        self._network.client = KazooClient(
+            hosts or ",".join(self.ips), handler=self, connection_retry=policy, **options
+        )
+        return self._network.client
+
+    def switch_off(self, ip):
+        self.connect_s[ip] = math.inf
+
+    def freeze(self, ip):
+        """Its kernel still accepts connections."""
+        self.frozen.add(ip)
+
+    def resolve(self, host, port, *ignored):
+        if not self.has_names:
+            raise socket.gaierror
+        ips = self.ips if host == NAME else [host]
+        return [(0, 0, 0, "", (ip, port)) for ip in ips]
+
+    def create_connection(self, address, timeout, **options):
+        ip = address[0]
+        self.attempts.append((self._network.clock.time, ip))
+        self.sleep_func(min(timeout, self.connect_s[ip]))
+        if timeout < self.connect_s[ip]:
+            raise TimeoutError
+        if ip in self.refusing:
+            raise ConnectionRefusedError
+        self._network.is_silent = ip in self.frozen
+        return super().create_connection(address, timeout, **options)
+
+    def attempts_between(self, begin, end):
+        return [time for time, _ in self.attempts if begin <= time < end]
+
+
+@pytest.fixture
+def machines(net, monkeypatch):
+    """A shuffle keeps the order of `ips`, and pauses have no jitter."""
+    machines = Machines(net)
+    monkeypatch.setattr("socket.getaddrinfo", machines.resolve)
+    monkeypatch.setattr("random.shuffle", lambda servers: None)
+    monkeypatch.setattr("random.uniform", lambda low, high: 1)
+    return machines
+
+
+silences = pytest.mark.parametrize("silence", [Machines.switch_off, Machines.freeze])
+host_forms = pytest.mark.parametrize("hosts", [None, NAME], ids=["three names", "one name"])
+
+
+def start_with_hooks(client):
+    Session.of(client)
+    client.start(10 * T)
+
+
+@contextlib.contextmanager
+def holding(client, clock):
+    """The client gets its hooks after its start, as in most programs, and must keep its trust."""
+    client.start()
+    states = []
+    with Lock(client, "/lock") as lock:
+        clock.sleep(0.49 * T)  # Just before a heartbeat, the least trust is left.
+        Session.of(client).add_listener(states.append)
+        yield
+        clock.sleep(2 * T)
+        assert states == [State.SUSPENDED, State.CONFIRMED]
+        lock.check()
+
+
+@silences
+def test_server_that_has_failed_is_tried_last(silence, machines, net, clock):
+    machines.refusing = set(IPS[:2])
+    with holding(machines.make_client(NAME), clock):
+        machines.refusing.clear()
+        machines.ips.reverse()
+        silence(machines, IPS[2])
+        net.is_silent = True
+
+
+@silences
+@host_forms
+def test_holder_gets_past_a_silent_address(silence, hosts, machines, net, clock):
+    with holding(machines.make_client(hosts), clock):
+        silence(machines, IPS[1])
+        net.cut()
+
+
+def test_holder_outlasts_two_of_five_machines(machines, net, clock):
+    machines.ips = IPS
+    with holding(machines.make_client(), clock):
+        machines.switch_off(IPS[0])
+        machines.switch_off(IPS[1])
+        net.is_silent = True
+
+
+@pytest.mark.parametrize("retry", [{"max_tries": None}, {"max_delay": 5}], ids=["kazoo", "guide"])
+def test_holder_outlasts_a_short_outage(retry, machines, net, clock):
+    with holding(machines.make_client(retry=retry), clock):
+        net.cut(refuses=True)
+        clock.sleep(0.4 * T)
+        net.flow()
+
+
+def test_holder_outlasts_a_short_outage_beside_a_dead_machine(machines, net, clock):
+    with holding(machines.make_client(), clock):
+        machines.switch_off(IPS[1])
+        net.cut(refuses=True)
+        clock.sleep(0.33 * T)
+        net.flow()
+
+
+def test_holder_outlasts_a_short_loss_of_the_servers_name(machines, net, clock):
+    with holding(machines.make_client(IPS[0]), clock):
+        machines.has_names = False
+        net.cut()
+        clock.sleep(0.4 * T)
+        machines.has_names = True
+
+
+@pytest.mark.parametrize("has_hooks_first", [True, False])
+def test_share_is_that_of_the_granted_timeout(has_hooks_first, machines, net, clock):
+    client = machines.make_client(timeout=1000)
+    if has_hooks_first:
+        Session.of(client)
+    client.start()
+    session = Session.of(client)
+    clock.sleep()
+    machines.freeze(IPS[1])
+    net.cut()
+    clock.sleep(0.34 * session.timeout)
+    assert session.timeout < 100 and session.confirms
+
+
+@silences
+@host_forms
+@pytest.mark.parametrize("use_ssl", [False, True])
+def test_start_gets_past_two_silent_addresses_in_its_own_time(silence, hosts, use_ssl, machines):
+    silence(machines, IPS[0])
+    silence(machines, IPS[1])
+    client = machines.make_client(hosts, use_ssl=use_ssl)
+    Session.of(client).dialing.on_start(T / 4)
+    assert client.start_async().wait(T / 4)
+
+
+@pytest.mark.parametrize(
+    ("count", "handshake_s", "attempts"), [(1, 0.99 * T, 1), (3, 0.33 * T, 1), (3, 0.99 * T, 4)]
+)
+def test_slow_handshake_of_tls_succeeds(count, handshake_s, attempts, machines):
+    machines.ips = IPS[:count]
+    machines.connect_s = dict.fromkeys(IPS, handshake_s)
+    start_with_hooks(machines.make_client(use_ssl=True))
+    assert len(machines.attempts) == attempts
+
+
+def test_slow_server_is_reached_if_the_others_refuse(machines):
+    machines.connect_s[IPS[0]] = 0.6 * T
+    machines.refusing = set(IPS[1:])
+    start_with_hooks(machines.make_client(use_ssl=True))
+    assert machines.attempts[-1][1] == IPS[0]
+
+
+def test_pauses_grow_in_a_long_outage_and_are_short_in_the_next(machines, net, clock):
+    start_with_hooks(machines.make_client(IPS[0], retry={"max_delay": 5}))
+    for began in (0, 60):
+        net.cut(refuses=True)
+        clock.sleep(50)
+        net.flow()
+        clock.sleep(10)
+        assert 40 <= len(machines.attempts_between(began, began + T)) <= 43
+        assert len(machines.attempts_between(began + 20, began + 50)) == 6
+
+
+@pytest.mark.parametrize(
+    ("retry", "pauses"),
+    [
+        ({"delay": 1}, [1, 2, 4]),
+        ({"backoff": 4}, [0.1, 0.4, 1.6, 6.4]),
+        ({"max_tries": 6}, [0.1, 0.2, 0.4, 0.8, 1.6]),
+        ({"deadline": 1000}, [0.1, 0.2, 0.4, 0.8, 1.6, 3.2]),
+    ],
+)
+def test_programs_own_pauses_stay(retry, pauses, machines, net, clock):
+    start_with_hooks(machines.make_client(IPS[0], retry))
+    net.cut(refuses=True)
+    clock.sleep(T)
+    times = itertools.pairwise(machines.attempts_between(0, T))
+    assert [later - earlier for earlier, later in times] == pytest.approx(pauses)
+
+
+def test_programs_own_order_stays(machines, net, clock):
+    machines.switch_off(IPS[0])
+    machines.refusing = {IPS[1]}
+    start_with_hooks(machines.make_client(randomize_hosts=False))
+    net.cut()
+    clock.sleep(T)
+    assert [ip for _, ip in machines.attempts] == 2 * IPS[:3]
