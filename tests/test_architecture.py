@@ -55,6 +55,7 @@ IMPORTS = """
 .testing: LAYERS .embedded .server kazoo pytest
 .cli: .admin .base .config .etcd.cluster .etcd.users .offline .server .simulator .state
     .embedded .start .storage .testing .wire click kazoo
+.cli.client.security: .recipes.shared.hooks click kazoo
 .cli.config: .cli .formats .recipes click kazoo
 .cli.config_watch: .cli .recipes click kazoo
 .cli.values_file: .formats .recipes yaml

@@ -16,8 +16,6 @@ from zkpy.cli.client.security import AuthenticatingClient, Tls, identity_options
 from zkpy.cli.options import auth_option, server_option
 from zkpy.cli.srvr import why_no_session
 
-RETRY: Final = {"max_tries": -1, "delay": 0.1, "max_delay": 5.0}
-"""How often to look for a server."""
 CLOSE_S: Final = 2.0
 """How long a command waits until a server confirms the end of the session."""
 
@@ -36,7 +34,6 @@ class Connection:
         return AuthenticatingClient(
             self.server,
             timeout=session_timeout_s,
-            connection_retry=RETRY,
             **self.tls.options(),
             **identity_options(self.identities),
         )

@@ -17,8 +17,8 @@ from zkpy.cli.client.security import PLAIN, AuthenticatingClient, Tls, identity_
 from zkpy.cli.srvr import why_no_session
 
 DEFAULT_TIMEOUT_S: Final = 10.0
-RECONNECT: Final = {"max_tries": -1, "delay": 0.1, "max_delay": 1.0}
-"""The user waits at the prompt: kazoo's own pauses grow to a minute."""
+PAUSE_AT_PROMPT_S: Final = 1.0
+"""The longest pause between two attempts to connect, since a user may be waiting."""
 SESSION_TIMEOUT_S: Final = 10.0
 _ENDED: Final = (KeeperState.CLOSED, KeeperState.AUTH_FAILED)
 
@@ -32,7 +32,7 @@ class Client(AuthenticatingClient):
 
     def __init__(self, hosts: str, patience_s: float, **options: Any) -> None:
         self.patience_s = patience_s
-        super().__init__(hosts, connection_retry=RECONNECT, **options)
+        super().__init__(hosts, longest_pause_s=PAUSE_AT_PROMPT_S, **options)
 
     @property
     def busy(self) -> bool:

@@ -12,6 +12,10 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import AuthFailedError, SessionClosedRequireSaslError
 from kazoo.protocol.states import KeeperState
 
+from zkpy.recipes.shared.hooks import dialing_of
+
+LONGEST_PAUSE_S: Final = 5.0
+"""Between two attempts to connect in a long outage.  kazoo's own pauses grow to an hour."""
 _ANSWERS: Final = (KeeperState.CONNECTED, KeeperState.CONNECTED_RO, KeeperState.AUTH_FAILED)
 
 
@@ -98,17 +102,21 @@ def identity_options(identities: Iterable[tuple[str, str]]) -> dict[str, Any]:
 
 
 class AuthenticatingClient(KazooClient):  # type: ignore[misc]
-    """Reports a wrong password in any case.
+    """The client of all commands.  It dials as the recipes do, and always reports a wrong password.
 
     kazoo's own thread ends with a traceback if the server requires SASL.  It also forgets the
     refusal when it ends, just afterwards: a request that comes then fails for another reason, and
     one that comes meanwhile may get no answer."""
 
-    def __init__(self, hosts: str, **options: Any) -> None:
+    def __init__(
+        self, hosts: str, longest_pause_s: float = LONGEST_PAUSE_S, **options: Any
+    ) -> None:
         self._changing = threading.RLock()
         """Held while the state changes: a request comes before that or after it."""
         self._answered = threading.Event()
-        super().__init__(hosts, **options)
+        retry = {"max_tries": -1, "max_delay": longest_pause_s}
+        super().__init__(hosts, connection_retry=retry, **options)
+        self._dialing = dialing_of(self)
         authenticate = self._connection._authenticate_with_sasl
 
         def report(*arguments: Any) -> None:
@@ -121,6 +129,7 @@ class AuthenticatingClient(KazooClient):  # type: ignore[misc]
 
     def meet(self, timeout_s: float) -> bool:
         """Connect; returns whether a server has answered in time: with a session, or a refusal."""
+        self._dialing.on_start(timeout_s)
         self.start_async()
         return self._answered.wait(timeout_s)
 
