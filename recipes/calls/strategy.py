@@ -53,7 +53,10 @@ class FailFast(Strategy):
 
 @attrs.frozen(kw_only=True)
 class FailOver(Strategy):
-    """After a failure, try another instance at once, up to `retries` times."""
+    """After a failure, try another instance at once, up to `retries` times.
+
+    A retry needs no budget after an attempt that could not connect, or to leave a preferred zone
+    for one that works."""
 
     retries: int = attrs.field(default=2, validator=_is_positive)
 
@@ -68,7 +71,11 @@ class FailBack(Strategy):
 
 @attrs.frozen(kw_only=True)
 class FailCache(Strategy):
-    """After a failure, try again with growing pauses, until the deadline."""
+    """After a failure, try again with growing pauses, until the deadline.
+
+    The call waits when the budget for retries is used up, and obeys `Retry-After` if no other
+    instance is left.  It gives up at once if a pause would end after the deadline.  With httpx and
+    requests, the deadline also limits how long the body of an answer may stall."""
 
     retries: int = attrs.field(default=1_000, validator=_is_positive)
     pause: float = attrs.field(default=0.1, validator=_is_positive)

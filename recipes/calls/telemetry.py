@@ -2,11 +2,6 @@
 
     calls = Calls(orders, observers=[Telemetry()])
 
-Each attempt is a span, with the instance (`zkpy.calls.instance`) and why it was chosen
-(`zkpy.calls.reason`: balanced, trial, all failed). It is also one value of
-`http.client.request.duration`, with the attributes `server.service.name`, `service.peer.name` (its
-earlier name), `server.address`, `server.port`, the method, the status and `error.type`.
-
 The instrumentation of httpx would add the same again, so it is off during an attempt. Those of
 requests and aiohttp see the call from outside: docs/guides/programs/calls.md says how to exclude
 services there.
@@ -70,7 +65,16 @@ class Open:
 
 class Telemetry(Observer):
     """Reports metrics and traces of calls to OpenTelemetry.  Any number of `Calls` may share one
-    object."""
+    object.
+
+    Each attempt is a span, with the instance (`zkpy.calls.instance`) and why it was chosen
+    (`zkpy.calls.reason`: balanced, trial, all failed).  It is also one value of
+    `http.client.request.duration`, with the attributes `server.service.name`, `service.peer.name`
+    (its earlier name), `server.address`, `server.port`, the method, the status and `error.type`.
+
+    `zkpy.calls.retries` counts the attempts after the first one of a call, `zkpy.calls.ejections`
+    the failures that took an instance out, and `zkpy.calls.no_instance` the attempts that found no
+    instance."""
 
     def __init__(
         self,

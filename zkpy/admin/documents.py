@@ -11,7 +11,9 @@ Where the answers differ from ZooKeeper's, besides what docs/reference/administr
     environment            python.* beside java.*, which is <NA>
     hash                   digest_version 0: the digest is zkpy's own
     initial_configuration  the settings of file and command line, without comments
-    system_properties      the same, with `zookeeper.` in front
+    last_snapshot          before the first snapshot: the zxid ffffffffffffffff and the time -1
+    observers              only the number (sid) of each observer
+    system_properties      the same as initial_configuration, with `zookeeper.` in front
     server_stats, stats    without auth_failed_count, non_mtls... and provider_null
     voting_view, zabstate  addresses as configured, not resolved; no reachable... addresses
     zabstate               without a quorum: the actual state, such as election
