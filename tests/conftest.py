@@ -24,6 +24,9 @@ ASYNC_LIMIT_S = 30
 
 # Otherwise grpcio starts threads in a forked child, which may abort it before it runs its program.
 os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"
+# A developer's own variables must not lead the commands in tests to a real server.
+for variable in ("SERVER", "ADMIN_SERVER", "AUTH", "CA", "CERT", "KEY"):
+    os.environ.pop(f"ZKPY_{variable}", None)
 
 settings.register_profile(
     "zkpy",

@@ -116,7 +116,7 @@ THREE = "\n".join(f"server.{n}=127.0.0.1:{n}1:{n}2;127.0.0.1:{n}" for n in (1, 2
 
 @pytest.fixture
 def serving(monkeypatch):
-    monkeypatch.setattr("zkpy.cli.reconfig.ask_member", lambda spec: Answer("serves", True))
+    monkeypatch.setattr("zkpy.cli.reconfig.ask_member", lambda spec, tls: Answer("serves", True))
 
 
 @pytest.mark.usefixtures("serving")

@@ -39,6 +39,10 @@ def write_commands():
             "This page shows what `zkpy COMMAND --help` prints for each command.",
             *describe(zkpy, context),
             "## Connection options",
+            "An option wins over its variable, and an empty variable counts as unset. Prefer "
+            "`ZKPY_AUTH`, with one identity on each line, because the list of processes shows "
+            "`--auth`. `zkpy backup` takes one identity, and needs an admin server in "
+            "`ZKPY_ADMIN_SERVER`.",
             fence(format_connection_options()),
         ]
     )

@@ -16,8 +16,9 @@ import click
 from zkpy.base.errors import StorageError
 from zkpy.base.words import describe_error
 from zkpy.base.zxid import show
-from zkpy.cli.client.security import Tls, tls_options
+from zkpy.cli.client.security import Tls
 from zkpy.cli.numbers import Number
+from zkpy.cli.options import is_on_command_line, tls_options
 from zkpy.offline.backups import archive
 from zkpy.storage import OsFileSystem
 
@@ -64,6 +65,8 @@ def parse_auth(_: click.Context, __: click.Parameter, text: str | None) -> str |
     "-s",
     "--server",
     "servers",
+    envvar="ZKPY_ADMIN_SERVER",
+    show_envvar=True,
     default=SERVER,
     show_default=True,
     callback=parse_servers,
@@ -97,8 +100,7 @@ def backup(
     credential: str | None,
     stale: bool,
     timeout: float,
-    ca: str | None,
-    cert: str | None,
+    tls: Tls,
 ) -> None:
     """Save all data of a running ensemble in one file.
 
@@ -106,6 +108,12 @@ def backup(
     owner can read it. An existing FILE is replaced only when the new backup is complete and its
     checksum is right. `zkpy snapshot FILE` describes it, and `zkpy restore` restores it.
     """
+    is_named = is_on_command_line("servers") or os.environ.get("ZKPY_ADMIN_SERVER")
+    if os.environ.get("ZKPY_SERVER") and not is_named:  # The default may be another ensemble.
+        raise click.UsageError(
+            "ZKPY_SERVER names ports for clients, but a backup comes from an admin server: name "
+            "it with --server or in ZKPY_ADMIN_SERVER"
+        )
     directory = os.path.dirname(os.path.abspath(path))
     if path == "-" or (os.path.exists(path) and not os.path.isfile(path)):
         raise click.BadParameter(f"{path} is not the name of a regular file", param_hint="FILE")
@@ -115,7 +123,7 @@ def backup(
         descriptor, partial = tempfile.mkstemp(".part", f"{os.path.basename(path)}.", directory)
         try:
             with open(descriptor, "w+b") as file:
-                with closing(_connect(url, Tls(ca, cert), timeout)) as link:
+                with closing(_connect(url, tls, timeout)) as link:
                     zxid = _fetch(link, url, credential, stale, file)
                 size = _verify(file)
             os.replace(partial, path)
@@ -133,9 +141,9 @@ def backup(
 
 def _connect(url: SplitResult, tls: Tls, timeout_s: float) -> http.client.HTTPConnection:
     host, port = url.hostname or "", url.port or ADMIN_PORT
-    if url.scheme == "http" and tls.is_on:
+    if url.scheme == "http" and (is_on_command_line("ca") or is_on_command_line("cert")):
         raise click.UsageError(f"--ca and --cert need https, but {url.geturl()} is plain HTTP")
-    if url.scheme != "https" and not tls.is_on:
+    if url.scheme == "http" or not (url.scheme or tls.is_on):
         return http.client.HTTPConnection(host, port, timeout_s)
     return http.client.HTTPSConnection(host, port, timeout=timeout_s, context=tls.context())
 

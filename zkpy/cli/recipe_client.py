@@ -12,8 +12,8 @@ from kazoo.exceptions import AuthFailedError
 from kazoo.protocol.states import KeeperState
 
 from zkpy.cli.client.link import DEFAULT_TIMEOUT_S, SESSION_TIMEOUT_S, NotConnected
-from zkpy.cli.client.security import AuthenticatingClient, Tls, identity_options, tls_options
-from zkpy.cli.options import auth_option, server_option
+from zkpy.cli.client.security import AuthenticatingClient, Tls, identity_options
+from zkpy.cli.options import auth_option, server_option, tls_options
 from zkpy.cli.srvr import why_no_session
 
 CLOSE_S: Final = 2.0
@@ -66,19 +66,15 @@ def parse_path(_: click.Context, __: click.Parameter, path: str) -> str:
 
 
 def connection_options(command: Callable[..., None]) -> Callable[..., None]:
-    """Add --server, --auth, --ca and --cert to a command, which gets them as `connection`."""
+    """Add the options for server, login and TLS.  The command gets them as `connection`."""
 
     @server_option("The servers. One of them is used.")
     @auth_option("Authenticate, for example digest:user:password.")
     @tls_options
     @functools.wraps(command)
     def with_connection(
-        server: str,
-        identities: list[tuple[str, str]],
-        ca: str | None,
-        cert: str | None,
-        **others: Any,
+        server: str, identities: list[tuple[str, str]], tls: Tls, **others: Any
     ) -> None:
-        command(connection=Connection(server, identities, Tls(ca, cert)), **others)
+        command(connection=Connection(server, identities, tls), **others)
 
     return with_connection

@@ -27,8 +27,13 @@ from kazoo.exceptions import (
 
 from zkpy.base import membership
 from zkpy.base.membership import Configuration, ServerSpec
-from zkpy.cli.client.security import AuthenticatingClient, Tls, identity_options, tls_options
-from zkpy.cli.options import auth_option, server_option, timeout_option
+from zkpy.cli.client.security import PLAIN, AuthenticatingClient, Tls, identity_options
+from zkpy.cli.options import (
+    auth_option,
+    server_option,
+    timeout_option,
+    tls_options,
+)
 from zkpy.cli.refusals import explain
 from zkpy.cli.shell_commands.arguments import ANY_VERSION
 from zkpy.cli.shell_commands.members import CONFIG, join_ids, join_lines, read_members
@@ -94,8 +99,7 @@ def reconfig(
     server: str,
     timeout: float,
     identities: list[tuple[str, str]],
-    ca: str | None,
-    cert: str | None,
+    tls: Tls,
     add: tuple[str, ...],
     remove: tuple[str, ...],
     members: str | None,
@@ -107,12 +111,12 @@ def reconfig(
         raise click.UsageError("give either --members, or --add and --remove")
     wish = Wish(join_lines(add), join_ids(remove), read_members(members) if members else "")
     logging.getLogger("kazoo").setLevel(logging.CRITICAL)  # this command reports what matters
-    tls = Tls(ca, cert)
+    server = server.partition("/")[0]  # A chroot would hide /zookeeper/config.
     client = AuthenticatingClient(server, **tls.options(), **identity_options(identities))
     try:
         if not client.meet(timeout):
             sys.exit(_complain(f"zkpy: {why_no_session(server, tls)}"))
-        carry_out(client, wish, parse_version(from_version), dry_run)
+        carry_out(client, wish, parse_version(from_version), dry_run, tls)
     except KazooException as why:
         sys.exit(_complain(f"refused: {explain(why)}"))
     except Refusal as why:
@@ -138,7 +142,9 @@ def _complain(text: str) -> int:
     return REFUSED
 
 
-def carry_out(client: KazooClient, wish: Wish, expected: int, dry_run: bool) -> None:
+def carry_out(
+    client: KazooClient, wish: Wish, expected: int, dry_run: bool, tls: Tls = PLAIN
+) -> None:
     """Show the plan, then carry it out."""
     text = client.get(CONFIG)[0].decode()
     version = membership.version_in(text)
@@ -154,7 +160,7 @@ def carry_out(client: KazooClient, wish: Wish, expected: int, dry_run: bool) -> 
     for line in describe(now, then, version):
         click.echo(line)
     if dry_run:
-        rehearse(client, wish, now, then, text)
+        rehearse(client, wish, now, then, text, tls)
         return
     try:
         data, _ = client.reconfig(*wish.lists, version)
@@ -229,10 +235,10 @@ def role_of(spec: ServerSpec) -> str:
 
 
 def rehearse(
-    client: KazooClient, wish: Wish, now: Configuration, then: Configuration, text: str
+    client: KazooClient, wish: Wish, now: Configuration, then: Configuration, text: str, tls: Tls
 ) -> None:
     """Make the leader's checks in its order; the first that fails raises its exception."""
-    answers = {sid: ask_member(then.servers[sid]) for sid in then.voters}
+    answers = {sid: ask_member(then.servers[sid], tls) for sid in then.voters}
     for sid, answer in answers.items():
         click.echo(f"ready:  server.{sid} {answer.text}")
     # Send the change for an outdated version, so that it is refused in any case: as a version
@@ -279,14 +285,16 @@ def check_quorum(then: Configuration, answers: Mapping[int, Answer]) -> None:
         )
 
 
-def ask_member(spec: ServerSpec) -> Answer:
+def ask_member(spec: ServerSpec, tls: Tls) -> Answer:
     """Ask by the four-letter word `srvr`, which every server answers."""
     if spec.client is None:
         return Answer("has no client address, so its state is unknown", None)
     client = attrs.evolve(spec.client, host=spec.client.host or spec.addresses[0].host)
     try:
-        return read_answer(ask_srvr(client.host, client.port))
+        return read_answer(ask_srvr(client.host, client.port, tls))
     except OSError:
+        if tls.is_on:  # Beside a secureClientPort, the port in a member's line is plain.
+            return ask_member(spec, PLAIN)
         return Answer(f"does not answer at its client address ({client})")
 
 

@@ -22,6 +22,7 @@ NAMES_OF_HOSTS: Final = (
     "ZOOKEEPER_SERVERS",
     "KAFKA_ZOOKEEPER_CONNECT",
     "ZK_HOSTS",
+    "ZKPY_SERVER",
 )
 
 
@@ -35,20 +36,24 @@ def run(log: str | None, command: tuple[str, ...]) -> None:
     """Run COMMAND with a server on a free port, and exit with its code.
 
     The server's address is in the environment: ZOOKEEPER_HOSTS=127.0.0.1:PORT, ETCDCTL_ENDPOINTS
-    for etcd's clients, CONSUL_HTTP_ADDR for Consul's, and other names that
-    docs/guides/programs/testing.md lists. The server's data is deleted afterwards. Suites that use
-    kazoo.testing need no Java.
+    for etcd's clients, CONSUL_HTTP_ADDR for Consul's, ZKPY_SERVER for zkpy's commands, and other
+    names that docs/guides/programs/testing.md lists. The server's data is deleted afterwards.
+    Suites that use kazoo.testing need no Java.
     """
     if log is not None and not os.access(os.path.dirname(log) or ".", os.W_OK):
         refuse(f"--log {log}: cannot write there")
     check_command(command[0])
     with tempfile.TemporaryDirectory(prefix="zkpy-run-") as scratch:
-        (consul_port,) = free_ports(1)
-        server = Server(scratch, settings=f"consulPort={consul_port}")
+        consul_port, admin_port = free_ports(2)
+        admin = f"admin.enableServer=true\nadmin.serverPort={admin_port}"
+        server = Server(scratch, settings=f"consulPort={consul_port}\n{admin}")
         try:
             with server:
                 command_env = {**os.environ, **environment(server)}
                 command_env["CONSUL_HTTP_ADDR"] = f"{HOST}:{consul_port}"
+                command_env["ZKPY_ADMIN_SERVER"] = f"{HOST}:{admin_port}"
+                for name in ("ZKPY_CA", "ZKPY_CERT", "ZKPY_KEY"):  # This server has no TLS.
+                    command_env.pop(name, None)
                 code = run_command(command, command_env)
                 ended = server.process is None or server.process.poll() is not None
         except (OSError, ServerNotServing) as why:

@@ -16,10 +16,15 @@ from kazoo.exceptions import KazooException
 
 from zkpy.base.errors import ConfigError
 from zkpy.cli.client.link import DEFAULT_TIMEOUT_S, Link
-from zkpy.cli.client.security import Tls, tls_options
+from zkpy.cli.client.security import Tls
 from zkpy.cli.formatting import escape_controls, quote_data, suggest
 from zkpy.cli.numbers import Whole
-from zkpy.cli.options import auth_option, server_option, timeout_option
+from zkpy.cli.options import (
+    auth_option,
+    server_option,
+    timeout_option,
+    tls_options,
+)
 from zkpy.cli.refusals import explain
 from zkpy.cli.shell_commands import acls, members, quotas, watching, znodes  # noqa: F401 - declare the commands
 from zkpy.cli.shell_commands.arguments import BY_NAME, Verb
@@ -70,8 +75,7 @@ def shell(
     session_ms: int | None,
     read_only: bool,
     identities: list[tuple[str, str]],
-    ca: str | None,
-    cert: str | None,
+    tls: Tls,
     words: tuple[str, ...],
 ) -> None:
     """Run one command on a server, or read commands from a prompt.
@@ -83,7 +87,7 @@ def shell(
     if isinstance(asked, int):
         sys.exit(asked)
     logging.getLogger("kazoo").setLevel(logging.CRITICAL)  # the shell reports what matters
-    link = Link(server, timeout, read_only, identities, Tls(ca, cert))
+    link = Link(server, timeout, read_only, identities, tls)
     if session_ms is not None:  # zkCli.sh has one timeout, in ms, for the session and the wait
         link.session_timeout_s = link.timeout_s = session_ms / 1000
     try:

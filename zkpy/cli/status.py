@@ -22,10 +22,10 @@ from zkpy.base.errors import ConfigError
 from zkpy.base.hosts import join_address
 from zkpy.base.words import counted, read_version
 from zkpy.cli.client.link import check_server
-from zkpy.cli.client.security import Tls, tls_options
+from zkpy.cli.client.security import Tls
 from zkpy.cli.formatting import show_json
 from zkpy.cli.numbers import Number
-from zkpy.cli.options import SERVER
+from zkpy.cli.options import is_on_command_line, server_option, tls_options
 from zkpy.cli.srvr import SilentError, ask_srvr
 
 ALL_SERVE, SOME_DO_NOT = 0, 1
@@ -63,7 +63,7 @@ class Found:
 
 
 @click.command(short_help="Tell whether one server, or a whole ensemble, serves.")
-@click.argument("where", metavar="[HOST:PORT[,...]|ZOO.CFG]", default=SERVER)
+@click.argument("where", metavar="[HOST:PORT[,...]|ZOO.CFG]", required=False)
 @click.option(
     "--wait",
     "patience_s",
@@ -73,16 +73,24 @@ class Found:
     help="Wait up to this time for all servers to serve; default 0.",
 )
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object for each server.")
+@server_option("The servers, if no argument names them.", metavar="HOST:PORT[,...]")
+@click.option(
+    "--auth", expose_value=False, metavar="SCHEME:AUTH", help="Not sent: a status needs no login."
+)
 @tls_options
-def status(where: str, patience_s: float, as_json: bool, ca: str | None, cert: str | None) -> None:
+def status(where: str | None, patience_s: float, as_json: bool, server: str, tls: Tls) -> None:
     """Tell whether one server, several servers, or all servers in a zoo.cfg serve clients.
 
     It prints each server's role and version. The exit code is 0 if all of them serve, and 1 if one
-    does not. Without an argument, it asks 127.0.0.1:2181. If the zoo.cfg has only a port with TLS,
-    the command uses the server's own certificates, unless you name others.
+    does not. If the zoo.cfg has only a port with TLS, the command uses the server's own
+    certificates, unless you name others.
     """
+    if where is None:
+        where = server
+    elif is_on_command_line("server"):
+        raise click.UsageError("name the servers either with --server or as the argument")
     try:
-        places, tls = find_places(where, Tls(ca, cert))
+        places, tls = find_places(where, tls)
     except (ConfigError, ValueError) as why:
         raise click.UsageError(str(why)) from None
     ends = time.monotonic() + patience_s

@@ -46,7 +46,6 @@ clientPortAddress=127.0.0.1
 maxClientCnxns=0
 preAllocSize=4096
 4lw.commands.whitelist=*
-admin.enableServer=false
 """
 _CONNECT: Final = struct.pack(">iiqiqi16s?", 45, 0, 0, 10000, 0, 16, b"", False)
 _CLOSE: Final = struct.pack(">iii", 8, 1, -11)
@@ -104,6 +103,8 @@ class RealServer:
             (data / "myid").write_text(f"{self.number}\n")
         config = self.directory / f"zoo-{self.number}.cfg"
         text = _CONFIG.format(data=data, port=self.port, tick_ms=self.tick_ms)
+        if "admin.enableServer=true" not in self.more.splitlines():
+            text += "admin.enableServer=false\n"
         config.write_text(text + self.more)
         return config
 

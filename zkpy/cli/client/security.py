@@ -3,11 +3,10 @@
 import socket
 import ssl
 import threading
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from typing import Any, Final
 
 import attrs
-import click
 from kazoo.client import KazooClient
 from kazoo.exceptions import AuthFailedError, SessionClosedRequireSaslError
 from kazoo.protocol.states import KeeperState
@@ -21,7 +20,7 @@ _ANSWERS: Final = (KeeperState.CONNECTED, KeeperState.CONNECTED_RO, KeeperState.
 
 @attrs.frozen
 class Tls:
-    """Two PEM files; with either of them, a connection uses TLS."""
+    """PEM files.  With an authority or a certificate, a connection uses TLS."""
 
     authority: str | None = None
     certificate: str | None = None
@@ -43,7 +42,7 @@ class Tls:
             "use_ssl": True,
             "ca": self.authority,
             "certfile": own,
-            "keyfile": own,
+            "keyfile": self.key or own,
             "check_hostname": True,
         }
 
@@ -64,26 +63,6 @@ class Tls:
 
 
 PLAIN = Tls()
-
-
-def tls_options(command: Callable[..., None]) -> Callable[..., None]:
-    file = click.Path(exists=True, dir_okay=False)
-    for option in (
-        click.option(
-            "--cert",
-            type=file,
-            metavar="FILE",
-            help="Connect over TLS, with this certificate and its key (PEM).",
-        ),
-        click.option(
-            "--ca",
-            type=file,
-            metavar="FILE",
-            help="Connect over TLS, to servers with a certificate of this authority (PEM).",
-        ),
-    ):
-        command = option(command)
-    return command
 
 
 def identity_options(identities: Iterable[tuple[str, str]]) -> dict[str, Any]:
