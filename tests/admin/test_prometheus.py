@@ -7,10 +7,9 @@ import attrs
 from prometheus_client.parser import text_string_to_metric_families
 
 from tests.admin.test_admin import STATUS, make_view
-from zkpy.admin.figures import figures, monitor
-from zkpy.admin.meanings import MEANINGS
+from zkpy.admin.figures import monitor, read_metrics
 from zkpy.admin.metrics import Metrics
-from zkpy.admin.prometheus import COUNTERS, families, process_families, render
+from zkpy.admin.prometheus import families, process_families, render
 from zkpy.admin.view import NS_PER_MS
 from zkpy.replica.status import Status
 from zkpy.replica.zookeeper.counts import ServingCounts
@@ -96,13 +95,12 @@ def all_views():
 def test_families_have_zookeepers_types():
     known, seen = registered(), set()
     for view in all_views():
-        for family in families(figures(view)):
+        for family in families(read_metrics(view)):
             kind = known[family.name][0] if family.name in known else OURS[family.name]
             assert (family.name, family.kind) == (family.name, kind)
-            assert family.name in MEANINGS
+            assert family.meaning
             seen.add(family.name)
     assert {"fsynctime", "ack_latency", "znode_count", "proposal_count", "learners"} <= seen
-    assert {name for name, (kind, *_) in known.items() if kind == "counter"} >= COUNTERS - set(OURS)
 
 
 def test_summaries_have_zookeepers_quantiles_and_labels():
@@ -121,9 +119,8 @@ def test_summaries_have_zookeepers_quantiles_and_labels():
 
 def test_all_numbers_of_mntr_are_exported_and_no_words():
     view = leader_view()
-    numbers = {key for key, value in figures(view).items() if not isinstance(value, str)}
-    wanted = {"ack_latency" if key[0].isdigit() else key for key in numbers}
-    assert {family.name for family in families(figures(view))} == wanted
+    numbers = {metric.name for metric in read_metrics(view) if not isinstance(metric.value, str)}
+    assert {family.name for family in families(read_metrics(view))} == numbers
     words = monitor(view).keys() - numbers
     assert {"version", "server_state", "peer_state"} <= words
 
@@ -159,7 +156,7 @@ def test_process_metrics_have_prometheus_usual_names():
     assert found["process_cpu_seconds_total"].type == "counter"
     for name in ("resident_memory_bytes", "virtual_memory_bytes", "open_fds", "max_fds"):
         assert found[f"process_{name}"].type == "gauge"
-        assert f"process_{name}" in MEANINGS
+        assert found[f"process_{name}"].documentation
     resident = found["process_resident_memory_bytes"].samples[0].value
     assert 2**22 < resident < found["process_virtual_memory_bytes"].samples[0].value
     assert found["process_start_time_seconds"].samples[0].value > 1.6e9

@@ -2,11 +2,15 @@
 
 from collections.abc import Iterable
 from itertools import accumulate
+from typing import Final
 
 import attrs
 
-from zkpy.admin.meanings import MEANINGS
 from zkpy.base.traffic import BOUNDS_US, Durations
+
+COUNTER: Final = "counter"
+GAUGE: Final = "gauge"
+SUMMARY: Final = "summary"
 
 Labels = tuple[tuple[str, str], ...]
 
@@ -22,19 +26,22 @@ class Sample:
 class Family:
     name: str
     kind: str
+    meaning: str
     samples: list[Sample]
 
 
-def one(name: str, kind: str, value: float) -> Family:
+def one(name: str, kind: str, meaning: str, value: float) -> Family:
     """A family with one sample, which has no labels."""
-    return labelled(name, kind, [((), value)])
+    return labelled(name, kind, meaning, [((), value)])
 
 
-def labelled(name: str, kind: str, values: Iterable[tuple[Labels, float]]) -> Family:
-    return Family(name, kind, [Sample("", labels, float(value)) for labels, value in values])
+def labelled(name: str, kind: str, meaning: str, values: Iterable[tuple[Labels, float]]) -> Family:
+    return Family(
+        name, kind, meaning, [Sample("", labels, float(value)) for labels, value in values]
+    )
 
 
-def histogram(name: str, series: Iterable[tuple[Labels, Durations]]) -> Family:
+def histogram(name: str, meaning: str, series: Iterable[tuple[Labels, Durations]]) -> Family:
     """A histogram in seconds."""
     bounds = [*(f"{bound / 1e6:g}" for bound in BOUNDS_US), "+Inf"]
     samples = []
@@ -42,7 +49,7 @@ def histogram(name: str, series: Iterable[tuple[Labels, Durations]]) -> Family:
         for bound, count in zip(bounds, accumulate(durations.buckets), strict=True):
             samples.append(Sample("_bucket", (*labels, ("le", bound)), float(count)))
         samples += totals(durations.count, durations.total_us / 1e6, labels)
-    return Family(name, "histogram", samples)
+    return Family(name, "histogram", meaning, samples)
 
 
 def totals(count: int, total: float, labels: Labels) -> list[Sample]:
@@ -51,8 +58,7 @@ def totals(count: int, total: float, labels: Labels) -> list[Sample]:
 
 
 def show(family: Family) -> str:
-    meaning = MEANINGS.get(family.name, family.name)
-    head = f"# HELP {family.name} {meaning}\n# TYPE {family.name} {family.kind}\n"
+    head = f"# HELP {family.name} {family.meaning}\n# TYPE {family.name} {family.kind}\n"
     return head + "".join(_show_sample(family.name, each) for each in family.samples)
 
 

@@ -4,8 +4,9 @@ None is updated for each request, only for each read from a client and each writ
 may hold many requests.
 """
 
-from dataclasses import dataclass, field, fields
+from dataclasses import dataclass, field
 
+from zkpy.base.counters import reset_counters
 from zkpy.base.summary import Samples, Summary
 from zkpy.base.traffic import Durations, Traffic
 
@@ -60,11 +61,6 @@ class Metrics:
 
     def reset(self, packets_received: int, packets_sent: int) -> None:
         """Start again from zero; the arguments are the core's counts so far."""
-        for each in fields(self):
-            figure = getattr(self, each.name)
-            if isinstance(figure, int):
-                setattr(self, each.name, 0)
-            elif not isinstance(figure, Traffic):
-                figure.reset()
+        reset_counters(self)
         self.packets_received_before = packets_received
         self.packets_sent_before = packets_sent

@@ -4,6 +4,7 @@ audit_lines.py    the form of a line of the audit log
 compiled.py       whether the compiled core runs
 config_keys.py    declares a key of zoo.cfg at the field that it sets
 config_values.py  parsers for the values of zoo.cfg
+counters.py       resets, reports and adds up counters
 crc.py            the checksum of files and digests
 data_limits.py    the settings for the bound on stored data, and for history
 effects.py        the records by which the core asks for I/O

@@ -59,9 +59,9 @@ class MethodCounts:
             self.durations.add(took_us)
 
 
-Report = list[list[Any]]
-"""For each method: its name, the started requests, the results, the buckets and their sum.
-A report travels as JSON, which has no tuples."""
+Report = dict[str, Any]
+"""The bytes, and for each method its name, the started requests, the results, the buckets and their
+sum.  A report travels as JSON, which has no tuples."""
 
 
 class Traffic:
@@ -87,19 +87,29 @@ class Traffic:
         return counts
 
     def take(self) -> Report:
-        """The counts of the methods since the last call, which a reader sends to its server."""
-        report: Report = []
+        """The counts since the last call, which a reader sends to its server."""
+        methods: list[list[Any]] = []
         for name, each in self.methods.items():
             times = each.durations
-            report.append(
+            methods.append(
                 [name, each.started, [*each.results.items()], times.buckets, times.total_us]
             )
             each.started, each.results = 0, {}
             times.reset()
+        report: Report = {
+            "methods": methods,
+            "received": self.bytes_received,
+            "sent": self.bytes_sent,
+        }
+        self.bytes_received = 0
+        self.bytes_sent = 0
         return report
 
     def merge(self, report: Report) -> None:
-        for name, started, results, buckets, total_us in report:
+        self.bytes_received += report["received"]
+        self.bytes_sent += report["sent"]
+        methods: list[list[Any]] = report["methods"]
+        for name, started, results, buckets, total_us in methods:
             counts = self._find(name)
             counts.started += started
             for status, count in results:

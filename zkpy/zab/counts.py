@@ -63,11 +63,10 @@ class Timings:
 
     def reset(self) -> None:
         """The samples stay in place, since stopwatches refer to them."""
-        for summary in (self.election, self.unavailable, self.leader_unavailable):
-            summary.reset()
-        for summary in (self.follower_sync, self.observer_sync, self.diffs, self.snaps):
-            summary.reset()
-        for samples in (self.quorum_ack, *self.acks.values()):
+        for timing in fields(self):
+            if timing.name != "acks":
+                getattr(self, timing.name).reset()
+        for samples in self.acks.values():
             samples.reset()
 
 

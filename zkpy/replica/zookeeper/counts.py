@@ -6,6 +6,7 @@ No behaviour depends on them.
 from dataclasses import dataclass, field
 from typing import Final
 
+from zkpy.base.counters import reset_counters
 from zkpy.base.summary import Summary
 
 
@@ -40,13 +41,7 @@ class ServingCounts:
     """Bytes of watch events, counted as in `ResponseSizes`."""
 
     def reset(self) -> None:
-        self.connection_requests = self.connections_throttled = 0
-        self.token_deficit.reset()
-        self.connections_resumed = self.connections_without_service = 0
-        self.handshakes_expired = self.sessions_expired = self.claims = 0
-        self.quota_refusals.clear()
-        self.errors.clear()
-        self.auths_failed = self.ops_throttled = self.digest_mismatches = self.watch_bytes = 0
+        reset_counters(self)
 
 
 FRAME_HEAD: Final = 4

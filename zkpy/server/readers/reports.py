@@ -7,7 +7,7 @@ the counts and in pieces, so that both processes serve clients in between.
 """
 
 import json
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from itertools import chain, filterfalse
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
@@ -15,8 +15,9 @@ import attrs
 
 from zkpy.admin.metrics import Metrics
 from zkpy.admin.view import ConnectionView
+from zkpy.base.counters import add_report, take_report
 from zkpy.base.steps import Steps, batched
-from zkpy.base.summary import Samples, Summary
+from zkpy.base.summary import Summary
 from zkpy.replica.core import Replica
 from zkpy.replica.readers.reader import Reader
 from zkpy.replica.status import Status, Tables, WatchCounts, status_of_link
@@ -42,22 +43,6 @@ _TABLES: Final[dict[str, tuple[str, ...]]] = {
 CONNECTIONS_AT_ONCE: Final = 100
 PATHS_AT_ONCE: Final = 500
 """A piece of this size takes each process about a millisecond."""
-SAMPLES_SENT: Final = 1024
-"""Values that a report has for percentiles, out of those since the last one."""
-
-_SERVED: Final = (
-    *("connection_requests", "connections_throttled", "connections_resumed"),
-    *("connections_without_service", "handshakes_expired", "auths_failed", "ops_throttled"),
-    *("watch_bytes",),
-)
-"""Attributes of `ServingCounts`.  The others count what only the main process does."""
-_COUNTED: Final = (
-    *("connections_lost", "connections_dropped", "connections_held"),
-    *("handshakes_failed", "handshakes_exceeded", "bytes_received", "bytes_sent"),
-)
-"""Attributes of `Metrics`."""
-_BYTES: Final = ("bytes_received", "bytes_sent")
-_SAMPLED: Final = ("reads", "updates")
 SUMMARY: Final = ("count", "total", "least", "greatest", "last")
 _Row = tuple[object, ...]
 
@@ -100,13 +85,8 @@ def report(process: Reporter, asked: bytes) -> Iterator[bytes]:
 def take_counts(process: Reporter) -> bytes:
     clients, metrics = process.core.clients, process.metrics
     found: dict[str, Any] = {
-        "served": _take(clients.counts, _SERVED),
-        "counted": _take(metrics, _COUNTED),
-        "errors": [clients.counts.errors.popitem() for _ in [*clients.counts.errors]],
-        "etcd": metrics.etcd.take(),
-        "etcd_bytes": _take(metrics.etcd, _BYTES),
-        "latency": _take_summary(metrics.latency),
-        "sampled": {name: _take_samples(getattr(metrics, name)) for name in _SAMPLED},
+        "served": take_report(clients.counts),
+        "metrics": take_report(metrics),
         "sizes": _take_sizes(clients),
         "told": {int(event): _take_summary(told) for event, told in clients.watches.fired.items()},
         "packets": process.count_packets(),
@@ -120,23 +100,9 @@ def take_counts(process: Reporter) -> bytes:
     return json.dumps(found).encode()
 
 
-def _take(counts: object, names: Iterable[str]) -> list[int]:
-    """The counts, which start again at zero."""
-    taken = [getattr(counts, name) for name in names]
-    for name in names:
-        setattr(counts, name, 0)
-    return taken
-
-
 def _take_summary(summary: Summary) -> list[int]:
     taken = [getattr(summary, name) for name in SUMMARY]
     summary.reset()
-    return taken
-
-
-def _take_samples(samples: Samples) -> list[list[int]]:
-    taken = [_take_summary(samples.summary()), samples.pick(SAMPLES_SENT)]
-    samples.reset()
     return taken
 
 
@@ -251,15 +217,8 @@ class Figures:
         """Add the counts of a report."""
         self._last[reader] = found
         clients, metrics = self._replica.clients, self._metrics
-        _add(clients.counts, _SERVED, found["served"])
-        _add(metrics, _COUNTED, found["counted"])
-        for code, count in found["errors"]:
-            clients.counts.errors[code] = clients.counts.errors.get(code, 0) + count
-        metrics.etcd.merge(found["etcd"])
-        _add(metrics.etcd, _BYTES, found["etcd_bytes"])
-        metrics.latency.merge(Summary(*found["latency"]))
-        for name, (summary, values) in found["sampled"].items():
-            getattr(metrics, name).absorb(Summary(*summary), values)
+        add_report(clients.counts, found["served"])
+        add_report(metrics, found["metrics"])
         total, last, least, greatest = found["sizes"]
         if last >= 0:
             sizes = clients.links.sizes
@@ -328,8 +287,3 @@ class AllTables(Tables):
 
     def address_of(self, session: int) -> str:
         return super().address_of(session) or self._listed.connections.addresses.get(session, "")
-
-
-def _add(counts: object, names: Iterable[str], more: Iterable[int]) -> None:
-    for name, value in zip(names, more, strict=True):
-        setattr(counts, name, getattr(counts, name) + value)
