@@ -90,7 +90,8 @@ def candidate(kind, client, told):
             yield made._stand(exits)
 
     def check(turn):
-        assert made.leads and made.leader().identifier == "me"
+        until(lambda: made.leads)
+        assert made.leader().identifier == "me"
 
     made = kind(client, "/election", "me")
     return Life(made, check, term)

@@ -24,10 +24,12 @@ from kazoo.client import KazooClient
 from tests.recipes.conftest import QUICK, TIMEOUT_S, end
 from tests.recipes.life_cycle import ELSEWHERE, ERRORS, PARTS, RECIPES, VALUES, until
 from tests.reference.api import MODULES
+from tests.silence import silent_address
 from tests.waiting import LIMIT_S
 from zkpy.recipes import config, kafka
 from zkpy.recipes.kafka.formats import encode_broker
 from zkpy.recipes.shared.aio import run, running_loop
+from zkpy.recipes.shared.session import State
 
 HOMES = [importlib.import_module(each) for names in MODULES.values() for each in names]
 NAMED = [
@@ -199,6 +201,29 @@ def test_a_closed_client_is_freed(kind, hosts):
     client = weakref.ref(program.client)
     del program
     until(is_freed)
+
+
+@pytest.mark.parametrize("kind", KINDS, ids=name_of)
+def test_an_object_works_on_if_the_next_address_is_silent(kind, hosts, server, proxy):
+    program = Program(kind, hosts, has_tasks=False)
+    client, states = program.client, []
+    with contextlib.ExitStack() as stack:
+        silent = stack.enter_context(silent_address())
+        # More addresses make each share, and so the test, shorter.
+        addresses = [proxy.hosts, silent, *[server.hosts] * 7, hosts]
+        client.set_hosts(",".join(addresses), randomize_hosts=False)
+        stack.callback(end, client)
+        client.start(LIMIT_S)
+        stack.enter_context(program.life.running())
+        program.life.check(1)
+        session = client._zkpy_session  # `Session.of` would add hooks that the recipe has not.
+        session.add_listener(states.append)
+        until(lambda: session.confirms)
+        proxy.cut()
+        until(lambda: State.SUSPENDED in states and states[-1] is State.CONFIRMED)
+        assert set(states) == {State.SUSPENDED, State.CONFIRMED}
+        until(lambda: getattr(program.life.made, "held", True))  # A lock reads its znode again.
+        program.life.check(2)
 
 
 def test_a_child_may_start_what_its_parent_left_running_on_a_stopped_client(hosts, caplog):

@@ -15,6 +15,7 @@ from kazoo.client import KazooClient
 from tests.recipes.conftest import end
 from tests.recipes.servers import TICK_MS, command_of, make_server
 from tests.recipes.turmoil import SCENARIOS, Arena, Entry, most_held
+from tests.silence import silenced
 from zkpy.testing.proxy import LIMIT_S, FaultProxy
 from zkpy.testing.realserver import RealEnsemble, RealServer, leader_of
 
@@ -42,6 +43,12 @@ def one(request, tmp_path_factory):
     server = make_server(request.config.getoption("server"), tmp_path_factory.mktemp("one"))
     with server, FaultProxy(server.port) as proxy:
         yield Stage([server], proxy.hosts, proxy)
+
+
+@pytest.fixture(scope="module")
+def two_addresses(one):
+    (server,) = one.servers
+    return Stage(one.servers, f"{one.proxy.hosts},{server.hosts}", one.proxy)
 
 
 @pytest.fixture(scope="module")
@@ -77,7 +84,14 @@ def restart_all(stage, await_turns):
         await_turns(f"the restart of server {each.number}")
 
 
+def silence_one_address(stage, await_turns):
+    with silenced(stage.proxy):
+        await_turns("the start of the silence")
+    await_turns("its end")
+
+
 TURMOILS = {
+    "one address is silent": ("two_addresses", silence_one_address),
     "one restarts twice": ("one", restart_twice),
     "the leader dies": ("three", kill_leader),
     "three restart in turn": ("three", restart_all),
