@@ -205,7 +205,7 @@ def test_progress_waits_for_news(scene, stream):
     stream.news()
     keys = scene.api.keys
     (number,) = keys._watches._watches
-    keys._watches._news[number] = None  # as if there was too much to look through
+    keys._watches._triggered[number] = None  # as if there was too much to look through
     scene.api.tick(scene.solo.now + 6000)
     scene.api.tell_progress()
     assert stream.messages == []

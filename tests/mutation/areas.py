@@ -100,11 +100,11 @@ AREAS = (
         zkpy/replica/zookeeper/authentication.py
         zkpy/replica/zookeeper/digest_md5.py
         zkpy/replica/zookeeper/identities.py
-        zkpy/replica/zookeeper/reads.py get_data exists get_acl _read_item _readable _check
+        zkpy/replica/zookeeper/reads.py get_data exists get_acl _read_item _readable _check_read_acl
         zkpy/replica/zookeeper/watch_events.py find_readers _check notify
         zkpy/replica/zookeeper/watch_events.py _count_checks _acls_at_event
         zkpy/replica/leader/prepare.py _create_as _delete _is_consuls _delete_container
-        zkpy/replica/leader/prepare.py _set_data _set_acl _check_version _reconfig _check
+        zkpy/replica/leader/prepare.py _set_data _set_acl _check_version _reconfig _check_acl
         zkpy/replica/leader/consul_znodes.py
         """,
         """tests/state/test_acl.py tests/state/test_grants.py

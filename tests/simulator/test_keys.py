@@ -28,7 +28,7 @@ def test_keys_under_random_faults_break_no_rule(number, seed):
 def small_passes(monkeypatch):
     """A pass answers one read, and shows one change to the watches."""
     monkeypatch.setattr(watches, "CHANGES_AT_ONCE", 1)
-    monkeypatch.setattr(module, "ANSWER_BYTES_A_PASS", 0)
+    monkeypatch.setattr(module, "ANSWER_BYTES_PER_PASS", 0)
     monkeypatch.setattr(simulated, "LONG_TXN", 2)
 
 
@@ -45,7 +45,7 @@ def ask(stage, member, request):
     number = keys.write(request, member.clock.now_ms())
     member.after_pass = lambda: found.extend(keys.take_answers())
     member._request_pass()
-    run(stage, module.HOLD_MS * MS + SECOND)
+    run(stage, module.LEADER_WAIT_MS * MS + SECOND)
     member.after_pass = None
     ((answered, answer),) = found
     assert answered == number

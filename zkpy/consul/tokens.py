@@ -33,12 +33,12 @@ class Tokens:
     @property
     def anonymous(self) -> Identities | None:
         """The identities of a client without a token; None if the server requires a login."""
-        identities = self._authenticator.welcome()
+        identities = self._authenticator.default_identities()
         return identities if self._admits(identities) else None
 
     def identify(self, request: Request, query: Query) -> Identities:
         """The identities that ACLs are matched against.  Raises Refusal."""
-        identities = self._authenticator.welcome()
+        identities = self._authenticator.default_identities()
         token = token_of(request, query)
         tied = self._logins.get(_hash(token), "") if token else ""
         if ":" in (login := tied or token):

@@ -18,18 +18,21 @@ class Digests:
         self.diverged = False
         """The state's digest is wrong: serve no client until a leader has sent the state again."""
 
-    def compare(self, zxid: int, state: ReplicatedState, told: int | None) -> int | None:
-        """An entry is applied.  Returns the expected digest, if the state has another."""
+    def compare(self, zxid: int, state: ReplicatedState, leader_digest: int | None) -> int | None:
+        """Check the state after an entry.  Returns the expected digest if the state has another
+        one."""
         if not zxid % DIGEST_INTERVAL:
             self.recent.append((zxid, state.digest))
-        if told is None and not self._recorded:
+        if leader_digest is None and not self._recorded:
             return None  # reading the digest for each entry would cost a write 6 %
         digest = state.digest
         expected = self._recorded.pop(zxid, digest)
-        if expected == digest and told is not None:
-            expected = told
+        if expected == digest and leader_digest is not None:
+            expected = leader_digest
         self.diverged = expected != digest
-        return expected if self.diverged else None
+        if self.diverged:
+            return expected
+        return None
 
     def clear(self) -> None:
         """A SNAP has replaced the state."""

@@ -39,8 +39,9 @@ class MembershipRules:
     voters_min: int = VOTERS_MIN_STANDALONE
     """2 with `standaloneEnabled`, else 1."""
     static: Configuration = field(default_factory=lambda: Configuration({}))
-    """The configuration in the files.  Unless `enabled`, the members follow it (see `plan`);
-    otherwise it has the addresses of servers whose addresses are not in the log."""
+    """The configuration in the files.  Unless `enabled`, the members follow it (see
+    `static_members`).  Otherwise it has the addresses of servers whose addresses are not in the
+    log."""
     by_etcd: bool = False
     """`etcdManagesMembers`: voters join with the weight 0 (`leader.auto_reconfig`)."""
 
@@ -58,9 +59,12 @@ def members_of(configuration: Configuration) -> Members:
 
 
 def alone_in(configuration: Configuration, sid: int) -> Configuration:
-    """That server as the only voter; empty if it has no line."""
+    """Return a configuration whose only voter is that server.  It is empty if the server has no
+    line."""
     spec = configuration.servers.get(sid)
-    return Configuration.of([] if spec is None else [attrs.evolve(spec, observer=False)])
+    if spec is None:
+        return Configuration.of([])
+    return Configuration.of([attrs.evolve(spec, observer=False)])
 
 
 def note_of(header: TxnHeader, text: str) -> bytes:
@@ -111,12 +115,12 @@ def configuration_of(voters: VoterSet, static: Configuration) -> Configuration:
     known = known_to(voters)
     if known.servers:
         return known
-    roles = dict.fromkeys(voters.voters(), False) | dict.fromkeys(voters.members.observers, True)
-    specs = [
-        attrs.evolve(spec, observer=roles[sid])
-        for sid, spec in static.servers.items()
-        if sid in roles
-    ]
+    specs = []
+    for sid, spec in static.servers.items():
+        if sid in voters.members.observers:
+            specs.append(attrs.evolve(spec, observer=True))
+        elif sid in voters.voters():
+            specs.append(attrs.evolve(spec, observer=False))
     counted = {sid: voter for sid, voter in voters.members.voters.items() if sid in static.servers}
     groups = {sid: voter.group for sid, voter in counted.items() if voter.group}
     weights = {sid: voter.weight for sid, voter in counted.items() if voter.weight != 1}
@@ -125,18 +129,22 @@ def configuration_of(voters: VoterSet, static: Configuration) -> Configuration:
 
 def describe_voters(voters: VoterSet) -> str:
     members = voters.members
-    observers = f", observers {list(members.observers)}" if members.observers else ""
-    return f"{version_of(voters):x}: voters {list(members.voters)}{observers}"
+    text = f"{version_of(voters):x}: voters {list(members.voters)}"
+    if members.observers:
+        text += f", observers {list(members.observers)}"
+    return text
 
 
 def describe_role(zab: Zab, serving: bool) -> str:
     """The role, for the operator."""
     if zab.role is Role.LOOKING:
         return f"looking for a leader: {zab.why_looking}"
-    verb = f"{zab.role.name.lower()}" + ("" if zab.leader == zab.me else f" server {zab.leader}")
+    text = zab.role.name.lower()
+    if zab.leader != zab.me:
+        text += f" server {zab.leader}"
     if not serving:
-        return f"{verb}: not serving yet"
+        return f"{text}: not serving yet"
     version = version_of(zab.configured)
-    is_named = zab.me in zab.configured.everyone() or not version
-    unnamed = "" if is_named else f", not in the configuration (version {version:x})"
-    return f"{verb}{unnamed}, epoch {zab.epoch}: serving"
+    if version and zab.me not in zab.configured.everyone():
+        text += f", not in the configuration (version {version:x})"
+    return f"{text}, epoch {zab.epoch}: serving"

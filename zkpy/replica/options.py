@@ -23,7 +23,7 @@ class ReplicaOptions:
     server_id: int
     zab: ZabOptions
     standalone: bool = True
-    """Configured without other servers; `srvr` shows that as the mode."""
+    """Whether the configuration has no other servers.  `srvr` shows that as the mode."""
     limits: Limits = field(default_factory=Limits)
     rules: Rules = field(default_factory=Rules)
     membership: MembershipRules = field(default_factory=MembershipRules)
@@ -37,11 +37,13 @@ class ReplicaOptions:
     audited: bool = False
     """`audit.enable`: see `take_audit`."""
     return_ms: int = 0
-    """How long sessions may take to come back after the start; 0: their own timeouts."""
+    """How long sessions may take to come back after the start.  With 0, their timeouts apply."""
     clock_ns: Callable[[], int] = standing_clock
     """`TimeSlice` reads this clock during a step, only to decide where work pauses."""
 
     @property
     def hold_ms(self) -> int:
         """How long clients may wait for a new leader; 0 if they are disconnected at once."""
-        return HOLD_TIMES * self.zab.hand_over_ms if self.zab.keeps_clients else 0
+        if self.zab.keeps_clients:
+            return HOLD_TIMES * self.zab.hand_over_ms
+        return 0

@@ -26,6 +26,8 @@ from zkpy.zab.zab import Zab
 
 SLICE_MS: Final = 2
 """The time between two slices of a snapshot."""
+LOG_WAIT_MS: Final = 10 * SLICE_MS
+"""The time until the next try while the disk lacks a part of the log before the snapshot."""
 MAKE_ROOM_MS: Final = 10_000
 """The time between two snapshots while the disk is nearly full."""
 
@@ -41,11 +43,12 @@ class OwnSnapshots:
         self._slice_nodes = limits.snapshot_slice_nodes
         self._interval = limits.snap_entries
         self._rng = rng
-        self._entries = self._bytes = 0
-        """Entries and bytes applied since the last snapshot.  After a long replay one is due
-        soon."""
+        self._entries = 0
+        """The entries that were applied since the last snapshot, including those of a replay."""
+        self._bytes = 0
+        """The size of these entries."""
         self._bytes_max = limits.snap_bytes
-        self._due_after = self._draw()
+        self._due_after = self._draw_interval()
         self._writer: SnapshotWriter | None = None
         self._steps: list[SnapshotStep] = []
         self.next_slice = 0
@@ -65,10 +68,10 @@ class OwnSnapshots:
 
     def is_due(self, now: int) -> bool:
         """Whether `advance` has work for the snapshot under way."""
-        return now >= self.next_slice and (self.busy or self._makes_room)
+        return now >= self.next_slice and (self.busy or self._must_free_space)
 
     @property
-    def _makes_room(self) -> bool:
+    def _must_free_space(self) -> bool:
         return self.low_space and self._entries > 0 and self._writer is None
 
     def count_entries(self, count: int, size: int) -> None:
@@ -80,7 +83,7 @@ class OwnSnapshots:
     ) -> None:
         """Begin a snapshot if one is due, or make the next slice of the one under way.
 
-        `generation`: the generation of the state.  No snapshot is made before there is one.
+        No snapshot begins while the state has no `generation`.
         """
         if self._writer is None:
             due = self._entries >= self._due_after or self._bytes >= self._bytes_max
@@ -89,24 +92,29 @@ class OwnSnapshots:
                 self._begin(state, window, generation)
         elif now >= self.next_slice:
             # A start refuses a snapshot beyond the end of the log, which the disk may still lack.
-            behind = window.saved < self._writer.zxid
-            self.next_slice = now + (SLICE_MS * 10 if behind else SLICE_MS)
-            if self.paused or behind or not self._writer.copied:
+            is_log_behind = window.saved < self._writer.zxid
+            if is_log_behind:
+                self.next_slice = now + LOG_WAIT_MS
+            else:
+                self.next_slice = now + SLICE_MS
+            if self.paused or is_log_behind or not self._writer.copied:
                 self._writer.copy(self._slice_nodes)
             else:
                 self._make_slice(self._writer)
 
     def abandon(self) -> None:
         """Drop the snapshot under way, because its state is wrong or has been replaced."""
-        writer, self._writer = self._writer, None
+        writer = self._writer
+        self._writer = None
         if writer is not None:
             writer.give_up()
 
     def take_steps(self) -> list[SnapshotStep]:
-        steps, self._steps = self._steps, []
+        steps = self._steps
+        self._steps = []
         return steps
 
-    def _draw(self) -> int:
+    def _draw_interval(self) -> int:
         """A random interval, so that members do not all make their snapshots at the same time."""
         least = self._interval // 2 + 1
         return self._rng.randint(least, max(least, self._interval))
@@ -114,8 +122,9 @@ class OwnSnapshots:
     def _begin(self, state: ReplicatedState, window: Window, generation: int) -> None:
         chain = window.chain_at(state.zxid)
         assert chain is not None, "the window holds all that was applied since its base"
-        self._entries = self._bytes = 0
-        self._due_after = self._draw()
+        self._entries = 0
+        self._bytes = 0
+        self._due_after = self._draw_interval()
         self._writer = SnapshotWriter(state)
         self._steps.append(SnapshotBegin(state.zxid, chain, generation))
 
@@ -140,9 +149,9 @@ class SentSnapshots:
     @property
     def busy(self) -> bool:
         """A slice could be sent now, or a part of the state copied."""
-        return bool(self._writers) and any(map(self._could_go_on, self._writers))
+        return bool(self._writers) and any(map(self._can_advance, self._writers))
 
-    def _could_go_on(self, sid: int) -> bool:
+    def _can_advance(self, sid: int) -> bool:
         return not self._writers[sid].copied or bool(self._zab.snapshot_room(sid))
 
     def begin(self, sid: int, state: ReplicatedState) -> None:
@@ -181,18 +190,21 @@ class ReceivedSnapshot:
 
     def __init__(self) -> None:
         self._reader: SnapshotReader | None = None
-        """None after damage too: the rest of that snapshot is ignored."""
+        """It is None after damage, too, so the rest of that snapshot is ignored."""
         self._state: ReplicatedState | None = None
         self.counting: Iterator[None] | None = None
         """The steps after the END: they check the state, and count the znodes below quotas."""
 
     def follow(self, event: SnapEvent) -> bool:
-        """Take any event but ADOPT; returns whether the state has become complete.  CorruptionError
-        if the snapshot is damaged."""
-        reader, self._reader = self._reader, None
-        if event.step is SnapStep.BEGIN or event.step is SnapStep.ABORT:
+        """Handle any event but ADOPT, and return whether the state has become complete.  Raises
+        CorruptionError if the snapshot is damaged."""
+        reader = self._reader
+        self._reader = None
+        if event.step is SnapStep.BEGIN:
             self.abort()
-            self._reader = SnapshotReader() if event.step is SnapStep.BEGIN else None
+            self._reader = SnapshotReader()
+        elif event.step is SnapStep.ABORT:
+            self.abort()
         elif reader is not None and event.step is SnapStep.DATA:
             reader.feed(event.data)
             self._reader = reader
@@ -209,12 +221,18 @@ class ReceivedSnapshot:
         self._state = state
 
     def count_more(self) -> bool:
-        """Take a step, if one is left; returns whether the state has become complete.
+        """Take the next step, and return whether the state has become complete.  Raises
         CorruptionError if the snapshot is incomplete or has another digest."""
-        counting, self.counting = self.counting, None
-        if counting is not None and next(counting, True) is None:
-            self.counting = counting
-        return counting is not None and self.counting is None
+        counting = self.counting
+        if counting is None:
+            return False
+        self.counting = None  # It stays None if the step raises an error.
+        try:
+            next(counting)
+        except StopIteration:
+            return True
+        self.counting = counting
+        return False
 
     def take(self, zxid: int) -> ReplicatedState:
         """The received state, which is in force from now on."""
@@ -227,7 +245,9 @@ class ReceivedSnapshot:
 
     def abort(self) -> None:
         """Drop what has come so far."""
-        self._reader = self._state = self.counting = None
+        self._reader = None
+        self._state = None
+        self.counting = None
 
 
 def load_state(recovered: Recovered) -> ReplicatedState:

@@ -23,25 +23,27 @@ UNREADABLE: Final = Members({})
 
 
 class StaticMembers:
-    """What one leader knows of the files."""
+    """The members that each server's files name, as far as one leader knows them."""
 
-    def __init__(self, me: int, files: Configuration, patience_ms: int, now: int) -> None:
-        """Members that went away less than `patience_ms` ago count as running: they may be about
+    def __init__(self, me: int, files: Configuration, grace_ms: int, now: int) -> None:
+        """Members that went away less than `grace_ms` ago count as running: they may be about
         to start with other files."""
         self.files = files
         self.wanted = members_of(files)
         self._me = me
-        self._patience_ms = patience_ms
-        self._since = now
+        self._grace_ms = grace_ms
+        self._started_at = now
         self._text = str(files)
         self._lists: dict[int, Members] = {me: self.wanted}
         self._texts = {me: self._text}
-        self._seen: dict[int, int] = {}
+        self._last_seen: dict[int, int] = {}
         """Member -> when it last ran."""
-        self._found, self._found_at, self._told = "", now, ""
+        self._explanation = ""
+        self._explanation_since = now
+        self._logged_explanation = ""
 
     def on_listed(self, sid: int, text: str) -> None:
-        """A server has told its lines."""
+        """Record the `server.N` lines that a server has sent."""
         self._texts[sid] = text
         try:
             self._lists[sid] = members_of(parse_configuration(text))
@@ -58,72 +60,86 @@ class StaticMembers:
     ) -> bool:
         """Whether the members have to change now.  `running` are the servers that follow this
         leader, and `ready` those of them that have all data."""
-        there = dict.fromkeys([self._me, *running])
-        self._seen.update(dict.fromkeys(there, now))
-        if self.wanted == voters.members and not self._has_new_addresses(voters, there):
+        present = dict.fromkeys([self._me, *running])
+        self._last_seen.update(dict.fromkeys(present, now))
+        if self.wanted == voters.members and not self._has_new_addresses(voters, present):
             return False
-        if any(self._lists.get(sid) != self.wanted for sid in there):
+        if any(self._lists.get(sid) != self.wanted for sid in present):
             return False
-        away = [sid for sid in voters.everyone() if sid not in there]
-        if any(now - self._seen.get(sid, self._since) < self._patience_ms for sid in away):
+        absent = [sid for sid in voters.everyone() if sid not in present]
+        if any(now - self._last_seen.get(sid, self._started_at) < self._grace_ms for sid in absent):
             return False
-        able = dict.fromkeys([self._me, *ready])
-        return all(voters.is_voter(sid) or sid in able for sid in self.wanted.voters)
+        synced = dict.fromkeys([self._me, *ready])
+        return all(voters.is_voter(sid) or sid in synced for sid in self.wanted.voters)
 
-    def _has_new_addresses(self, voters: VoterSet, there: Iterable[int]) -> bool:
-        known = text_of(voters)
-        return known not in ("", self._text) and all(
-            self._texts.get(sid) == self._text for sid in there
-        )
+    def _has_new_addresses(self, voters: VoterSet, present: Iterable[int]) -> bool:
+        stored_text = text_of(voters)
+        if stored_text in ("", self._text):
+            return False
+        return all(self._texts.get(sid) == self._text for sid in present)
 
     def explain(self, voters: VoterSet, running: Iterable[int]) -> str:
         """Why the files and the members differ; empty if they do not."""
-        there = sorted({self._me, *running})
+        present = sorted({self._me, *running})
         groups: dict[str, list[int]] = {}
-        for sid in there:
+        for sid in present:
             groups.setdefault(self._describe(sid), []).append(sid)
-        now = describe_members(voters.members)
+        current = describe_members(voters.members)
         if len(groups) > 1:
-            lists = "; ".join(f"{_servers(sids)}: {text}" for text, sids in groups.items())
+            lists = "; ".join(f"{_describe_servers(sids)}: {text}" for text, sids in groups.items())
             return (
                 f"the files of the servers name different members ({lists}). The ensemble has "
-                f"{now} until all servers that run have the same lines"
+                f"{current} until all servers that run have the same lines"
             )
-        away = [sid for sid in self.wanted.voters if sid not in there]
-        if self.wanted == voters.members or not away:
+        absent = [sid for sid in self.wanted.voters if sid not in present]
+        if self.wanted == voters.members or not absent:
             return ""
         return (
-            f"the files name {describe_members(self.wanted)}; the ensemble has {now} until "
-            f"{_servers(away)} joined"
+            f"the files name {describe_members(self.wanted)}; the ensemble has {current} until "
+            f"{_describe_servers(absent)} joined"
         )
 
     def take_news(self, explanation: str, now: int) -> str:
-        """The explanation, once, when it has been the same for a while; else nothing."""
-        if explanation != self._found:
-            self._found, self._found_at = explanation, now
-        if explanation == self._told or now - self._found_at < self._patience_ms:
+        """Return the explanation once, when it has stayed the same for the grace period.  At all
+        other times, return an empty text."""
+        if explanation != self._explanation:
+            self._explanation = explanation
+            self._explanation_since = now
+        if explanation == self._logged_explanation:
             return ""
-        self._told = explanation
+        if now - self._explanation_since < self._grace_ms:
+            return ""
+        self._logged_explanation = explanation
         return explanation
 
     def _describe(self, sid: int) -> str:
-        found = self._lists.get(sid)
-        if found is None:
+        members = self._lists.get(sid)
+        if members is None:
             return "reconfigEnabled=true"
-        return describe_members(found)
+        return describe_members(members)
 
 
-def _servers(sids: list[int]) -> str:
-    return f"server{'s' * (len(sids) > 1)} {' '.join(map(str, sids))}"
+def _describe_servers(sids: list[int]) -> str:
+    ids = " ".join(map(str, sids))
+    if len(sids) > 1:
+        return f"servers {ids}"
+    return f"server {ids}"
 
 
 def describe_members(members: Members) -> str:
     voters = " ".join([_describe_voter(sid, voter) for sid, voter in members.voters.items()])
     observers = " ".join(map(str, members.observers))
-    return f"voters {voters}" + (f" and observers {observers}" if observers else "")
+    if observers:
+        return f"voters {voters} and observers {observers}"
+    return f"voters {voters}"
 
 
 def _describe_voter(sid: int, voter: Voter) -> str:
-    group = f" in group {voter.group}" if voter.group else ""
-    weight = f" of weight {voter.weight}" if voter.weight != 1 else ""
-    return f"{sid} ({(group + weight).strip()})" if group or weight else str(sid)
+    details: list[str] = []
+    if voter.group:
+        details.append(f"in group {voter.group}")
+    if voter.weight != 1:
+        details.append(f"of weight {voter.weight}")
+    if details:
+        return f"{sid} ({' '.join(details)})"
+    return str(sid)

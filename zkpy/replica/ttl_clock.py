@@ -3,13 +3,13 @@
 A TTL znode ends so long after a transaction, which carries the time of its leader's wall clock.
 That clock may be set right later, the next leader may have another one, and this server may start
 again.  So each member keeps a *steady* clock: at its first start it shows the wall clock's time,
-then it goes on with the monotonic clock.  It notes by how much the wall clock, and the times in
-transactions, are ahead of it.
+then it goes on with the monotonic clock.  It records the *offsets* by which the wall clock, and the
+times in transactions, are ahead of the steady clock.
 
-    steady time = time in a transaction - the lead noted at or before its zxid
+    steady time = time in a transaction - the offset recorded at or before its zxid
 
-What is noted is saved, so a start goes on from there.  How long the server was down, only the wall
-clock can tell.  Most servers never note anything: their clocks do not jump.
+The offsets are saved, so a start continues with them.  Only the wall clock can tell how long the
+server was down.  Most servers never record an offset, because their clocks do not jump.
 """
 
 from bisect import bisect_right
@@ -22,56 +22,63 @@ NOTES_MAX: Final = 1000
 
 
 class TtlClock:
-    """Time since transactions."""
+    """Measures the time since a transaction."""
 
     def __init__(self, saved: bytes, wall_ms: int, now: int) -> None:
-        """`saved`: what `take_changes` returned last, in this process or an earlier one."""
+        """`saved` is the last result of `take_changes`, in this process or an earlier one."""
         self._zxids = [0]
-        self._leads = [0]
+        self._offsets = [0]
         """By how much the times in transactions are ahead, from that zxid on."""
-        self._wall_lead = 0
+        self._wall_offset = 0
         """By how much this server's wall clock is ahead."""
         if saved:
             with suppress(ValueError):  # a damaged record: go by the wall clock
                 self._restore(saved)
-        self._start = wall_ms - self._wall_lead - now
+        self._start = wall_ms - self._wall_offset - now
         """Steady time at 0 of the monotonic clock."""
         self._changed = False
 
     def _restore(self, saved: bytes) -> None:
-        (wall_lead,), *rows = [line.split() for line in saved.splitlines()]
-        notes = {0: 0} | {int(zxid): int(lead) for zxid, lead in rows}
-        self._zxids, self._leads, self._wall_lead = [*notes], [*notes.values()], int(wall_lead)
+        (wall_offset,), *rows = [line.split() for line in saved.splitlines()]
+        offsets = {0: 0}
+        for zxid, offset in rows:
+            offsets[int(zxid)] = int(offset)
+        # All numbers are parsed before anything is assigned, so a damaged record changes nothing.
+        self._wall_offset = int(wall_offset)
+        self._zxids = list(offsets)
+        self._offsets = list(offsets.values())
 
     def take_changes(self) -> bytes | None:
-        """What is to be saved; None if nothing has changed since the last call."""
+        """Return the record to save, or None if nothing has changed since the last call."""
         if not self._changed:
             return None
         self._changed = False
-        rows = [f"{zxid} {lead}" for zxid, lead in zip(self._zxids, self._leads, strict=True)]
-        return "\n".join([str(self._wall_lead), *rows]).encode()
+        rows = [f"{zxid} {offset}" for zxid, offset in zip(self._zxids, self._offsets, strict=True)]
+        return "\n".join([str(self._wall_offset), *rows]).encode()
 
     def check_wall_clock(self, wall_ms: int, now: int) -> None:
-        """Note a jump of this server's wall clock; call it every second."""
-        lead = wall_ms - self._start - now
-        if abs(lead - self._wall_lead) > JUMP_MS:
-            self._wall_lead = lead
+        """Record a jump of this server's wall clock.  Call this every second."""
+        offset = wall_ms - self._start - now
+        if abs(offset - self._wall_offset) > JUMP_MS:
+            self._wall_offset = offset
             self._changed = True
 
     def on_txn(self, zxid: int, time_ms: int, now: int) -> None:
         """A transaction that was made just now carries this time."""
-        lead = time_ms - self._start - now
-        if abs(lead - self._leads[-1]) > JUMP_MS:
+        offset = time_ms - self._start - now
+        if abs(offset - self._offsets[-1]) > JUMP_MS:
             self._zxids.append(zxid)
-            self._leads.append(lead)
+            self._offsets.append(offset)
             if len(self._zxids) > NOTES_MAX:
-                del self._zxids[1], self._leads[0]
+                # The second offset now applies from zxid 0 on.
+                del self._zxids[1]
+                del self._offsets[0]
             self._changed = True
 
     def since(self, zxid: int, time_ms: int, now: int) -> int:
         """The ms since the transaction at `zxid`, which carries this time."""
-        lead = self._leads[bisect_right(self._zxids, zxid) - 1]
-        passed = now + self._start - (time_ms - lead)
+        offset = self._offsets[bisect_right(self._zxids, zxid) - 1]
+        passed = now + self._start - (time_ms - offset)
         if passed < -JUMP_MS:  # the wall clock was set back while this server was down
             self._start -= passed
         return max(0, passed)

@@ -226,7 +226,7 @@ def test_a_client_that_has_gone_gets_no_answer(world, keys):
 
 @pytest.mark.parametrize("is_stale", [False, True])
 def test_many_reads_with_large_answers_take_several_passes(world, keys, is_stale):
-    count, size = 4, module.ANSWER_BYTES_A_PASS // 8
+    count, size = 4, module.ANSWER_BYTES_PER_PASS // 8
     for number in range(count):
         keys.keys.write(pb.PutRequest(key=b"%d" % number, value=bytes(size)), world.now)
     keys.put(b"a")

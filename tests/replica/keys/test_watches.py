@@ -139,13 +139,13 @@ def test_overlapping_watches_are_woken_in_steps_and_miss_nothing_in_a_compaction
     keys, header = Keyspaces(), TxnHeader(0, 0, 0, 0, 0, 0)
     keys.apply(header, keyspaces.write(ETCD, pb.PutRequest(key=b"a")))
     watches, count = KeyWatches(keys), 600
-    assert count * count > module.WOKEN_AT_ONCE + module.BEFORE_COMPACTION
+    assert count * count > module.WOKEN_AT_ONCE + module.SCANNED_BEFORE_COMPACTION
     numbers = [watches.watch(ETCD, b"k", b"l%d" % each, 0) for each in range(count)]
     last, quiet = (watches.watch(ETCD, key, b"", 0) for key in (b"z", b"y"))
     for key in [*[b"k"] * count, b"z", b"a"]:
         keys.apply(header, keyspaces.write(ETCD, pb.PutRequest(key=key)))
     watches.take()
-    assert watches._indexes[ETCD].told <= 3 + module.WOKEN_AT_ONCE // count
+    assert watches._indexes[ETCD].scanned_revision <= 3 + module.WOKEN_AT_ONCE // count
     revision = keys.get(ETCD).revision
     watches.save_before(ETCD, revision)
     keys.apply(header, keyspaces.write(ETCD, pb.CompactionRequest(revision=revision)))

@@ -14,7 +14,7 @@ from zkpy.server.consul import catalog_watch, records
 from zkpy.testing.realserver import RealServer
 
 LIMITS = [
-    (requests, "HOLD_MS", 60_000),
+    (requests, "LEADER_WAIT_MS", 60_000),
     (in_process_client, "PATIENCE_S", 60),
     (catalog_watch, "PATIENCE_S", 60),
     (catalog_watch, "SESSION_MS", 40_000),

@@ -18,24 +18,33 @@ def describe_effects(
     are those before it.  A client's request has its own line, so only its keys get one here."""
     lines: list[list[Pair]] = []
     if by_leader and space == ETCD and keys.compacted != compacted:
-        what = ("operation", "autoCompaction"), ("revision", str(keys.compacted))
-        lines.append([("protocol", "etcd"), *what])
-    how = "Expiry" if by_leader else "End"
+        lines.append(
+            [
+                ("protocol", "etcd"),
+                ("operation", "autoCompaction"),
+                ("revision", str(keys.compacted)),
+            ]
+        )
+    if by_leader:
+        cause = "Expiry"
+    else:
+        cause = "End"
     for lease, _ in keys.ended:
-        held = _keys_of(keys, lease, revision)
+        owned = _keys_of(keys, lease, revision)
         # The first byte of one of Consul's rows says whether it is a session or a key of the API.
-        sessions = [key[1:] for key in held if key.startswith(SESSIONS)]
+        sessions = [key[1:] for key in owned if key.startswith(SESSIONS)]
         head: list[Pair]
         if space == ETCD:
-            head = [("protocol", "etcd"), ("operation", f"lease{how}"), ("lease", f"{lease:x}")]
+            head = [("protocol", "etcd"), ("operation", f"lease{cause}"), ("lease", f"{lease:x}")]
         elif space == CONSUL and sessions:
-            held = [key[1:] for key in held if not key.startswith(SESSIONS)]
-            head = [("protocol", "consul"), ("operation", f"session{how}")]
+            owned = [key[1:] for key in owned if not key.startswith(SESSIONS)]
+            head = [("protocol", "consul"), ("operation", f"session{cause}")]
             head.append(("session", key_text(sessions[0])))
         else:
             continue
-        lines += [head] if by_leader else []
-        lines += [[*head, ("key", key_text(key))] for key in held]
+        if by_leader:
+            lines.append(head)
+        lines += [[*head, ("key", key_text(key))] for key in owned]
     return [audit_line([*pairs, ("result", SUCCESS)]) for pairs in lines]
 
 

@@ -1,10 +1,10 @@
-"""Rights to keys are judged by the state at the place where a request takes effect.
+"""A request on keys is authorized by the state in which it takes effect.
 
 A request comes with an `Authorizer`.  `requests` calls it with the state that answers a read.  A
-write is judged by the member that took it, and then carries a stamp: the zxid of the state that
+write is authorized by the member that took it, and then carries a stamp: the zxid of the state that
 permitted it.  The leader knows which of its proposals may change rights.  If one of them is later
-than the stamp, it sends the write back, and the member judges it again by a newer state.  So each
-write in the log is permitted by the state just before it, and applying the log needs no check.
+than the stamp, it sends the write back, and the member authorizes it again by a newer state.  So
+each write in the log is permitted by the state just before it, and applying the log needs no check.
 
 Rights change with etcd's users and roles, and with the znodes whose ACLs protect Consul's keys.
 The right to use a lease also changes when another user attaches a key to it.
@@ -64,10 +64,11 @@ def stamp(txn: KeysTxn, zxid: int, use: LeaseUse | None) -> KeysTxn:
 def read_stamp(txn: KeysTxn) -> list[int]:
     """The numbers of the stamp.  There are none if the server itself writes."""
     numbers: list[int] = []
-    data, at = txn.request, 0
-    while at + _FIELD_BYTES <= len(data) and data[at] == _TAG:
-        numbers.append(_FIELD.unpack_from(data, at)[1])
-        at += _FIELD_BYTES
+    data = txn.request
+    offset = 0
+    while offset + _FIELD_BYTES <= len(data) and data[offset] == _TAG:
+        numbers.append(_FIELD.unpack_from(data, offset)[1])
+        offset += _FIELD_BYTES
     return numbers
 
 
@@ -92,25 +93,28 @@ class RightsChanges:
 
     def __init__(self, zxid: int) -> None:
         """`zxid` is where the leader begins: any entry up to there may have changed rights."""
-        self._begun = zxid
+        self._first_zxid = zxid
         self._users_zxid = zxid
         self._uses: dict[int, _LastUse] = {}
 
     def is_outdated(self, space: int, numbers: list[int], acls_zxid: int) -> bool:
-        """Whether a write with this stamp must be judged again.  `acls_zxid` is the last proposal
-        that touches the znodes with the ACLs of Consul's keys."""
+        """Whether a write with this stamp must be authorized again.  `acls_zxid` is the last
+        proposal that touches the znodes with the ACLs of Consul's keys."""
         if not numbers:
             return False
-        judged = numbers[0]
+        authorized_zxid = numbers[0]
         if space == CONSUL:
-            return judged < max(acls_zxid, self._begun)
-        if judged < self._users_zxid:
+            return authorized_zxid < max(acls_zxid, self._first_zxid)
+        if authorized_zxid < self._users_zxid:
             return True
-        if len(numbers) == 1 or numbers[1] == ANY_KEY:
+        if len(numbers) == 1:
+            return False  # The write uses no lease.
+        user = numbers[1]
+        if user == ANY_KEY:
             return False
         for lease in numbers[2:]:
             last = self._uses.get(lease)
-            if last is not None and judged < _last_by_others(last, numbers[1]):
+            if last is not None and authorized_zxid < _last_by_others(last, user):
                 return True
         return False
 
@@ -124,10 +128,15 @@ class RightsChanges:
             user = numbers[1]
             for lease in numbers[2:]:
                 last = self._uses.get(lease)
-                other_zxid = 0 if last is None else _last_by_others(last, user)
+                if last is None:
+                    other_zxid = 0
+                else:
+                    other_zxid = _last_by_others(last, user)
                 self._uses[lease] = _LastUse(user, zxid, other_zxid)
 
 
 def _last_by_others(last: _LastUse, user: int) -> int:
     """A user's own keys take no right from that user."""
-    return last.other_zxid if last.user == user else last.zxid
+    if last.user == user:
+        return last.other_zxid
+    return last.zxid

@@ -8,8 +8,8 @@ There are three reasons to compact:
   that long.  Clients of the other keyspaces never read an old revision.
 - The bound on stored data.  All histories together get what the data leaves of the bound.
 
-The log has no times for revisions.  So the leader notes the revision now and then, and a new leader
-keeps all history for the whole retention again.
+The log has no times for revisions.  So the leader samples the revision now and then, and a new
+leader keeps all history for the whole retention again.
 """
 
 from collections import deque
@@ -25,9 +25,9 @@ LONG_BYTES: Final = 32 * 1024 * 1024
 """A history of this size is long."""
 KEPT_MS: Final = 300_000
 """Without a setting, etcd's history covers at least this time."""
-NOTES: Final = 10
-"""How often the revision is noted within the retention."""
-NOTE_MS_MIN: Final = 100
+SAMPLES: Final = 10
+"""The leader samples the revision this many times within the retention."""
+SAMPLE_MS_MIN: Final = 100
 REVISIONS_EVERY_MS: Final = 300_000
 """The time between two compactions to a number of revisions, as in etcd."""
 LEAST_PARTS: Final = 20
@@ -51,18 +51,22 @@ class Compaction:
         self._keys = keys
         self._tell = tell
         self._is_default = not limits.retention
-        self._kept_ms = KEPT_MS if self._is_default else limits.kept_ms
+        if self._is_default:
+            self._kept_ms = KEPT_MS
+        else:
+            self._kept_ms = limits.kept_ms
         self._kept_revisions = limits.kept_revisions
-        self._every_ms = (
-            max(self._kept_ms // NOTES, NOTE_MS_MIN) if self._kept_ms else REVISIONS_EVERY_MS
-        )
+        if self._kept_ms:
+            self._interval_ms = max(self._kept_ms // SAMPLES, SAMPLE_MS_MIN)
+        else:
+            self._interval_ms = REVISIONS_EVERY_MS
         self.deadline = now
         """When `handle_timer` is due."""
-        self._noted: deque[tuple[int, int]] = deque()
+        self._samples: deque[tuple[int, int]] = deque()
         """(time, etcd's revision then), oldest first."""
-        self._expired = 0
+        self._expired_revision = 0
         """The retention allows a compaction of etcd's history up to this revision."""
-        self._wanted: dict[int, int] = {}
+        self._targets: dict[int, int] = {}
         """Keyspace -> the revision up to which its history is being compacted, step by step."""
         self._proposed: dict[int, int] = {}
         """Keyspace -> the revision of the last compaction that was proposed for it."""
@@ -73,65 +77,73 @@ class Compaction:
         """Find out which revisions have left the retention."""
         if now < self.deadline:
             return
-        self.deadline = now + self._every_ms
+        self.deadline = now + self._interval_ms
         revision = self._keys.get(ETCD).revision
         if self._kept_revisions:
-            self._expired = revision - self._kept_revisions
+            self._expired_revision = revision - self._kept_revisions
         elif self._kept_ms:
-            self._noted.append((now, revision))
-            while self._noted[0][0] <= now - self._kept_ms:
-                self._expired = self._noted.popleft()[1]
+            self._samples.append((now, revision))
+            while self._samples[0][0] <= now - self._kept_ms:
+                self._expired_revision = self._samples.popleft()[1]
 
     def take_due(self, bound: int, stored: int, now: int) -> list[tuple[int, int]]:
-        """(keyspace, revision) for each compaction that the leader has to propose now.
+        """Return (keyspace, revision) for each compaction that the leader has to propose now.
 
         `stored` is the size of the data, and `bound` is its bound, or 0."""
         due: list[tuple[int, int]] = []
         for space, keys in self._keys.spaces.items():
-            if not self._proposed.get(space, 0) <= keys.compacted < keys.revision:
+            if self._proposed.get(space, 0) > keys.compacted:
+                continue  # The last compaction is not applied yet.
+            if keys.compacted >= keys.revision:
                 continue
-            if self._wanted.get(space, 0) <= keys.compacted:
-                self._wanted[space] = self._plan(space, keys, bound, stored, now)
-            if self._wanted[space] > keys.compacted:
-                self._proposed[space] = revision = _next_step(keys, self._wanted[space])
+            if self._targets.get(space, 0) <= keys.compacted:
+                self._targets[space] = self._choose_target(space, keys, bound, stored, now)
+            if self._targets[space] > keys.compacted:
+                revision = _next_step(keys, self._targets[space])
+                self._proposed[space] = revision
                 due.append((space, revision))
         return due
 
-    def _plan(self, space: int, keys: Keyspace, bound: int, stored: int, now: int) -> int:
+    def _choose_target(self, space: int, keys: Keyspace, bound: int, stored: int, now: int) -> int:
         """The revision up to which a history has to be compacted, or 0."""
         room = max(bound - stored, bound // LEAST_PARTS)
         if bound and self._takes_too_much(keys, room):
-            revision = _without_oldest(keys, keys.history_bytes // 4)
+            revision = _revision_that_frees(keys, keys.history_bytes // 4)
             if space == ETCD and not self._takes_too_much(keys, room + bound // SLACK_PARTS):
                 revision = min(revision, keys.revision - 1)
             if space == ETCD and revision > keys.compacted:
-                self._report(True, revision, "to stay within maxDataBytes", now)
+                self._report(revision, "to stay within maxDataBytes", now, is_warning=True)
             return revision
         is_long = keys.history_bytes >= LONG_BYTES
         if space != ETCD:
-            return _without_oldest(keys, LONG_BYTES // 2) if is_long else 0
-        revision = self._expired
-        if revision <= max(keys.compacted, 1) or (self._is_default and not is_long):
+            if is_long:
+                return _revision_that_frees(keys, LONG_BYTES // 2)
+            return 0
+        revision = self._expired_revision
+        if revision <= max(keys.compacted, 1):
+            return 0
+        if self._is_default and not is_long:
             return 0
         if self._is_default:
-            revision = min(revision, _without_oldest(keys, keys.history_bytes - LONG_BYTES // 2))
-        self._report(False, revision, "whose retention has ended", now)
+            excess_bytes = keys.history_bytes - LONG_BYTES // 2
+            revision = min(revision, _revision_that_frees(keys, excess_bytes))
+        self._report(revision, "whose retention has ended", now, is_warning=False)
         return revision
 
     def _takes_too_much(self, keys: Keyspace, room: int) -> bool:
         """Whether the histories exceed the room, and this one has more than an equal share."""
         total = 0
-        for each in self._keys.spaces.values():
-            total += each.history_bytes
+        for keyspace in self._keys.spaces.values():
+            total += keyspace.history_bytes
         return total > room and keys.history_bytes * len(self._keys.spaces) > room
 
-    def _report(self, is_warning: bool, revision: int, why: str, now: int) -> None:
+    def _report(self, revision: int, why: str, now: int, *, is_warning: bool) -> None:
         if now >= self._reported_at[is_warning] + REPORT_MS:
             self._reported_at[is_warning] = now
             self._tell(is_warning, f"compacting etcd's history before revision {revision}, {why}")
 
 
-def _without_oldest(keys: Keyspace, size: int) -> int:
+def _revision_that_frees(keys: Keyspace, size: int) -> int:
     """The revision at which a compaction frees `size` bytes, or drops `CHANGES_MAX` changes.  The
     changes of the present revision cannot be dropped."""
     revision = keys.compacted
@@ -143,7 +155,7 @@ def _without_oldest(keys: Keyspace, size: int) -> int:
     return min(revision + 1, keys.revision)
 
 
-def _next_step(keys: Keyspace, wanted: int) -> int:
+def _next_step(keys: Keyspace, target: int) -> int:
     if len(keys.history) <= CHANGES_MAX:
-        return wanted
-    return min(wanted, keys.history[CHANGES_MAX].revision + 1)
+        return target
+    return min(target, keys.history[CHANGES_MAX].revision + 1)

@@ -10,7 +10,7 @@ _Value = TypeVar("_Value")
 
 
 class _Node(Generic[_Value]):
-    __slots__ = ("end", "height", "highest", "left", "right", "start", "value")
+    __slots__ = ("end", "height", "highest_end", "left", "right", "start", "value")
 
     def __init__(self, start: bytes, end: bytes | None, value: _Value) -> None:
         self.start = start
@@ -19,7 +19,7 @@ class _Node(Generic[_Value]):
         self.left: _Node[_Value] | None = None
         self.right: _Node[_Value] | None = None
         self.height = 1
-        self.highest = end
+        self.highest_end = end
         """The highest end in this subtree."""
 
 
@@ -30,11 +30,11 @@ class Intervals(Generic[_Value]):
         self._root: _Node[_Value] | None = None
 
     def add(self, start: bytes, end: bytes | None, value: _Value) -> None:
-        """The range must be new."""
+        """Add a range, which must be new."""
         self._root = _insert(self._root, _Node(start, end, value))
 
     def remove(self, start: bytes, end: bytes | None) -> None:
-        """The range must be there."""
+        """Remove a range, which must exist."""
         self._root = _delete(self._root, start, end)
 
     def find(self, key: bytes) -> list[_Value]:
@@ -45,7 +45,7 @@ class Intervals(Generic[_Value]):
 
 
 def _search(node: _Node[_Value] | None, key: bytes, found: list[_Value]) -> None:
-    while node is not None and _is_below(key, node.highest):
+    while node is not None and _is_below(key, node.highest_end):
         if key < node.start:
             node = node.left
             continue
@@ -60,7 +60,9 @@ def _is_below(key: bytes | None, end: bytes | None) -> bool:
 
 
 def _precedes(start: bytes, end: bytes | None, node: _Node[_Value]) -> bool:
-    return _is_below(end, node.end) if start == node.start else start < node.start
+    if start == node.start:
+        return _is_below(end, node.end)
+    return start < node.start
 
 
 def _insert(node: _Node[_Value] | None, new: _Node[_Value]) -> _Node[_Value]:
@@ -82,17 +84,20 @@ def _delete(node: _Node[_Value] | None, start: bytes, end: bytes | None) -> _Nod
     elif node.right is None:
         return node.left
     else:
-        following = node.right
-        while following.left is not None:
-            following = following.left
-        node.start, node.end, node.value = following.start, following.end, following.value
+        successor = node.right
+        while successor.left is not None:
+            successor = successor.left
+        node.start = successor.start
+        node.end = successor.end
+        node.value = successor.value
         node.right = _delete(node.right, node.start, node.end)
     return _balance(node)
 
 
 def _balance(node: _Node[_Value]) -> _Node[_Value]:
     """Returns the new top of a subtree in which one side has grown or shrunk by one level."""
-    left, right = node.left, node.right
+    left = node.left
+    right = node.right
     if left is not None and left.height > _height(right) + 1:
         if _height(left.right) > _height(left.left):
             node.left = _rotate_left(left)
@@ -121,13 +126,15 @@ def _rotate_right(node: _Node[_Value]) -> _Node[_Value]:
 
 
 def _height(node: _Node[_Value] | None) -> int:
-    return 0 if node is None else node.height
+    if node is None:
+        return 0
+    return node.height
 
 
 def _measure(node: _Node[_Value]) -> _Node[_Value]:
     node.height = 1 + max(_height(node.left), _height(node.right))
-    node.highest = node.end
+    node.highest_end = node.end
     for child in (node.left, node.right):
-        if child is not None and _is_below(node.highest, child.highest):
-            node.highest = child.highest
+        if child is not None and _is_below(node.highest_end, child.highest_end):
+            node.highest_end = child.highest_end
     return node

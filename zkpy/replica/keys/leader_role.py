@@ -34,13 +34,16 @@ class LeaderKeys(KeysRole):
         self._clock = clock
         self._leases = LeaseExpiry(state, clock())
         self._compaction = compaction
-        self._alarm_for = False, 0
-        """What the alarm was last checked against: whether the bound is reached, and the revision
-        of the alarm's keyspace."""
+        self._was_full = False
+        """Whether the bound was reached at the last check of the alarm."""
+        self._alarm_revision = 0
+        """The revision of the alarm's keyspace at that check."""
 
     def end(self) -> None:
         """See `Backend.end`.  The three callbacks refer to the backend, which refers to this."""
-        self._propose = self._header = self._clock = _ended
+        self._propose = _ended
+        self._header = _ended
+        self._clock = _ended
 
     # --- requests
 
@@ -77,7 +80,9 @@ class LeaderKeys(KeysRole):
 
     def deadline(self) -> int | None:
         due = self._leases.deadline()
-        return self._compaction.deadline if due is None else min(due, self._compaction.deadline)
+        if due is None:
+            return self._compaction.deadline
+        return min(due, self._compaction.deadline)
 
     # --- the leader's own writes
 
@@ -94,15 +99,15 @@ class LeaderKeys(KeysRole):
             return
         for space, revision in self._compaction.take_due(bound, stored, self._clock()):
             self._submit_own(space, CompactionRequest(revision=revision))
-        facts = (
-            0 < bound <= stored and ETCD in self._keys.spaces,
-            self._keys.get(ETCD_AUTH).revision,
-        )
-        if facts != self._alarm_for:
-            self._alarm_for = facts
-            correction = find_correction(self._keys, facts[0])
-            if correction is not None:
-                self._submit_own(ETCD_AUTH, correction)
+        is_full = 0 < bound <= stored and ETCD in self._keys.spaces
+        alarm_revision = self._keys.get(ETCD_AUTH).revision
+        if is_full == self._was_full and alarm_revision == self._alarm_revision:
+            return
+        self._was_full = is_full
+        self._alarm_revision = alarm_revision
+        correction = find_correction(self._keys, is_full)
+        if correction is not None:
+            self._submit_own(ETCD_AUTH, correction)
 
     def _submit_own(self, space: int, request: Write) -> None:
         header = TxnHeader(0, 0, LEADER, 0, NO_NUMBER, 0)

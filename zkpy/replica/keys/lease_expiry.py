@@ -29,13 +29,15 @@ class LeaseExpiry:
         """(zxid, keyspace, lease) for each proposed revoke that may not be applied yet."""
         for space, keyspace in state.keys.spaces.items():
             if keyspace.leases:
-                self._deadlines[space] = deadlines = SessionExpiry(TICK_MS)
+                deadlines = SessionExpiry(TICK_MS)
+                self._deadlines[space] = deadlines
                 deadlines.inherit(list(keyspace.leases), keyspace.timeout_of, now)
 
     def granted(self, space: int, lease: int, ttl: int, now: int) -> None:
         deadlines = self._deadlines.get(space)
         if deadlines is None:
-            self._deadlines[space] = deadlines = SessionExpiry(TICK_MS)
+            deadlines = SessionExpiry(TICK_MS)
+            self._deadlines[space] = deadlines
         deadlines.track(lease, ttl * 1000, LEADER, now)
 
     def renew(self, space: int, leases: list[int], now: int) -> None:
@@ -49,7 +51,9 @@ class LeaseExpiry:
         if (space, lease) in self._expired:
             return ENDED
         deadlines = self._deadlines.get(space)
-        return None if deadlines is None else deadlines.time_left(lease, now)
+        if deadlines is None:
+            return None
+        return deadlines.time_left(lease, now)
 
     def revoke_proposed(self, zxid: int, space: int, lease: int) -> None:
         self._forget_applied_revokes()
@@ -78,7 +82,7 @@ class LeaseExpiry:
         return min([due for due in times if due is not None], default=None)
 
     def take_due(self, now: int) -> list[tuple[int, int]]:
-        """(keyspace, lease) for each lease whose end the leader has to propose now.
+        """Return (keyspace, lease) for each lease whose end the leader has to propose now.
 
         A lease whose revoke is proposed already is left out.  A revoke names only the id, and
         clients may choose ids.  If a client has sent a revoke and then a new grant of the same id,
@@ -93,7 +97,7 @@ class LeaseExpiry:
         self._expired.update(due)
         self._forget_applied_revokes()
         revoked = {(space, lease) for _, space, lease in self._revokes}
-        return [each for each in due if each not in revoked]
+        return [(space, lease) for space, lease in due if (space, lease) not in revoked]
 
 
 def _never_heard(lease: int) -> int:

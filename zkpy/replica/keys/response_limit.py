@@ -24,41 +24,46 @@ AT_ONCE: Final = 4
 class ResponseLimit:
     def __init__(self, limits: Limits) -> None:
         share = limits.data.client_bytes // PARTS
-        self._bytes_max = max(share, 2 * limits.etcd_request_bytes_max) if share else 0
-        """The limit for one answer, which has room for the largest value; 0: no limit."""
+        self._bytes_max = 0
+        """The limit for one answer, which has room for the largest value.  0 means no limit."""
+        if share:
+            self._bytes_max = max(share, 2 * limits.etcd_request_bytes_max)
         self._reserved: dict[int, int] = {}
-        self._bytes = 0
+        self._reserved_bytes = 0
 
     def reserve(self, number: int, size: int) -> None:
         """Note the estimated size of a request's answer, or raise a Refusal."""
         if not self._bytes_max:
             return
         if size > self._bytes_max:
-            raise self._refusal(size, False)
-        if self._bytes + size > AT_ONCE * self._bytes_max:
+            raise self._refusal(size, is_applied=False)
+        if self._reserved_bytes + size > AT_ONCE * self._bytes_max:
             raise Refusal(*TOO_MANY_REQUESTS)
         self._reserved[number] = size
-        self._bytes += size
+        self._reserved_bytes += size
 
     def release(self, number: int) -> None:
-        if self._bytes:
-            self._bytes -= self._reserved.pop(number, 0)
+        if self._reserved_bytes:
+            self._reserved_bytes -= self._reserved.pop(number, 0)
 
-    def find_refusal(self, answer: object, is_write: bool) -> Refusal | None:
-        """What the client gets instead of a transaction's answer that has become too long."""
+    def find_refusal(self, answer: object, *, is_write: bool) -> Refusal | None:
+        """Return the refusal that replaces a transaction's answer, if that has become too long."""
         if not self._bytes_max or not isinstance(answer, (TxnResponse, ConsulResponse)):
             return None
         size = size_of_rows(answer)
-        return self._refusal(size, is_write) if size > self._bytes_max else None
+        if size > self._bytes_max:
+            return self._refusal(size, is_applied=is_write)
+        return None
 
-    def _refusal(self, size: int, is_done: bool) -> Refusal:
-        why = (
+    def _refusal(self, size: int, *, is_applied: bool) -> Refusal:
+        reason = (
             f"the answer would take {show_bytes(size)}, and the server has memory for "
             f"{show_bytes(self._bytes_max)}: ask for less at once"
         )
-        if is_done:  # RESOURCE_EXHAUSTED would tell clients and the audit log that it had no effect
-            return Refusal(INTERNAL, f"zkpy: the transaction was carried out, but {why}")
-        return Refusal(RESOURCE_EXHAUSTED, f"zkpy: {why}")
+        if is_applied:
+            # RESOURCE_EXHAUSTED would tell clients and the audit log that it had no effect
+            return Refusal(INTERNAL, f"zkpy: the transaction was carried out, but {reason}")
+        return Refusal(RESOURCE_EXHAUSTED, f"zkpy: {reason}")
 
 
 def size_of_rows(answer: object) -> int:
@@ -66,8 +71,8 @@ def size_of_rows(answer: object) -> int:
     if isinstance(answer, RangeResponse):
         return sum(map(len, answer.kvs))
     if isinstance(answer, TxnResponse):
-        inner = [each.response_range or each.response_txn for each in answer.responses]
+        inner = [response.response_range or response.response_txn for response in answer.responses]
         return sum(map(size_of_rows, inner))
     if isinstance(answer, ConsulResponse):
-        return sum([len(each.row) + len(each.key) + len(each.value) for each in answer.entries])
+        return sum([len(entry.row) + len(entry.key) + len(entry.value) for entry in answer.entries])
     return 0

@@ -1,4 +1,4 @@
-"""The way of a member's requests on keys to the leader.  `leader_role` is the leader's side."""
+"""Forwards a member's requests on keys to the leader.  `leader_role` is the leader's side."""
 
 import struct
 from collections.abc import Callable
@@ -30,7 +30,7 @@ class KeysRole:
         return "no leader"
 
     def submit(self, number: int, txn: KeysTxn) -> None:
-        """Have the leader propose a write of this member's client; only if `ready`."""
+        """Have the leader propose a write of this member's client.  The role must be `ready`."""
         raise AssertionError("no leader")
 
     def refused(self) -> None:
@@ -40,8 +40,8 @@ class KeysRole:
         """A ping of the leader has come."""
 
     def ask(self, space: int, leases: list[int], renew: bool) -> None:
-        """Renew leases, or ask how much time they have left; only if `ready`.  A sync has to
-        follow: `time_left` is known when it is done."""
+        """Renew leases, or ask how much time they have left.  The role must be `ready`.  A sync has
+        to follow: `time_left` is known when it is done."""
         raise AssertionError("no leader")
 
     def time_left(self, space: int, lease: int) -> int | None:
@@ -59,13 +59,15 @@ class KeysRole:
 
     def times_of(self, message: forwarding.Leases) -> forwarding.LeaseTimes:
         """The answer to a question about leases."""
-        leases = [lease for (lease,) in _LEASE.iter_unpack(message.leases)]
-        known = [(lease, self.time_left(message.space, lease)) for lease in leases]
-        times = [_TIME.pack(lease, left) for lease, left in known if left is not None]
+        times: list[bytes] = []
+        for (lease,) in _LEASE.iter_unpack(message.leases):
+            left_ms = self.time_left(message.space, lease)
+            if left_ms is not None:
+                times.append(_TIME.pack(lease, left_ms))
         return forwarding.LeaseTimes(message.space, b"".join(times))
 
     def granted(self, space: int, lease: int, ttl: int) -> None:
-        """A lease has been granted; `ttl` in seconds."""
+        """A lease has been granted for `ttl` seconds."""
 
     def ended(self, space: int, lease: int) -> None:
         """A lease has ended."""
@@ -81,7 +83,7 @@ class LearnerKeys(KeysRole):
         self._incarnation = incarnation
         self._send = send
         self._times: dict[tuple[int, int], int] = {}
-        """What the leader has last said of leases that were asked about."""
+        """(keyspace, lease) -> the milliseconds that are left, by the leader's last answer."""
         self._is_refused = False
         """A write has come back with UNIMPLEMENTED, so writes wait for the leader's next ping."""
 

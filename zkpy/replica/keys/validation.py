@@ -2,6 +2,7 @@
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
+from itertools import zip_longest
 from typing import Final
 
 from zkpy.state.keys.etcd_rules import end_of
@@ -74,25 +75,31 @@ def _check_put(request: PutRequest) -> None:
         raise Refusal(*LEASE_PROVIDED)
 
 
-def _check_txn(request: TxnRequest, room: int) -> None:
-    most = max(len(request.compare), len(request.success), len(request.failure))
-    if most > room:
+def _check_txn(request: TxnRequest, operations_max: int) -> None:
+    longest = max(len(request.compare), len(request.success), len(request.failure))
+    if longest > operations_max:
         raise Refusal(*TOO_MANY_OPERATIONS)
     for compare in request.compare:
         _check_key(compare)
     for operation in [*request.success, *request.failure]:
-        read, put = operation.request_range, operation.request_put
-        gone, inner = operation.request_delete_range, operation.request_txn
-        if (read is None) + (put is None) + (gone is None) + (inner is None) < 3:
-            raise Refusal(*MALFORMED)  # a write could pass as a read
+        read = operation.request_range
+        put = operation.request_put
+        delete = operation.request_delete_range
+        inner = operation.request_txn
+        request_count = 0
+        for part in (read, put, delete, inner):
+            if part is not None:
+                request_count += 1
+        if request_count > 1:
+            raise Refusal(*MALFORMED)  # A write could pass as a read.
         if inner is not None:
-            _check_txn(inner, room - most)
+            _check_txn(inner, operations_max - longest)
         elif put is not None:
             _check_put(put)
         elif read is not None:
             _check_range(read)
-        elif gone is not None:
-            _check_key(gone)
+        elif delete is not None:
+            _check_key(delete)
         else:
             raise Refusal(*KEY_NOT_FOUND)
 
@@ -103,7 +110,8 @@ class _Writes:
     def __init__(self) -> None:
         self.keys: dict[bytes, None] = {}
         self.bounds: list[bytes] = []
-        """Start and end of each range, in order and apart.  The last one may have no end."""
+        """The starts and ends of disjoint ranges, in order.  The last range may have no end.  A key
+        whose position in this list is odd lies inside a range."""
 
     def put(self, key: bytes) -> None:
         if key in self.keys or bisect_right(self.bounds, key) % 2:
@@ -111,32 +119,39 @@ class _Writes:
         self.keys[key] = None
 
     def delete(self, start: bytes, end: bytes | None) -> None:
-        bounds = self.bounds
-        if end is None or start < end:
-            low = bisect_left(bounds, start)
-            high = len(bounds) if end is None else bisect_right(bounds, end)
-            new = [] if low % 2 else [start]
-            bounds[low:high] = new if end is None or high % 2 else [*new, end]
+        if end is not None and end <= start:
+            return
+        low = bisect_left(self.bounds, start)
+        high = len(self.bounds)
+        new_bounds: list[bytes] = []
+        if low % 2 == 0:
+            new_bounds.append(start)
+        if end is not None:
+            high = bisect_right(self.bounds, end)
+            if high % 2 == 0:
+                new_bounds.append(end)
+        self.bounds[low:high] = new_bounds
 
 
 def _writes_of(operations: Sequence[RequestOp]) -> _Writes:
-    """What a branch may write; raises a Refusal if it may write a key twice.
+    """Return the possible writes of a branch.  Raises a Refusal if it may write a key twice.
 
     The rules are etcd's.  The writes of inner transactions come first, in order, and a later one
     may delete what an earlier one puts.  The two branches of an inner transaction exclude each
     other, so both may put the same key."""
     writes = _Writes()
     for operation in operations:
-        if (gone := operation.request_delete_range) is not None:
-            writes.delete(gone.key, end_of(gone.key, gone.range_end))
+        if (delete := operation.request_delete_range) is not None:
+            writes.delete(delete.key, end_of(delete.key, delete.range_end))
     for operation in operations:
         if (inner := operation.request_txn) is not None:
-            then, other = _writes_of(inner.success), _writes_of(inner.failure)
-            for key in then.keys | other.keys:
+            success = _writes_of(inner.success)
+            failure = _writes_of(inner.failure)
+            for key in success.keys | failure.keys:
                 writes.put(key)
-            for bounds in (then.bounds, other.bounds):
-                for at in range(0, len(bounds), 2):
-                    writes.delete(bounds[at], bounds[at + 1] if at + 1 < len(bounds) else None)
+            for bounds in (success.bounds, failure.bounds):
+                for start, end in zip_longest(bounds[::2], bounds[1::2]):
+                    writes.delete(start, end)
     for operation in operations:
         if operation.request_put is not None:
             writes.put(operation.request_put.key)

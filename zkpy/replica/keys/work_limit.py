@@ -65,7 +65,7 @@ def check_work(request: object, keys: Keyspace, limit: int) -> int:
     whose end would then be.  Returns the bytes that are copied for its answer."""
     if type(request) is PutRequest:
         if request.lease:
-            _check_room(keys, request.lease, request.key, limit // DELETED)
+            _check_lease_size(keys, request.lease, request.key, limit // DELETED)
         return 0
     if type(request) is RangeRequest and not request.range_end:
         return 0
@@ -78,7 +78,7 @@ def check_work(request: object, keys: Keyspace, limit: int) -> int:
         estimate.add_delete(request)
     elif type(request) is ConsulRequest:
         for operation in request.operations:
-            estimate.add_consul(operation, len(request.operations) == 1)
+            estimate.add_consul(operation, is_alone=len(request.operations) == 1)
     return estimate.answer_bytes
 
 
@@ -101,18 +101,27 @@ def check_lease_keys(blocks: Sequence[list[bytes]], limit: int) -> None:
 
 def _work_of_long_keys(rows: list[bytes]) -> int:
     lengths = [key_length(row) for row in rows if len(row) > LONG_KEY_BYTES]
-    return ENCODED * sum([each for each in lengths if each > LONG_KEY_BYTES]) // BYTES_A_UNIT
+    return ENCODED * sum([length for length in lengths if length > LONG_KEY_BYTES]) // BYTES_A_UNIT
 
 
-def _check_room(keys: Keyspace, lease: int, key: bytes, keys_max: int) -> None:
+def _check_lease_size(keys: Keyspace, lease: int, key: bytes, keys_max: int) -> None:
     """The end of a lease cannot be refused, so the number of its keys is limited."""
-    held = keys.leases.get(lease)
-    if held is not None and held.rows.count >= keys_max and held.rows.get(key) is None:
+    stored_lease = keys.leases.get(lease)
+    if stored_lease is None:
+        return
+    if stored_lease.rows.count >= keys_max and stored_lease.rows.get(key) is None:
         raise Refusal(
             RESOURCE_EXHAUSTED,
             f"zkpy: a lease or session can hold {keys_max:,} keys: use several, or raise "
             "maxRequestWork",
         )
+
+
+def _copies_of_old_rows(request: PutRequest | DeleteRangeRequest) -> int:
+    """The bytes of the rows that a write replaces count this many times."""
+    if request.prev_kv:
+        return ENCODED
+    return 1
 
 
 class _Estimate:
@@ -140,24 +149,27 @@ class _Estimate:
             )
 
     def _add_rows(
-        self, start: bytes, end: bytes | None, weight: int, copies: int, most: int = ALL
+        self, start: bytes, end: bytes | None, weight: int, copies: int, rows_max: int = ALL
     ) -> None:
         """Add `weight` for each of the first rows of a range, and `copies` times their bytes."""
         table = self._keys.table
         count = table.number(start, end)
-        new = self._sizes_put(start, end)
-        self._add(count // BLOCK + (min(count, most) + len(new)) * weight)
+        put_sizes = self._sizes_put(start, end)
+        self._add(count // BLOCK + (min(count, rows_max) + len(put_sizes)) * weight)
         if copies:
-            size = sum(map(len, table.between(start, end, most))) + sum(new)
+            size = sum(map(len, table.between(start, end, rows_max))) + sum(put_sizes)
             self._add(copies * size // BYTES_A_UNIT)
 
     def _add_answer(
-        self, start: bytes, end: bytes | None, most: int, keys_only: bool, limit: int = 0
+        self, start: bytes, end: bytes | None, rows_max: int, *, keys_only: bool, limit: int = 0
     ) -> None:
         """Call it after `_add_rows`, which refuses a range that would take too long here.  A sorted
-        range reads `most` rows, and returns any `limit` of them."""
-        rows = self._keys.table.between(start, end, most)
-        sizes = list(map(len, map(key_of, rows) if keys_only else rows))
+        range reads `rows_max` rows, and returns any `limit` of them."""
+        rows = self._keys.table.between(start, end, rows_max)
+        if keys_only:
+            sizes = list(map(len, map(key_of, rows)))
+        else:
+            sizes = list(map(len, rows))
         sizes += self._sizes_put(start, end)
         size = sum(sizes) + ROW_BYTES * len(sizes)
         if 0 < limit < len(sizes):
@@ -165,8 +177,9 @@ class _Estimate:
         self.answer_bytes += size
 
     def _add_old_answer(self, request: RangeRequest, first: int) -> None:
-        """The rows of a range that the changes from the `first` one on have replaced."""
-        start, end = request.key, end_of(request.key, request.range_end)
+        """Add the old rows of a range, which the history has from the position `first` on."""
+        start = request.key
+        end = end_of(request.key, request.range_end)
         sizes: dict[bytes, int] = {}
         for change in self._keys.history[first:]:
             if start <= change.key and (end is None or change.key < end):
@@ -174,13 +187,16 @@ class _Estimate:
         self.answer_bytes += sum(sizes.values())
 
     def _add_answer_of(self, key: bytes) -> None:
-        new = self._sizes_put(key, key + b"\0")
-        self.answer_bytes += max([len(self._keys.table.get(key) or b""), *new])
+        put_sizes = self._sizes_put(key, key + b"\0")
+        self.answer_bytes += max([len(self._keys.table.get(key) or b""), *put_sizes])
 
     def _sizes_put(self, start: bytes, end: bytes | None) -> list[int]:
         """The bytes of each put that the request has made into a range so far."""
-        behind = len(self._put_keys) if end is None else bisect_left(self._put_keys, end)
-        return self._put_sizes[bisect_left(self._put_keys, start) : behind]
+        low = bisect_left(self._put_keys, start)
+        if end is None:
+            return self._put_sizes[low:]
+        high = bisect_left(self._put_keys, end)
+        return self._put_sizes[low:high]
 
     def _is_cheap(self, range_end: bytes) -> bool:
         """Whether an operation is on a single key, as in most requests, and needs no estimate."""
@@ -196,36 +212,47 @@ class _Estimate:
         if self._is_cheap(request.range_end):
             self._add_answer_of(request.key)
             return
-        most = rows_needed(request)
-        weight = EXAMINED if request.keys_only else LISTED
+        rows_max = rows_needed(request)
         if is_sorted(request):
             weight = SORTED
-        start, end = first_key_needed(keys, request), end_of(request.key, request.range_end)
+        elif request.keys_only:
+            weight = EXAMINED
+        else:
+            weight = LISTED
+        start = first_key_needed(keys, request)
+        end = end_of(request.key, request.range_end)
         self._add(keys.table.number(request.key, start) // BLOCK)  # These keys are only counted.
         is_alone = not self._operations
         copies_keys = request.keys_only or (is_sorted(request) and not request.sort_target)
         if request.sort_target == SortTarget.VALUE:
-            self._add_rows(start, end, weight, 1 if is_alone else ENCODED, most)
+            if is_alone:
+                copies = 1
+            else:
+                copies = ENCODED
+            self._add_rows(start, end, weight, copies, rows_max)
         elif request.keys_only:
-            self._add_rows(start, end, weight, 0, most)
+            self._add_rows(start, end, weight, copies=0, rows_max=rows_max)
         elif is_alone:
-            self._add_rows(start, end, weight, 0, most)
-            returned = request.limit if 0 < request.limit < most else most
+            self._add_rows(start, end, weight, copies=0, rows_max=rows_max)
+            if 0 < request.limit < rows_max:
+                returned = request.limit
+            else:
+                returned = rows_max
             rows = keys.table.between(start, end, returned)
             self._add(sum([min(len(row), SHARED_ROW_BYTES) for row in rows]) // BYTES_A_UNIT)
         else:
-            self._add_rows(start, end, weight, ENCODED, most)
+            self._add_rows(start, end, weight, ENCODED, rows_max)
         if copies_keys:
-            self._add(_work_of_long_keys(keys.table.between(start, end, most)))
+            self._add(_work_of_long_keys(keys.table.between(start, end, rows_max)))
         if not is_alone:
-            self._add_answer(start, end, most, request.keys_only, request.limit)
+            self._add_answer(start, end, rows_max, keys_only=request.keys_only, limit=request.limit)
 
     def add_delete(self, request: DeleteRangeRequest) -> None:
         end = end_of(request.key, request.range_end)
         if not self._is_cheap(request.range_end):
-            self._add_rows(request.key, end, DELETED, ENCODED if request.prev_kv else 1)
+            self._add_rows(request.key, end, DELETED, _copies_of_old_rows(request))
         if request.prev_kv:
-            self._add_answer(request.key, end, ALL, False)
+            self._add_answer(request.key, end, ALL, keys_only=False)
 
     def add_txn(self, request: TxnRequest) -> None:
         """Both branches count, because the compares are decided only when it is applied."""
@@ -233,7 +260,10 @@ class _Estimate:
         for compare in request.compare:
             if compare.range_end:
                 end = end_of(compare.key, compare.range_end)
-                copies = 1 if compare.target == CompareTarget.VALUE else 0
+                if compare.target == CompareTarget.VALUE:
+                    copies = 1
+                else:
+                    copies = 0
                 self._add_rows(compare.key, end, EXAMINED, copies)
         self._add_branch(request.success)
         self._add_branch(request.failure)
@@ -254,37 +284,39 @@ class _Estimate:
     def _add_put(self, request: PutRequest) -> None:
         if request.prev_kv:
             self._add_answer_of(request.key)
-        self._note_put(request.key, request.value)
+        self._record_put(request.key, request.value)
         if request.lease:
-            _check_room(self._keys, request.lease, request.key, self._limit // DELETED)
+            _check_lease_size(self._keys, request.lease, request.key, self._limit // DELETED)
         if not self._is_cheap(b""):
             before = self._keys.table.get(request.key) or b""
-            self._add((ENCODED if request.prev_kv else 1) * len(before) // BYTES_A_UNIT)
+            self._add(_copies_of_old_rows(request) * len(before) // BYTES_A_UNIT)
 
-    def _note_put(self, key: bytes, value: bytes) -> None:
+    def _record_put(self, key: bytes, value: bytes) -> None:
         place = bisect_left(self._put_keys, key)
         self._put_keys.insert(place, key)
         self._put_sizes.insert(place, len(key) + len(value))
 
-    def add_consul(self, operation: Operation, is_alone: bool) -> None:
+    def add_consul(self, operation: Operation, *, is_alone: bool) -> None:
         verb = operation.verb
         if operation.value and not is_alone:
-            self._note_put(consul_rules.stored_key(operation.key), operation.value)
+            self._record_put(consul_rules.stored_key(operation.key), operation.value)
         if verb in (Verb.GET_TREE, Verb.DELETE_TREE):
-            start, end = consul_rules.watched(operation.key, True)
+            start, end = consul_rules.watched(operation.key, is_prefix=True)
             if verb == Verb.GET_TREE:
-                self._add_rows(start, end, CONSUL_LISTED, 0)  # the port writes values in steps
-                self._add_answer(start, end, ALL, False)
+                # The port writes the values in steps.
+                self._add_rows(start, end, CONSUL_LISTED, copies=0)
+                self._add_answer(start, end, ALL, keys_only=False)
             else:
-                self._add_rows(start, end, DELETED, 1)
+                self._add_rows(start, end, DELETED, copies=1)
         elif verb == Verb.GET:
             self._add_answer_of(consul_rules.stored_key(operation.key))
         elif verb == Verb.LOCK:
             lease = consul_rules.lease_of(operation.session)
             key = consul_rules.stored_key(operation.key)
-            _check_room(self._keys, lease, key, self._limit // RELEASED)
+            _check_lease_size(self._keys, lease, key, self._limit // RELEASED)
         elif verb == Verb.LIST_SESSIONS:
             self._add(CONSUL_LISTED * len(self._keys.leases))
         elif verb == Verb.DESTROY_SESSION and not is_alone:  # one session can always be ended
-            held = self._keys.leases.get(consul_rules.lease_of(operation.session))
-            self._add(0 if held is None else RELEASED * held.rows.count)
+            stored_lease = self._keys.leases.get(consul_rules.lease_of(operation.session))
+            if stored_lease is not None:
+                self._add(RELEASED * stored_lease.rows.count)

@@ -27,7 +27,7 @@ from zkpy.zab.zab import Zab
 
 @attrs.define
 class AutoReconfig:
-    """It lives as long as one leadership."""
+    """Finds and proposes these changes, during one leadership."""
 
     _zab: Zab
     _rules: MembershipRules
@@ -53,24 +53,35 @@ class AutoReconfig:
     def explain(self) -> str:
         """Why the members differ from those in the files of some servers; empty if they do not."""
         zab = self._zab
-        return self.files.explain(zab.voters, zab.learners) if self.files else ""
+        if self.files:
+            return self.files.explain(zab.voters, zab.learners)
+        return ""
 
     def _follow_files(self, now: int) -> tuple[Configuration, str] | None:
-        zab, files = self._zab, self.files
+        zab = self._zab
+        files = self.files
         if files is None:
             return None
         voters = zab.voters
         if files.is_due(voters, zab.learners, zab.lags, now):
-            same = files.wanted == voters.members
-            what = "their addresses" if same else f"voters {list(voters.members.voters)}"
-            return files.files, f"all files name {describe_members(files.wanted)}: changing {what}"
+            has_same_members = files.wanted == voters.members
+            if has_same_members:
+                subject = "their addresses"
+            else:
+                subject = f"voters {list(voters.members.voters)}"
+            return (
+                files.files,
+                f"all files name {describe_members(files.wanted)}: changing {subject}",
+            )
         news = files.take_news(self.explain(), now)
         if news:
             self._notices.append(news)
         return None
 
     def _invite(self) -> tuple[Configuration, str] | None:
-        voters, me, static = self._zab.voters, self._zab.me, self._rules.static
+        voters = self._zab.voters
+        me = self._zab.me
+        static = self._rules.static
         is_alone = not voters.decided and voters.everyone() == [me]
         if not (self._rules.by_etcd and is_alone and len(static.servers) > 1):
             return None
@@ -79,8 +90,8 @@ class AutoReconfig:
 
     def _promote(self) -> tuple[Configuration, str] | None:
         voters = self._zab.voters
-        able = [self._zab.me, *self._zab.successors]
-        ready = [sid for sid in able if voters.is_voter(sid) and sid not in voters.weighty()]
+        synced = [self._zab.me, *self._zab.successors]
+        ready = [sid for sid in synced if voters.is_voter(sid) and sid not in voters.weighty()]
         if not (self._rules.by_etcd and ready):
             return None
         members = configuration_of(voters, self._rules.static)

@@ -37,20 +37,22 @@ def keeps_acl(path: str, acl: tuple[ACL, ...]) -> bool:
 def records_for(path: str) -> list[str]:
     """The places of the registrations whose instance this znode could be.  The leader need not know
     `consulPath`, and the name of a service may have slashes, so each ancestor may be that path."""
-    above, _, node = path.rpartition("/")
+    parent, _, node = path.rpartition("/")
     if len(node) > 4 * NAME_MAX:
         return []
-    keys = {quote(each, safe=""): None for each in (node, node.replace("%2F", "/"))}
-    names = quote(above[-NAME_MAX - 1 :], safe="")
+    keys = {quote(spelling, safe=""): None for spelling in (node, node.replace("%2F", "/"))}
+    names = quote(parent[-NAME_MAX - 1 :], safe="")
     found: list[str] = []
-    at = names.find("%2F")
-    while at >= 0:
-        found += [f"{RECORDS}/{names[at + 3 :]}/{key}" for key in keys]
-        at = names.find("%2F", at + 3)
+    slash = names.find("%2F")
+    while slash >= 0:
+        found += [f"{RECORDS}/{names[slash + 3 :]}/{key}" for key in keys]
+        slash = names.find("%2F", slash + 3)
     return found
 
 
 def record_of_heartbeat(path: str) -> str:
     """The registration that a znode is the heartbeat of; "" for any other znode."""
-    is_lease = registration_paths.is_of_service(path) and not registration_paths.is_record(path)
-    return registration_paths.record_of(path) if is_lease else ""
+    is_heartbeat = registration_paths.is_of_service(path) and not registration_paths.is_record(path)
+    if is_heartbeat:
+        return registration_paths.record_of(path)
+    return ""

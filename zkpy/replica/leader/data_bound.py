@@ -12,6 +12,7 @@ bound.  So new sessions, etcd's logins and changes of a service's health have a 
 """
 
 from collections.abc import Callable
+from enum import IntEnum
 from typing import Final
 
 from zkpy.replica.leader.pending_changes import NodeView, PendingChanges
@@ -43,10 +44,15 @@ refused: such a session ends with its request, or belongs to a service that is c
 REGISTRATION_BYTES: Final = 2000
 """About what the catalog frees with a registration.  It outweighs the note of the departure."""
 REPORT_MS: Final = 10_000
-"""The least time between two lines in the log, unless the state of affairs gets worse."""
-ROOM: Final = 0
-NEAR: Final = 1
-FULL: Final = 2
+"""The least time between two lines in the log, unless the level rises."""
+
+
+class _Level(IntEnum):
+    """How close the stored data is to the bound."""
+
+    LOW = 0
+    NEAR = 1
+    FULL = 2
 
 
 class DataBound:
@@ -69,12 +75,12 @@ class DataBound:
         """The bound in force; 0 if there is none."""
         self.size = 0
         self.is_full = False
-        self._reserve_ends = 0
+        self._reserve_limit = 0
         self._sessions_max = 0
         """Sessions have a reserve of their own: without one, a client cannot even delete."""
         self._has_refused_session = False
-        self._reported = ROOM
-        self._worst = ROOM
+        self._reported_level = _Level.LOW
+        self._worst_level = _Level.LOW
         """The worst level that was reported since `_reported_at`."""
         self._reported_at = -REPORT_MS
 
@@ -90,33 +96,44 @@ class DataBound:
     def keep_only(self, members: list[int]) -> None:
         """Forget the bounds of former members, also when no learner is left to send a ping."""
         known = [self._server_id, *members]
-        self._bounds = {each: size for each, size in self._bounds.items() if each in known}
+        self._bounds = {sid: size for sid, size in self._bounds.items() if sid in known}
         self.bytes_max = min([size for size in self._bounds.values() if size], default=0)
 
     def measure(self, now: int) -> None:
-        """Call it in each pass, after entries were applied."""
+        """Compare the stored data with the bound.  Call this in each pass, after entries were
+        applied."""
         bound = self.bytes_max
-        self.size = size = stored_bytes(self._state)
+        size = stored_bytes(self._state)
+        self.size = size
         is_full = 0 < bound <= size
         if is_full and not self.is_full:
-            self._reserve_ends = size + bound // RESERVE_PARTS
+            self._reserve_limit = size + bound // RESERVE_PARTS
             self._sessions_max = len(self._state.sessions) + bound // RESERVE_PARTS // SESSION_BYTES
             self._has_refused_session = False
         self.is_full = is_full
-        level = FULL if is_full else NEAR if 0 < bound * WARNING_SHARE <= size else ROOM
-        if level != self._reported and (
-            level > self._worst or now >= self._reported_at + REPORT_MS
-        ):
-            self._reported = self._worst = level
+        if is_full:
+            level = _Level.FULL
+        elif 0 < bound * WARNING_SHARE <= size:
+            level = _Level.NEAR
+        else:
+            level = _Level.LOW
+        if level is self._reported_level:
+            return
+        if level > self._worst_level or now >= self._reported_at + REPORT_MS:
+            self._reported_level = level
+            self._worst_level = level
             self._reported_at = now
-            self._tell(level != ROOM, self._describe(level))
+            self._tell(level is not _Level.LOW, self._describe(level))
 
-    def _describe(self, level: int) -> str:
+    def _describe(self, level: _Level) -> str:
         size = f"the stored data takes {show_bytes(self.size)}"
-        if level == ROOM:
+        if level is _Level.LOW:
             return f"{size}, which is well below its bound again"
-        member = next(sid for sid, each in self._bounds.items() if each == self.bytes_max)
-        when = "are refused now" if level == FULL else "will be refused at the bound"
+        member = next(sid for sid, bound in self._bounds.items() if bound == self.bytes_max)
+        if level is _Level.FULL:
+            when = "are refused now"
+        else:
+            when = "will be refused at the bound"
         return (
             f"{size}, and the bound of server {member} is {show_bytes(self.bytes_max)}: writes "
             f"that add data {when}. Delete data, or give that server more memory or a higher "
@@ -129,22 +146,23 @@ class DataBound:
         """Whether the transaction that was just prepared is refused."""
         if isinstance(txn, CreateSessionTxn):
             return header.cxid != OWN_SESSION and self._refuses_session()
-        if isinstance(txn, MultiTxn) and self.size < self._reserve_ends and _changes_health(txn):
+        if isinstance(txn, MultiTxn) and self.size < self._reserve_limit and _changes_health(txn):
             return False
         return _growth_of(pending) > 0
 
     def _refuses_session(self) -> bool:
-        """The handshake has no way to tell the client why."""
-        is_refused = len(self._state.sessions) >= self._sessions_max
-        if is_refused and not self._has_refused_session:
+        """Whether a new session is refused.  The log says why, because the handshake cannot."""
+        if len(self._state.sessions) < self._sessions_max:
+            return False
+        if not self._has_refused_session:
             self._tell(True, "refusing new sessions: their reserve above maxDataBytes is used up")
-        self._has_refused_session |= is_refused
-        return is_refused
+        self._has_refused_session = True
+        return True
 
     def refuses_keys(self, txn: KeysTxn) -> bool:
         if (
             txn.space in (keyspaces.ETCD_AUTH, keyspaces.ETCD_MEMBERS)
-            and self.size < self._reserve_ends
+            and self.size < self._reserve_limit
         ):
             return False
         try:
@@ -184,7 +202,9 @@ def _size_of(path: str, znode: NodeView | None) -> int:
     if znode is None:
         return 0
     size = ZNODE_BYTES + len(path) + znode.data_bytes + len(acls.pack(znode.acl))
-    return size + (REGISTRATION_BYTES if is_record(path) else 0)
+    if is_record(path):
+        size += REGISTRATION_BYTES
+    return size
 
 
 def _changes_health(multi: MultiTxn) -> bool:

@@ -77,15 +77,15 @@ _ABOVE_KEY_ACLS: Final = "/zkpy"
 
 
 @mypyc_attr(acyclic=True)  # see compiled-core.md
-class _Change:
+class _ChangeRecord:
     """What a transaction makes of one znode."""
 
     __slots__ = ("before", "path", "view", "zxid")
 
-    def __init__(self, path: str, view: NodeView | None, before: "_Change | None") -> None:
+    def __init__(self, path: str, view: NodeView | None, before: "_ChangeRecord | None") -> None:
         self.path = path
         self.view = view
-        """None: it is deleted."""
+        """It is None if the transaction deletes the znode."""
         self.before = before
         """The change that this one hides, while the transaction is being prepared."""
         self.zxid = _UNSEALED
@@ -102,9 +102,9 @@ class PendingChanges:
     def __init__(self, tree: DataTree, quotas: QuotaTable) -> None:
         self._tree = tree
         self._quotas = quotas
-        self._latest: dict[str, _Change] = {}
+        self._latest: dict[str, _ChangeRecord] = {}
         """The last change of each path that outstanding transactions touch."""
-        self._changes: list[_Change] = []
+        self._changes: list[_ChangeRecord] = []
         """The changes of the transaction that is being prepared."""
         self._growths: dict[str, tuple[int, int]] | None = None
         """The answers of `growth`, which are kept current from its first call on."""
@@ -124,27 +124,34 @@ class PendingChanges:
     def view(self, path: str) -> NodeView | None:
         """The znode as it will be when all outstanding transactions are applied; None if absent."""
         change = self._latest.get(path)
-        return self._from_tree(path) if change is None else change.view
+        if change is None:
+            return self._from_tree(path)
+        return change.view
 
     def draft(self, path: str) -> NodeView | None:
         """A copy of `view` that the caller may modify, and then `put` or drop."""
         change = self._latest.get(path)
         if change is None:
             return self._from_tree(path)
-        return None if change.view is None else change.view.copy()
+        if change.view is None:
+            return None
+        return change.view.copy()
 
     def put(self, path: str, view: NodeView | None) -> None:
-        """Record the znode's future state; None: it will be deleted."""
+        """Record the znode's future state.  None means that it will be deleted."""
         before = self._latest.get(path)
-        change = _Change(path, view, before)
+        change = _ChangeRecord(path, view, before)
         self._changes.append(change)
-        self._show(path, before, change)
+        self._replace_latest(path, before, change)
 
-    def _show(self, path: str, before: _Change | None, after: _Change | None) -> None:
+    def _replace_latest(
+        self, path: str, before: _ChangeRecord | None, after: _ChangeRecord | None
+    ) -> None:
         """Replace a path's last change and its entry in the owner index; None removes both."""
         if self._growths is not None:
-            (less, shorter), (more, longer) = self._added_by(before), self._added_by(after)
-            self._grow(self._growths, path, more - less, longer - shorter)
+            old_count, old_size = self._added_by(before)
+            new_count, new_size = self._added_by(after)
+            self._grow(self._growths, path, new_count - old_count, new_size - old_size)
         if before is not None and before.view is not None and before.view.owner:
             self._disown(path, before.view.owner)
         if after is None:
@@ -179,16 +186,20 @@ class PendingChanges:
             for path, change in self._latest.items():
                 count, size = self._added_by(change)
                 self._grow(growths, path, count, size)
-            self._growths, self._generation = growths, self._quotas.generation
+            self._growths = growths
+            self._generation = self._quotas.generation
         return growths.get(root, (0, 0))
 
-    def _added_by(self, change: _Change | None) -> tuple[int, int]:
+    def _added_by(self, change: _ChangeRecord | None) -> tuple[int, int]:
         """Znodes and bytes that this change adds to the tree."""
         if change is None:
             return 0, 0
         znode = self._tree.nodes.get(change.path)
-        count = 0 if znode is None else -1
-        size = 0 if znode is None else -data_length(znode)
+        count = 0
+        size = 0
+        if znode is not None:
+            count -= 1
+            size -= data_length(znode)
         if change.view is not None:
             count += 1
             size += change.view.data_bytes
@@ -197,28 +208,36 @@ class PendingChanges:
     def _grow(self, growths: dict[str, tuple[int, int]], path: str, count: int, size: int) -> None:
         if count or size:
             root = self._quotas.nearest(path)
-            known = growths.get(root, (0, 0))
-            growths[root] = known[0] + count, known[1] + size
+            old_count, old_size = growths.get(root, (0, 0))
+            growths[root] = old_count + count, old_size + size
 
     def _follow_tree(self, growths: dict[str, tuple[int, int]], changes: list[Change]) -> None:
-        """What the tree has gained, outstanding changes no longer add to it."""
+        """Subtract the growth of the tree from the growth that outstanding changes add to it."""
         for path, before, after in changes:
             if path in self._latest:
-                count = (before is not None) - (after is not None)
+                count = 0
+                if before is not None:
+                    count += 1
+                if after is not None:
+                    count -= 1
                 self._grow(growths, path, count, data_bytes_of(before) - data_bytes_of(after))
 
     def prepared(self) -> list[tuple[str, NodeView | None, NodeView | None]]:
-        """(path, the znode before, the znode after) for each step of the transaction that is being
-        prepared."""
-        return [
-            (each.path, each.before.view if each.before else self._from_tree(each.path), each.view)
-            for each in self._changes
-        ]
+        """Return (path, the znode before, the znode after) for each step of the transaction that is
+        being prepared."""
+        steps: list[tuple[str, NodeView | None, NodeView | None]] = []
+        for change in self._changes:
+            if change.before is None:
+                before = self._from_tree(change.path)
+            else:
+                before = change.before.view
+            steps.append((change.path, before, change.view))
+        return steps
 
     def undo(self) -> None:
         """Drop everything put since the last `seal`."""
         for change in reversed(self._changes):
-            self._show(change.path, change, change.before)
+            self._replace_latest(change.path, change, change.before)
         self._changes.clear()
 
     def seal(self, zxid: int) -> None:
@@ -240,7 +259,7 @@ class PendingChanges:
         for path, _, _ in changes:
             change = self._latest.get(path)
             if change is not None and change.zxid == zxid:
-                self._show(path, change, None)
+                self._replace_latest(path, change, None)
 
     def _from_tree(self, path: str) -> NodeView | None:
         tree = self._tree

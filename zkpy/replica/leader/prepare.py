@@ -1,6 +1,6 @@
-"""The leader's checks: they turn a request into a transaction, or into an error transaction.
+"""Turns a request into a transaction or an error, as ZooKeeper's PrepRequestProcessor does.
 
-Each request is checked once, against the tree plus all outstanding changes (`pending`), in
+Each request is checked once, against the tree plus all outstanding changes (`pending_changes`), in
 ZooKeeper's order, because clients see the first check that fails.  A transaction has absolute
 values (versions, names, owners, the parent's counter), so that members only replay it.  A refusal
 is a transaction too: it takes a zxid and goes through the quorum, so that a deposed leader cannot
@@ -145,16 +145,11 @@ class Preparer:
         self._state = state
         self._sessions = state.sessions
         self._pending = pending
-        self._quotas = (
-            QuotaGuard(
-                state.quota,
-                pending.growth,
-                {} if quota_refusals is None else quota_refusals,
-                tell,
-            )
-            if rules.enforce_quota
-            else None
-        )
+        if quota_refusals is None:
+            quota_refusals = {}
+        self._quotas: QuotaGuard | None = None
+        if rules.enforce_quota:
+            self._quotas = QuotaGuard(state.quota, pending.growth, quota_refusals, tell)
         self._rules = rules
         self._entry_bytes_max = entry_bytes_max
         self._work_max = work_max
@@ -234,15 +229,15 @@ class Preparer:
                 self._remove(path)
         # `closing` hides those in the tree: a record for each of 200,000 would take a second.  Only
         # their parents need one, for the number of children.
-        lost: dict[str, int] = {}
+        removed_children: dict[str, int] = {}
         for path in self._state.lifetimes.ephemerals.get(session, ()):
             if pending.untouched(path):
-                above = paths.parent(path)
-                lost[above] = lost.get(above, 0) + 1
-        for above, count in lost.items():
-            parent = self._draft(above)
+                parent_path = paths.parent(path)
+                removed_children[parent_path] = removed_children.get(parent_path, 0) + 1
+        for parent_path, count in removed_children.items():
+            parent = self._draft(parent_path)
             parent.children -= count
-            pending.put(above, parent)
+            pending.put(parent_path, parent)
         pending.closing[session] = None
         return CloseSessionTxn()
 
@@ -272,7 +267,10 @@ class Preparer:
         self, header: TxnHeader, body: records.CreateRequest, identities: Identities
     ) -> Txn:
         mode = self._mode_of(body.flags)
-        owner = header.session if mode.ephemeral else 0
+        if mode.ephemeral:
+            owner = header.session
+        else:
+            owner = 0
         if owner and header.number < 0:
             raise ZkError(ErrorCode.EPHEMERAL_ON_LOCAL_SESSION)
         return self._create_as(body, identities, mode, owner)
@@ -329,14 +327,14 @@ class Preparer:
         parent = self._pending.draft(parent_path)
         if parent is None:
             raise ZkError(ErrorCode.NO_NODE)
-        self._check(parent.acl, _MAY_CREATE, identities)
+        self._check_acl(parent.acl, _MAY_CREATE, identities)
         if mode.sequential:
             path = paths.sequential_name(path, parent.created)
         paths.validate(path)
         if record := consul_znodes.record_of_heartbeat(path):
             registration = self._pending.view(record)
             if registration is not None:
-                self._check(registration.acl, _MAY_WRITE, identities)
+                self._check_acl(registration.acl, _MAY_WRITE, identities)
         if self._pending.view(path) is not None:
             raise ZkError(ErrorCode.NODE_EXISTS)
         if is_session(parent.owner):
@@ -344,7 +342,7 @@ class Preparer:
         data = body.data
         if self._quotas is not None:
             self._quotas.check(path, 1, len(data or b""))
-        _take_room(self._entry_bytes_max, acl)
+        _subtract_acl_bytes(self._entry_bytes_max, acl)
         parent.created = min(parent.created + 1, COUNTER_MAX)
         parent.children += 1
         self._pending.put(parent_path, parent)
@@ -357,18 +355,18 @@ class Preparer:
         path = body.path
         if "/" not in path or "\0" in path or path in paths.SYSTEM_PATHS:
             raise ZkError(ErrorCode.BAD_ARGUMENTS)
-        view = self._pending.view  # an illegal path does not exist: NO_NODE, as in ZooKeeper
-        parent = view(paths.parent(path))
+        # An illegal path does not exist, so it gets NO_NODE, as in ZooKeeper.
+        parent = self._pending.view(paths.parent(path))
         if parent is None:
             raise ZkError(ErrorCode.NO_NODE)
-        self._check(parent.acl, Perm.DELETE, identities)
-        node = view(path)
+        self._check_acl(parent.acl, Perm.DELETE, identities)
+        node = self._pending.view(path)
         if node is None:
             raise ZkError(ErrorCode.NO_NODE)
-        is_owner = node.acl is OPEN_ACL or allowed(node.acl, _MAY_REMOVE, identities)
-        if not is_owner and self._is_consuls(path, node.acl):
+        may_remove = node.acl is OPEN_ACL or allowed(node.acl, _MAY_REMOVE, identities)
+        if not may_remove and self._is_consuls(path, node.acl):
             raise ZkError(ErrorCode.NO_AUTH)
-        _next(node.version, body.version)
+        _check_and_increment_version(node.version, body.version)
         if node.children:
             raise ZkError(ErrorCode.NOT_EMPTY)
         self._remove(path)
@@ -380,8 +378,8 @@ class Preparer:
             return True
         if self._pending.view(RECORDS) is None:
             return False
-        for each in consul_znodes.records_for(path):
-            record = self._pending.view(each)
+        for record_path in consul_znodes.records_for(path):
+            record = self._pending.view(record_path)
             if record is not None and are_equal(record.acl, acl):
                 return True
         return False
@@ -407,11 +405,15 @@ class Preparer:
         path = body.path
         data = body.data
         node = self._draft(path)
-        self._check(node.acl, _MAY_WRITE, identities)
+        self._check_acl(node.acl, _MAY_WRITE, identities)
         if self._quotas is not None:
             self._quotas.check(path, 0, len(data or b"") - node.data_bytes)
-        node.version = version = _next(node.version, body.version)
-        node.data_bytes = len(data) if data else 0
+        version = _check_and_increment_version(node.version, body.version)
+        node.version = version
+        if data:
+            node.data_bytes = len(data)
+        else:
+            node.data_bytes = 0
         self._pending.put(path, node)
         return SetDataTxn(path, data, version)
 
@@ -422,12 +424,13 @@ class Preparer:
         paths.validate(path)
         acl = fix_up(body.acl, identities, self._valid_ids)
         node = self._draft(path)
-        self._check(node.acl, Perm.ADMIN, identities)
-        aversion = _next(node.aversion, body.version)
+        self._check_acl(node.acl, Perm.ADMIN, identities)
+        aversion = _check_and_increment_version(node.aversion, body.version)
         if consul_znodes.keeps_acl(path, node.acl):
-            acl, aversion = node.acl, node.aversion
+            acl = node.acl
+            aversion = node.aversion
         node.aversion = aversion
-        _take_room(self._entry_bytes_max, acl)
+        _subtract_acl_bytes(self._entry_bytes_max, acl)
         node.acl = acl
         self._pending.put(path, node)
         return SetACLTxn(path, acl, node.aversion)
@@ -437,8 +440,8 @@ class Preparer:
     ) -> Txn:
         path = body.path
         node = self._existing(path)
-        self._check(node.acl, Perm.READ, identities)
-        _next(node.version, body.version)
+        self._check_acl(node.acl, Perm.READ, identities)
+        _check_and_increment_version(node.version, body.version)
         return CheckTxn(path, body.version)
 
     def _multi(
@@ -448,9 +451,10 @@ class Preparer:
         if any(opcode not in _PREPARE_IN_MULTI for opcode, _ in body.ops):
             raise ZkError(ErrorCode.MARSHALLING_ERROR)  # a read among the writes
         txns: list[Txn] = []
-        room = self._entry_bytes_max
-        is_long = len(body.ops) > FEW_OPERATIONS
-        work = TreeWork(self._state.tree, self._work_max) if is_long else None
+        bytes_left = self._entry_bytes_max
+        work: TreeWork | None = None
+        if len(body.ops) > FEW_OPERATIONS:
+            work = TreeWork(self._state.tree, self._work_max)
         for opcode, operation in body.ops:
             try:
                 txn = _PREPARE_IN_MULTI[opcode](self, header, operation, identities)
@@ -458,13 +462,13 @@ class Preparer:
                 self.refuse(refusal.code)  # this undoes the earlier operations
                 return _failed_multi(len(txns), refusal.code, len(body.ops))
             if type(txn) is CreateTxn:
-                room = _take_room(room, txn.acl)
+                bytes_left = _subtract_acl_bytes(bytes_left, txn.acl)
             txns.append(txn)
             if work is not None:
-                self._take_work(work, txn, len(txns))
+                self._count_work(work, txn, len(txns))
         return MultiTxn(tuple(txns))
 
-    def _take_work(self, work: TreeWork, txn: Txn, number: int) -> None:
+    def _count_work(self, work: TreeWork, txn: Txn, number: int) -> None:
         """Count an operation of a multi.  The client gets only an error code, so the log says
         why."""
         work.add_txn(txn)
@@ -503,7 +507,7 @@ class Preparer:
             )
         if not ensemble.may_become(new):
             raise ZkError(ErrorCode.NEW_CONFIG_NO_QUORUM)
-        self._check(self._existing(paths.CONFIG).acl, _MAY_WRITE, identities)
+        self._check_acl(self._existing(paths.CONFIG).acl, _MAY_WRITE, identities)
         with _bad_arguments(ensemble):
             membership.check_servers(new)
         return SetDataTxn(paths.CONFIG, str(new).encode(), ANY_VERSION)
@@ -511,18 +515,19 @@ class Preparer:
     # --- parts ---
 
     def _existing(self, path: str) -> NodeView:
-        """The znode, or ZkError.  The path's syntax matters only where there is no znode."""
-        return self._pending.view(path) or self._miss(path)
+        """Return the znode, or raise ZkError.  The path's syntax matters only where there is no
+        znode."""
+        return self._pending.view(path) or self._raise_no_node(path)
 
     def _draft(self, path: str) -> NodeView:
-        """A copy of the znode's record to modify and `put`, or ZkError."""
-        return self._pending.draft(path) or self._miss(path)
+        """Return a copy of the znode's record to modify and `put`, or raise ZkError."""
+        return self._pending.draft(path) or self._raise_no_node(path)
 
-    def _miss(self, path: str) -> NoReturn:
+    def _raise_no_node(self, path: str) -> NoReturn:
         paths.validate(path)
         raise ZkError(ErrorCode.NO_NODE)
 
-    def _check(self, acl: tuple[ACL, ...], perm: int, identities: Identities) -> None:
+    def _check_acl(self, acl: tuple[ACL, ...], perm: int, identities: Identities) -> None:
         if acl is not OPEN_ACL and not allowed(acl, perm, identities):
             raise ZkError(ErrorCode.NO_AUTH)
 
@@ -547,7 +552,7 @@ def _bad_arguments(ensemble: EnsembleView) -> Iterator[None]:
 def makes_ephemeral(opcode: int, body: object) -> bool:
     """Whether a write creates an ephemeral znode, which needs a global session."""
     if isinstance(body, operations.MultiRequest):
-        return any(makes_ephemeral(*each) for each in body.ops)
+        return any(makes_ephemeral(inner_opcode, record) for inner_opcode, record in body.ops)
     if opcode not in (OpCode.CREATE, OpCode.CREATE2):  # others go by the opcode, not by flags
         return False
     assert isinstance(body, records.CreateRequest)
@@ -555,29 +560,32 @@ def makes_ephemeral(opcode: int, body: object) -> bool:
     return mode is not None and mode.ephemeral
 
 
-def _take_room(room: int, acl: tuple[ACL, ...]) -> int:
-    """The bytes of an entry that are left beside this ACL, or BAD_ARGUMENTS.  With the scheme
-    `auth`, one request could expand to a gigabyte before its entry is encoded and measured."""
+def _subtract_acl_bytes(bytes_left: int, acl: tuple[ACL, ...]) -> int:
+    """Return the bytes of an entry that are left beside this ACL, or raise BAD_ARGUMENTS.  With the
+    scheme `auth`, one request could expand to a gigabyte before its entry is encoded and
+    measured."""
     if acl is OPEN_ACL:
-        return room
+        return bytes_left
     for entry in acl:
-        room -= _ACL_ENTRY_BYTES + len(entry.scheme) + len(entry.id)
-    if room < 0:
+        bytes_left -= _ACL_ENTRY_BYTES + len(entry.scheme) + len(entry.id)
+    if bytes_left < 0:
         raise ZkError(ErrorCode.BAD_ARGUMENTS)
-    return room
+    return bytes_left
 
 
-def _next(current: int, expected: int) -> int:
-    """The version after a change, or BAD_VERSION unless `expected` matches; -1 matches any."""
+def _check_and_increment_version(current: int, expected: int) -> int:
+    """Return the next version.  Raises BAD_VERSION unless `expected` is the current one, or -1."""
     if expected != current and expected != ANY_VERSION:
         raise ZkError(ErrorCode.BAD_VERSION)
     return next_version(current)
 
 
-def _failed_multi(done: int, code: int, count: int) -> Txn:
-    after = count - done - 1
-    codes: list[int] = [ErrorCode.OK] * done + [code] + [ErrorCode.RUNTIME_INCONSISTENCY] * after
-    return MultiTxn(tuple(ErrorTxn(each) for each in codes))
+def _failed_multi(failed_at: int, code: int, count: int) -> Txn:
+    """Return the transaction for a multi of `count` operations, of which one is refused."""
+    codes: list[int] = [ErrorCode.OK] * failed_at
+    codes.append(code)
+    codes += [ErrorCode.RUNTIME_INCONSISTENCY] * (count - failed_at - 1)
+    return MultiTxn(tuple(ErrorTxn(error) for error in codes))
 
 
 _Handler = Callable[[Preparer, TxnHeader, Any, Identities], Txn]

@@ -25,7 +25,7 @@ class QuotaGuard:
         self._pending = pending
         self._refusals = refusals
         self._tell = tell
-        self._times: dict[tuple[str, str, bool], int] = {}
+        self._excess_counts: dict[tuple[str, str, bool], int] = {}
 
     def check(self, path: str, count: int, size: int) -> None:
         """Raise ZkError(QUOTA_EXCEEDED) if `count` more znodes or `size` more bytes at `path` would
@@ -42,13 +42,22 @@ class QuotaGuard:
     def _warn(self, excess: Excess) -> None:
         """Log the first time, the tenth, the hundredth and so on, because clients retry."""
         key = excess.root, excess.unit, excess.is_hard
-        self._times[key] = times = self._times.get(key, 0) + 1
-        if str(times).strip("0") != "1":
+        times = self._excess_counts.get(key, 0) + 1
+        self._excess_counts[key] = times
+        is_power_of_ten = str(times).strip("0") == "1"
+        if not is_power_of_ten:
             return
-        root, unit, usage, limit = excess.root, excess.unit, excess.usage, excess.limit
-        text = (
-            f"refusing a write: the quota of {root} allows {limit} {unit}, this would make {usage}"
-            if excess.is_hard
-            else f"the quota of {root} is exceeded: {usage} {unit}, the soft limit is {limit}"
-        )
-        self._tell(f"{text} ({times} times so far)" if times > 1 else text)
+        root = excess.root
+        unit = excess.unit
+        usage = excess.usage
+        limit = excess.limit
+        if excess.is_hard:
+            text = (
+                f"refusing a write: the quota of {root} allows {limit} {unit}, "
+                f"this would make {usage}"
+            )
+        else:
+            text = f"the quota of {root} is exceeded: {usage} {unit}, the soft limit is {limit}"
+        if times > 1:
+            text += f" ({times} times so far)"
+        self._tell(text)

@@ -15,9 +15,9 @@ from zkpy.wire.txn import CreateTxn, DeleteTxn, SetDataTxn, Txn
 
 BYTES_A_UNIT: Final = 512
 """The bytes of replaced or deleted data and ACLs that count as one unit: the digest reads them."""
-PARENT: Final = 4
+PARENT_FACTOR: Final = 4
 """The bytes of a parent count this many times, because its new Stat needs a copy of them."""
-COUNTED: Final = 8
+QUOTA_ZNODE_WORK: Final = 8
 """The work for a znode that a new quota counts."""
 FEW_OPERATIONS: Final = 2
 """A multi with no more operations than this is never refused."""
@@ -28,7 +28,7 @@ class TreeWork:
 
     def __init__(self, tree: DataTree, limit: int) -> None:
         self._tree = tree
-        self._room = limit
+        self._budget = limit
         self._changed: dict[str, None] = {}
         """The znodes whose data is counted.  After that, their data comes from the request."""
         self._parents: dict[str, None] = {}
@@ -36,10 +36,10 @@ class TreeWork:
 
     @property
     def is_too_much(self) -> bool:
-        return self._room < 0
+        return self._budget < 0
 
     def add(self, work: int) -> None:
-        self._room -= work
+        self._budget -= work
 
     def add_txn(self, txn: Txn) -> None:
         if type(txn) is SetDataTxn:
@@ -56,28 +56,28 @@ class TreeWork:
         self._add_parent(path)
         acl = self._tree.acls.get(path)
         if acl is not None:
-            self._room -= len(acls.pack(acl)) // BYTES_A_UNIT
+            self._budget -= len(acls.pack(acl)) // BYTES_A_UNIT
 
     def _add_data(self, path: str) -> None:
         znode = self._tree.nodes.get(path)
         if znode is not None and len(znode) >= BYTES_A_UNIT and path not in self._changed:
             self._changed[path] = None
-            self._room -= len(znode) // BYTES_A_UNIT
+            self._budget -= len(znode) // BYTES_A_UNIT
 
     def _add_parent(self, path: str) -> None:
         """A large parent is copied once in a transaction, however many children change."""
-        above = paths.parent(path)
-        znode = self._tree.nodes.get(above)
-        if znode is not None and len(znode) >= LARGE_PARENT_BYTES and above not in self._parents:
-            self._parents[above] = None
-            self._room -= PARENT * len(znode) // BYTES_A_UNIT
+        parent = paths.parent(path)
+        znode = self._tree.nodes.get(parent)
+        if znode is not None and len(znode) >= LARGE_PARENT_BYTES and parent not in self._parents:
+            self._parents[parent] = None
+            self._budget -= PARENT_FACTOR * len(znode) // BYTES_A_UNIT
 
     def _add_quota(self, root: str) -> None:
         """The first quota is free, because it has to be possible on a branch of any size."""
         if self._has_quota and root in self._tree.children:
             count = 0
             for _, count in self._tree.count_in_parts(root):
-                if COUNTED * count > self._room:
+                if QUOTA_ZNODE_WORK * count > self._budget:
                     break
-            self._room -= COUNTED * count
+            self._budget -= QUOTA_ZNODE_WORK * count
         self._has_quota = True

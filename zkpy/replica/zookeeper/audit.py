@@ -1,7 +1,7 @@
 """The audit log: which client asked for which change, and the result (`audit.enable`).
 
-In: the writes of this server's clients, and the applied transactions.  Out: lines in ZooKeeper's
-form, pairs `key=value` separated by tabs:
+The lines follow from the writes of this server's clients, and from the applied transactions.  They
+have ZooKeeper's form, in which tabs separate pairs `key=value`:
 
     session user ip operation znode znode_type acl result
 
@@ -58,105 +58,111 @@ _PERMS: Final = {
 
 
 @dataclass(frozen=True, slots=True)
-class _Asked:
+class _Write:
     """A write whose outcome is not known yet."""
 
-    who: tuple[tuple[str, str], ...]
-    """Session, user and ip."""
+    client: tuple[tuple[str, str], ...]
+    """The pairs for the session, the user and the IP address."""
     request: Request
 
 
 class Audit:
-    """The outstanding writes, for as long as the outstanding counts them, and the lines."""
+    """Remembers each outstanding write, and makes its line when the outcome is known."""
 
     def __init__(self) -> None:
         self.lines: list[str] = []
-        self._under_way: dict[int, _Asked] = {}
+        self._under_way: dict[int, _Write] = {}
         """By forward number, which is negated on the way of a local session's write."""
 
     def begin(self, number: int, link: ClientLink, request: Request) -> None:
         if request.opcode in _OPERATIONS:
-            self._under_way[number] = _Asked(_name(link), request)
+            self._under_way[number] = _Write(_describe_client(link), request)
 
     def applied(self, outstanding: Outstanding, header: TxnHeader, applied: Applied) -> None:
         if header.origin == LEADER and not header.session:
             self._log_deleted(applied.changes)
         elif header.origin == outstanding.server and header.incarnation == outstanding.incarnation:
-            self._decided(header.number, applied)
+            self._log_outcome(header.number, applied)
 
     def _log_deleted(self, changes: Sequence[Change]) -> None:
         """Log what the leader deleted: empty containers and expired TTL znodes."""
         for path, before, after in changes:
             if before is not None and after is None:
-                self._write((("operation", "delete"), ("znode", path), ("result", SUCCESS)))
+                self._add_line((("operation", "delete"), ("znode", path), ("result", SUCCESS)))
 
-    def _decided(self, number: int, applied: Applied) -> None:
-        asked = self._under_way.pop(abs(number), None)
-        if asked is None:
+    def _log_outcome(self, number: int, applied: Applied) -> None:
+        write = self._under_way.pop(abs(number), None)
+        if write is None:
             return
         if applied.results is not None:
-            self._tell_multi(asked, applied.results)
+            self._log_multi(write, applied.results)
         else:
-            request = asked.request
-            result = FAILURE if applied.error else SUCCESS
-            self._tell(asked, request.opcode, request.body, result, applied.path)
+            request = write.request
+            if applied.error:
+                result = FAILURE
+            else:
+                result = SUCCESS
+            self._log_operation(write, request.opcode, request.body, result, applied.path)
 
     def refused(self, number: int) -> None:
         """Log a write that was refused without a log entry."""
-        asked = self._under_way.pop(abs(number), None)
-        if asked is not None:
-            self._tell(asked, asked.request.opcode, asked.request.body, FAILURE, None)
+        write = self._under_way.pop(abs(number), None)
+        if write is not None:
+            self._log_operation(write, write.request.opcode, write.request.body, FAILURE, None)
 
     def log_all_as_unknown(self) -> None:
         """Log all outstanding writes as `unknown`, because the role or the server ends."""
-        for asked in self._under_way.values():
-            self._tell(asked, asked.request.opcode, asked.request.body, UNKNOWN, None)
+        for write in self._under_way.values():
+            self._log_operation(write, write.request.opcode, write.request.body, UNKNOWN, None)
         self._under_way.clear()
 
     def log_orphans_as_unknown(self, outstanding: Outstanding) -> None:
         """Log the writes of closed connections as `unknown`, because they are not sent again."""
-        for number in [number for number in self._under_way if number not in outstanding]:
-            asked = self._under_way.pop(number)
-            self._tell(asked, asked.request.opcode, asked.request.body, UNKNOWN, None)
+        orphans = [number for number in self._under_way if number not in outstanding]
+        for number in orphans:
+            write = self._under_way.pop(number)
+            self._log_operation(write, write.request.opcode, write.request.body, UNKNOWN, None)
 
     def session_closed(self, session: int, changes: Sequence[Change]) -> None:
         for path, before, after in changes:
             if before is not None and after is None and zn.ephemeral_owner(before) == session:
                 named = (("session", show(session)), ("operation", _SESSION_END))
-                self._write((*named, ("znode", path), ("result", SUCCESS)))
+                self._add_line((*named, ("znode", path), ("result", SUCCESS)))
 
-    def _tell_multi(self, asked: _Asked, results: Sequence[Applied]) -> None:
-        """One line for each operation of a multi, or one line for a failed multi."""
-        body = asked.request.body
+    def _log_multi(self, write: _Write, results: Sequence[Applied]) -> None:
+        """Log one line for each operation of a multi, or one line for a failed multi."""
+        body = write.request.body
         assert isinstance(body, MultiRequest)
         if any(result.error for result in results):
-            self._tell(asked, OpCode.MULTI, body, FAILURE, None)
+            self._log_operation(write, OpCode.MULTI, body, FAILURE, None)
             return
-        brief = _Asked(tuple(map(_cut_user, asked.who)), asked.request)
+        brief = _Write(tuple(map(_cut_user, write.client)), write.request)
         for (opcode, record), result in zip(body.ops, results, strict=True):
             if opcode in _OPERATIONS:
-                self._tell(asked, opcode, record, SUCCESS, result.path)
-                asked = brief
+                self._log_operation(write, opcode, record, SUCCESS, result.path)
+                write = brief
 
-    def _tell(
-        self, asked: _Asked, opcode: int, body: object, result: str, made: str | None
+    def _log_operation(
+        self, write: _Write, opcode: int, body: object, result: str, created_path: str | None
     ) -> None:
-        """`made`: the path of a create, with its number."""
-        what = (("operation", _OPERATIONS[opcode]), *_describe(opcode, body, made))
-        self._write((*asked.who, *what, ("result", result)))
+        """`created_path` is the path that a create has made, with its sequence number."""
+        what = (("operation", _OPERATIONS[opcode]), *_describe(opcode, body, created_path))
+        self._add_line((*write.client, *what, ("result", result)))
 
-    def _write(self, pairs: Sequence[tuple[str, str]]) -> None:
+    def _add_line(self, pairs: Sequence[tuple[str, str]]) -> None:
         self.lines.append(audit_line(pairs))
 
 
-def _name(link: ClientLink) -> tuple[tuple[str, str], ...]:
+def _describe_client(link: ClientLink) -> tuple[tuple[str, str], ...]:
     users = show_users(link.identities)
     return (("session", show(link.session)), ("user", users), ("ip", link.host))
 
 
 def _cut_user(pair: tuple[str, str]) -> tuple[str, str]:
     key, value = pair
-    return (key, f"{value[:USER_REPEATED_MAX]}...") if len(value) > USER_REPEATED_MAX else pair
+    if len(value) > USER_REPEATED_MAX:
+        return (key, f"{value[:USER_REPEATED_MAX]}...")
+    return pair
 
 
 def show_users(identities: Identities) -> str:
@@ -170,12 +176,14 @@ def _users(identities: Identities) -> Iterator[str]:
         if scheme == "digest":
             name = name.partition(":")[0]
         shown = name.replace("\\", "\\\\").replace(",", "\\,")
-        if scheme != STAMP:
-            yield shown if scheme == "ip" else f"{scheme}:{shown}"
+        if scheme == "ip":
+            yield shown
+        elif scheme != STAMP:
+            yield f"{scheme}:{shown}"
 
 
-def _describe(opcode: int, body: object, made: str | None) -> Iterator[tuple[str, str]]:
-    path = made or getattr(body, "path", None)
+def _describe(opcode: int, body: object, created_path: str | None) -> Iterator[tuple[str, str]]:
+    path = created_path or getattr(body, "path", None)
     if path is not None:
         yield "znode", str(path)
     flags = getattr(body, "flags", None)
@@ -190,16 +198,20 @@ def _show_mode(opcode: int, flags: int) -> str:
         return CreateMode.CONTAINER.name.lower()
     try:
         return CreateMode(flags).name.lower()
-    except ValueError:  # refused for just that
+    except ValueError:  # The request was refused because of these flags.
         return str(flags)
 
 
 def _show_acl(acl: Sequence[ACL]) -> str:
-    return ",".join([f"{each.scheme}:{_show_id(each)}:{_show_perms(each.perms)}" for each in acl])
+    return ",".join(
+        [f"{entry.scheme}:{_show_id(entry)}:{_show_perms(entry.perms)}" for entry in acl]
+    )
 
 
 def _show_id(entry: ACL) -> str:
-    return entry.id.partition(":")[0] if entry.scheme == "digest" else entry.id
+    if entry.scheme == "digest":
+        return entry.id.partition(":")[0]
+    return entry.id
 
 
 def _show_perms(perms: int) -> str:

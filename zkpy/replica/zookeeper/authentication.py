@@ -35,14 +35,14 @@ class Authentication:
         self._limits = limits
         self._rng = rng
         self._links = links
-        self._of_all = authenticator.welcome()
+        self._default_identities = authenticator.default_identities()
         self.refusals: deque[tuple[int, ClientLink, bytes]] = deque()
         """(when it is due, link, reply) for each failed login.  No further request of such a link
         is served."""
 
     def on_connected(self, link: ClientLink, subject: str | None) -> None:
         """Identify a new connection; `subject` is that of its certificate, if it has shown one."""
-        link.identities += self._of_all
+        link.identities += self._default_identities
         if subject is not None:
             link.identities += self._authenticator.certified(subject)
             link.identity_bytes = _size_of(link.identities)
@@ -54,7 +54,7 @@ class Authentication:
         if isinstance(request.body, AuthPacket):
             self._authenticate(link, request, request.body)
         else:
-            self._exchange(link, request)
+            self._on_sasl_token(link, request)
 
     def refuse(self, link: ClientLink, request: Request) -> None:
         """Refuse a request that came before the required authentication.
@@ -69,26 +69,27 @@ class Authentication:
     def _authenticate(self, link: ClientLink, request: Request, packet: AuthPacket) -> None:
         """Add the identity of an auth packet; a refused packet closes the connection."""
         try:
-            earned = self._authenticator.authenticate(
+            new_identities = self._authenticator.authenticate(
                 packet.scheme, packet.auth, link.host, link.identities
             )
         except ZkError as refusal:
-            self._note_failure(link, f"scheme {packet.scheme[:20]!r}")
+            self._log_failure(link, f"scheme {packet.scheme[:20]!r}")
             self._links.emit_error(link, request.xid, 0, refusal.code)
             self._links.close(link)
             return
         except RemoteProtocolError as error:
             self._links.refuse(link, error)
             return
-        why = self._identify(link, earned)
-        code = ErrorCode.AUTH_FAILED if why else ErrorCode.OK
-        self._links.emit(link, encode_reply(request.xid, 0, code))
-        if why:
-            self._links.refuse(link, why)
+        reason = self._add_identities(link, new_identities)
+        if reason:
+            self._links.emit(link, encode_reply(request.xid, 0, ErrorCode.AUTH_FAILED))
+            self._links.refuse(link, reason)
+        else:
+            self._links.emit(link, encode_reply(request.xid, 0, ErrorCode.OK))
 
-    def _identify(self, link: ClientLink, earned: Identities) -> str:
-        """Add identities to the connection; returns why that is refused, else an empty text."""
-        identities = tuple(dict.fromkeys((*link.identities, *earned)))
+    def _add_identities(self, link: ClientLink, new_identities: Identities) -> str:
+        """Add identities to the connection.  Returns the reason for a refusal, or an empty text."""
+        identities = tuple(dict.fromkeys((*link.identities, *new_identities)))
         size = _size_of(identities)
         limits = self._limits
         if len(identities) > limits.identities_max or size > limits.identity_bytes_max:
@@ -96,45 +97,52 @@ class Authentication:
                 f"{len(identities)} identities of {size} bytes, the limits are "
                 f"{limits.identities_max} and {limits.identity_bytes_max}"
             )
-        link.identities, link.identity_bytes = identities, size
+        link.identities = identities
+        link.identity_bytes = size
         link.must_authenticate = self._authenticator.must_authenticate(identities)
         return ""
 
-    def _note_failure(self, link: ClientLink, by: str) -> None:
+    def _log_failure(self, link: ClientLink, by: str) -> None:
         self._links.counts.auths_failed += 1
         self._links.failures.append(f"authentication of {link.address} failed: {by}")
 
     # --- SASL
 
-    def _exchange(self, link: ClientLink, request: Request) -> None:
+    def _on_sasl_token(self, link: ClientLink, request: Request) -> None:
         """Handle a SASL token.  A connection has one exchange, and later tokens are refused, as in
         ZooKeeper."""
-        users, body = self._authenticator.sasl, request.body
+        users = self._authenticator.sasl
+        body = request.body
         assert isinstance(body, SaslRequest)
         if users is None:
             self._links.emit(link, _token_reply(request, None, ErrorCode.AUTH_FAILED))
             return
         exchange = link.sasl
         if exchange is None:
-            exchange = link.sasl = users.begin(self._rng.randbytes(RANDOM_BYTES))
+            exchange = users.begin(self._rng.randbytes(RANDOM_BYTES))
+            link.sasl = exchange
         try:
             answer = exchange.respond(body.token or b"")
         except SaslError as error:
-            self._fail(link, request, users, str(error))
+            self._fail_sasl(link, request, users, str(error))
             return
-        why = self._identify(link, users.identities(exchange.user)) if exchange.user else ""
-        if why:
-            self._fail(link, request, users, why)
-        else:
-            self._links.emit(link, _token_reply(request, answer))
+        if exchange.user:
+            reason = self._add_identities(link, users.identities(exchange.user))
+            if reason:
+                self._fail_sasl(link, request, users, reason)
+                return
+        self._links.emit(link, _token_reply(request, answer))
 
-    def _fail(self, link: ClientLink, request: Request, users: SaslUsers, why: str) -> None:
-        self._note_failure(link, f"SASL: {why}")
+    def _fail_sasl(self, link: ClientLink, request: Request, users: SaslUsers, reason: str) -> None:
+        self._log_failure(link, f"SASL: {reason}")
         required = "sasl" in self._authenticator.required
         if users.keeps_failed and not required:
             self._links.emit(link, _token_reply(request, None))
             return
-        code = ErrorCode.SESSION_CLOSED_REQUIRE_SASL_AUTH if required else ErrorCode.AUTH_FAILED
+        if required:
+            code = ErrorCode.SESSION_CLOSED_REQUIRE_SASL_AUTH
+        else:
+            code = ErrorCode.AUTH_FAILED
         wait_ms = min(REFUSAL_MS, self._limits.session_timeout_min_ms // 20)
         self.refusals.append((link.heard_ms + wait_ms, link, _token_reply(request, None, code)))
         self._links.drop(link)

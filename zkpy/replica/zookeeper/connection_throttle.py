@@ -2,7 +2,8 @@
 
 
 class TokenBucket:
-    """Each handshake takes one token; `fill_count` return every `fill_ms`, up to `tokens_max`.
+    """Each handshake takes one token; `fill_count` tokens return every `fill_ms`, up to
+    `tokens_max`.
 
     With `tokens_max` 0 there is no limit.
     """
@@ -10,7 +11,8 @@ class TokenBucket:
     __slots__ = ("_fill_count", "_fill_ms", "_filled_at", "_tokens", "_tokens_max")
 
     def __init__(self, tokens_max: int, fill_ms: int, fill_count: int) -> None:
-        self._tokens_max = self._tokens = tokens_max
+        self._tokens_max = tokens_max
+        self._tokens = tokens_max
         self._fill_ms = fill_ms
         self._fill_count = fill_count
         self._filled_at = 0
@@ -21,7 +23,7 @@ class TokenBucket:
         return self._tokens_max - self._tokens
 
     def take(self, now: int) -> bool:
-        """Take a token; False if there was none."""
+        """Take a token, and return whether there was one."""
         if not self._tokens_max:
             return True
         self._fill(now)

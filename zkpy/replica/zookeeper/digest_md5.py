@@ -1,13 +1,13 @@
 """SASL DIGEST-MD5 (RFC 2831): one exchange, in which a client proves a password without sending it.
 `Exchange` is the server's side, and `Proof` that of a member that connects to another one.
 
-In: the client's two tokens; the content of the first one is ignored.  Out: the challenge
+The client sends two tokens.  The server ignores the content of the first, and sends the challenge
 
     realm="zk-sasl-md5",nonce="...",charset=utf-8,algorithm=md5-sess
 
-with a fresh nonce, and, if the second token answers it correctly, `rspauth=...`, which proves
-that the server knows the password too.  Not supported: protection of later traffic (the only qop
-is `auth`) and subsequent authentication.
+with a fresh nonce.  If the second token answers it correctly, the server sends `rspauth=...`, which
+proves that it knows the password too.  Later traffic is not protected (the only qop is `auth`), and
+subsequent authentication is not supported.
 
 The protocol requires MD5.  An eavesdropper can test guessed passwords against a client's answer,
 so use it on trusted networks or under TLS.
@@ -34,12 +34,30 @@ _SERVICE: Final = b"zookeeper/"
 _TOKEN_BYTES_MAX: Final = 4096
 """RFC 2831: 'a digest-response ... MUST be less than 4096 bytes'."""
 _NONCE_COUNT: Final = b"00000001"
-_ONCE: Final = (
-    *("username", "realm", "nonce", "cnonce", "nc", "qop", "digest-uri", "response"),
-    *("maxbuf", "charset", "cipher", "authzid"),
+_KNOWN_DIRECTIVES: Final = (
+    "username",
+    "realm",
+    "nonce",
+    "cnonce",
+    "nc",
+    "qop",
+    "digest-uri",
+    "response",
+    "maxbuf",
+    "charset",
+    "cipher",
+    "authzid",
 )
 """Directives that may be given once; all others are ignored."""
-_NEEDED: Final = ("username", "realm", "nonce", "cnonce", "nc", "digest-uri", "response")
+_REQUIRED_DIRECTIVES: Final = (
+    "username",
+    "realm",
+    "nonce",
+    "cnonce",
+    "nc",
+    "digest-uri",
+    "response",
+)
 _SPACE: Final = re.compile(rb"[ \t\r\n,]*")
 _DIRECTIVE: Final = re.compile(
     rb"([!#$%&'*+.^_`|~0-9A-Za-z-]+)[ \t\r\n]*=[ \t\r\n]*"
@@ -80,18 +98,24 @@ class SaslUsers:
     """Begins an exchange by another mechanism, in place of DIGEST-MD5."""
 
     def begin(self, randomness: bytes) -> SaslExchange:
-        """`randomness`: see `Exchange`."""
-        return Exchange(self.secrets, randomness) if self.other is None else self.other()
+        """Begin an exchange.  `randomness` has `RANDOM_BYTES` unpredictable bytes."""
+        if self.other is None:
+            return Exchange(self.secrets, randomness)
+        return self.other()
 
     def identities(self, user: str) -> tuple[tuple[str, str], ...]:
         """The (scheme, id) pairs that the user's connection gets."""
         named = (("sasl", user),)
-        return (*named, ("super", "")) if user in self.super_users else named
+        if user in self.super_users:
+            return (*named, ("super", ""))
+        return named
 
 
 def secret_of(user: str, password: str, realm: str = REALM) -> bytes:
     """The 16 bytes that the server keeps instead of a password."""
-    return _md5(b":".join((_narrow(user), _narrow(realm), _narrow(password))))
+    return _md5(
+        b":".join((_latin1_or_utf8(user), _latin1_or_utf8(realm), _latin1_or_utf8(password)))
+    )
 
 
 class Exchange:
@@ -109,7 +133,7 @@ class Exchange:
     )
 
     def __init__(self, secrets: Mapping[str, bytes], randomness: bytes, realm: str = REALM) -> None:
-        """`randomness`: `RANDOM_BYTES` unpredictable bytes."""
+        """`randomness` has `RANDOM_BYTES` unpredictable bytes."""
         assert len(randomness) == RANDOM_BYTES
         self._realm = realm.encode()
         self._secrets = secrets
@@ -130,57 +154,57 @@ class Exchange:
 
     def challenge(self) -> bytes:
         """The answer to the first token."""
-        said = (self._realm, self._nonce)
-        return b'realm="%b",nonce="%b",charset=utf-8,algorithm=md5-sess' % said
+        fields = (self._realm, self._nonce)
+        return b'realm="%b",nonce="%b",charset=utf-8,algorithm=md5-sess' % fields
 
     def finish(self, token: bytes) -> bytes:
         """The answer to the second token.  Raises SaslError if the proof is wrong."""
         if self.over:
             raise SaslError("the exchange is over")
         self.over = True
-        given = parse_directives(token)
-        self._check(given)
-        user, known = self._find_user(given)
+        directives = parse_directives(token)
+        self._check(directives)
+        user, known = self._find_user(directives)
         secret = self._secrets.get(user, self._dummy_secret)
-        expected = proof_of(secret, self._nonce, given, b"AUTHENTICATE")
-        if not compare_digest(expected, given["response"]) or not known:
+        expected = proof_of(secret, self._nonce, directives, b"AUTHENTICATE")
+        if not compare_digest(expected, directives["response"]) or not known:
             raise SaslError(f"unknown user or wrong password: {user[:100]!r}")
-        if given.get("authzid", given["username"]) != given["username"]:
+        if directives.get("authzid", directives["username"]) != directives["username"]:
             raise SaslError(f"{user[:100]!r} may not act as another user (authzid)")
         self.user = user
-        self.key = key_of(secret, self._nonce, given)
-        return b"rspauth=" + proof_of(secret, self._nonce, given, b"")
+        self.key = key_of(secret, self._nonce, directives)
+        return b"rspauth=" + proof_of(secret, self._nonce, directives, b"")
 
-    def _check(self, given: Mapping[str, bytes]) -> None:
-        for name in _NEEDED:
-            if name not in given:
+    def _check(self, directives: Mapping[str, bytes]) -> None:
+        for name in _REQUIRED_DIRECTIVES:
+            if name not in directives:
                 raise SaslError(f"{name} is missing")
         for name, wanted in (("realm", self._realm), ("nc", _NONCE_COUNT)):
-            if given[name] != wanted:
+            if directives[name] != wanted:
                 raise SaslError(f"{name} is not {wanted.decode()}")
-        if not compare_digest(given["nonce"], self._nonce):
+        if not compare_digest(directives["nonce"], self._nonce):
             raise SaslError("it answers another challenge")
         uri = _SERVICE + self._realm
-        if given["digest-uri"].lower() != uri:
+        if directives["digest-uri"].lower() != uri:
             raise SaslError(f"digest-uri is not {uri.decode()}")
-        if given.get("qop", b"auth") != b"auth":
+        if directives.get("qop", b"auth") != b"auth":
             raise SaslError("it asks for a protection of what follows; only qop=auth is served")
-        if given.get("charset", b"utf-8").lower() != b"utf-8":
+        if directives.get("charset", b"utf-8").lower() != b"utf-8":
             raise SaslError("charset is not utf-8")
-        if not given["cnonce"]:
+        if not directives["cnonce"]:
             raise SaslError("cnonce is empty")
 
-    def _find_user(self, given: Mapping[str, bytes]) -> tuple[str, bool]:
+    def _find_user(self, directives: Mapping[str, bytes]) -> tuple[str, bool]:
         """The user's name, and whether there is one of that name.
 
         The name is in UTF-8 where the client says so, else in ISO 8859-1.  But some clients, kazoo
         among them, send UTF-8 and do not say so: valid UTF-8 is read as such.
         """
-        name = given["username"]
+        name = directives["username"]
         try:
             user = name.decode()
         except UnicodeDecodeError:
-            if "charset" in given:
+            if "charset" in directives:
                 raise SaslError("username is not UTF-8") from None
             user = name.decode("latin-1")
         return user, user in self._secrets
@@ -189,13 +213,13 @@ class Exchange:
 class Proof:
     """The side that proves a password, and asks the server for the same."""
 
-    __slots__ = ("_given", "_nonce", "_secret")
+    __slots__ = ("_directives", "_nonce", "_secret")
 
     def __init__(self, user: str, password: str, randomness: bytes, realm: str) -> None:
-        """`randomness`: unpredictable bytes."""
+        """`randomness` must be unpredictable."""
         self._secret = secret_of(user, password, realm)
         self._nonce = b""
-        self._given = {
+        self._directives = {
             "username": user.encode(),
             "realm": realm.encode(),
             "cnonce": base64.b64encode(randomness),
@@ -203,40 +227,43 @@ class Proof:
         }
 
     def respond(self, token: bytes) -> bytes:
-        """The next token.  Nothing begins the exchange, and its answer is the challenge."""
+        """Return the next token.  An empty token begins the exchange, and the server answers it
+        with the challenge."""
         if not token:
             return b""
         self._nonce = parse_directives(token).get("nonce", b"")
-        given = self._given | {"nonce": self._nonce}
-        said = [b'%b="%b"' % (name.encode(), _quote(value)) for name, value in given.items()]
-        proof = proof_of(self._secret, self._nonce, given, b"AUTHENTICATE")
+        directives = self._directives | {"nonce": self._nonce}
+        fields = [b'%b="%b"' % (name.encode(), _quote(value)) for name, value in directives.items()]
+        proof = proof_of(self._secret, self._nonce, directives, b"AUTHENTICATE")
         return b",".join(
-            (*said, b"nc=" + _NONCE_COUNT, b"qop=auth", b"charset=utf-8", b"response=" + proof)
+            (*fields, b"nc=" + _NONCE_COUNT, b"qop=auth", b"charset=utf-8", b"response=" + proof)
         )
 
     def finish(self, token: bytes) -> bytes:
         """The secret that both sides have now.  Raises SaslError if the server does not know the
         password."""
-        proof = b"rspauth=" + proof_of(self._secret, self._nonce, self._given, b"")
+        proof = b"rspauth=" + proof_of(self._secret, self._nonce, self._directives, b"")
         if not self._nonce or not compare_digest(token, proof):
             raise SaslError("the other side does not know the password")
-        return key_of(self._secret, self._nonce, self._given)
+        return key_of(self._secret, self._nonce, self._directives)
 
 
-def key_of(secret: bytes, nonce: bytes, given: Mapping[str, bytes]) -> bytes:
-    """A key for what follows the exchange; who recorded that cannot tell it from random bytes."""
-    return hmac.digest(secret, b"zkpy:%b:%b" % (nonce, given["cnonce"]), "sha256")
+def key_of(secret: bytes, nonce: bytes, directives: Mapping[str, bytes]) -> bytes:
+    """Derive a key for later traffic.  An eavesdropper cannot tell it from random bytes."""
+    return hmac.digest(secret, b"zkpy:%b:%b" % (nonce, directives["cnonce"]), "sha256")
 
 
-def proof_of(secret: bytes, nonce: bytes, given: Mapping[str, bytes], verb: bytes) -> bytes:
+def proof_of(secret: bytes, nonce: bytes, directives: Mapping[str, bytes], verb: bytes) -> bytes:
     """The response-value of RFC 2831 2.1.2.1: the client's with the verb `AUTHENTICATE`, the
     server's with none.  The digest-uri is in it as the client spells it."""
-    parts = [secret, nonce, given["cnonce"]]
-    if "authzid" in given:
-        parts.append(given["authzid"])
+    parts = [secret, nonce, directives["cnonce"]]
+    if "authzid" in directives:
+        parts.append(directives["authzid"])
     session_key = _hex_md5(b":".join(parts))
-    asked = _hex_md5(verb + b":" + given["digest-uri"])
-    return _hex_md5(b":".join((session_key, nonce, _NONCE_COUNT, given["cnonce"], b"auth", asked)))
+    request_hash = _hex_md5(verb + b":" + directives["digest-uri"])
+    return _hex_md5(
+        b":".join((session_key, nonce, _NONCE_COUNT, directives["cnonce"], b"auth", request_hash))
+    )
 
 
 def parse_directives(token: bytes) -> dict[str, bytes]:
@@ -247,32 +274,37 @@ def parse_directives(token: bytes) -> dict[str, bytes]:
     if len(token) >= _TOKEN_BYTES_MAX:
         raise SaslError(f"the token has {len(token)} bytes, more than {_TOKEN_BYTES_MAX - 1}")
     found: dict[str, bytes] = {}
-    at = _skip_space(token, 0)
-    while at < len(token):
-        match = _DIRECTIVE.match(token, at)
+    offset = _skip_space(token, 0)
+    while offset < len(token):
+        match = _DIRECTIVE.match(token, offset)
         if match is None:
-            raise SaslError(f"malformed token: no directive at byte {at}")
+            raise SaslError(f"malformed token: no directive at byte {offset}")
         name = match[1].decode().lower()
         if name in found:
             raise SaslError(f"{name} is given twice")
-        if name in _ONCE:
+        if name in _KNOWN_DIRECTIVES:
             quoted = match[2]
-            found[name] = match[3] if quoted is None else _ESCAPE.sub(rb"\1", quoted)
-        at = _skip_space(token, match.end())
+            if quoted is None:
+                found[name] = match[3]
+            else:
+                found[name] = _ESCAPE.sub(rb"\1", quoted)
+        offset = _skip_space(token, match.end())
     return found
 
 
-def _skip_space(token: bytes, at: int) -> int:
+def _skip_space(token: bytes, offset: int) -> int:
     """The position of the next directive; list elements may be empty."""
-    match = _SPACE.match(token, at)
-    return match.end() if match is not None else at
+    match = _SPACE.match(token, offset)
+    if match is not None:
+        return match.end()
+    return offset
 
 
 def _quote(value: bytes) -> bytes:
     return value.replace(b"\\", b"\\\\").replace(b'"', b'\\"')
 
 
-def _narrow(text: str) -> bytes:
+def _latin1_or_utf8(text: str) -> bytes:
     """The text in ISO 8859-1 if possible, else in UTF-8 (RFC 2831 2.1.2.1)."""
     try:
         return text.encode("latin-1")

@@ -46,7 +46,7 @@ class Authenticator:
     the scheme off; an empty tuple accepts every name."""
     required: tuple[str, ...] = ()
     """`enforce.auth.schemes`: requests are refused without an identity of one of these schemes.
-    Empty: all requests are served."""
+    If it is empty, all requests are served."""
     sasl: SaslUsers | None = None
     """The users that may authenticate by SASL; None turns SASL off."""
     x509_super: str | None = None
@@ -54,18 +54,24 @@ class Authenticator:
     skip_acl: bool = False
     """`skipACL`: every client may do everything."""
 
-    def welcome(self) -> Identities:
+    def default_identities(self) -> Identities:
         """The identities that every connection has besides its address."""
-        return (("super", ""),) if self.skip_acl else ()
+        if self.skip_acl:
+            return (("super", ""),)
+        return ()
 
     def must_authenticate(self, identities: Identities) -> bool:
         """Whether requests are refused because a required scheme is missing."""
-        return bool(self.required) and not any(scheme in self.required for scheme, _ in identities)
+        if not self.required:
+            return False
+        return not any(scheme in self.required for scheme, _ in identities)
 
     def certified(self, subject: str) -> Identities:
         """The identities that a client's certificate gives, in ZooKeeper's order."""
         named = (("x509", subject),)
-        return (("super", ""), *named) if subject == self.x509_super else named
+        if subject == self.x509_super:
+            return (("super", ""), *named)
+        return named
 
     def authenticate(
         self, scheme: str, auth: bytes | None, address: str, held: Identities = ()
@@ -81,13 +87,13 @@ class Authenticator:
             return self._digest(auth)
         if scheme == "ip":
             return identities_of_address(address)
-        if scheme == "x509" and any(each == "x509" for each, _ in held):
+        if scheme == "x509" and any(known_scheme == "x509" for known_scheme, _ in held):
             return held
         if scheme == "ensemble" and self.ensembles is not None:
-            return self._look_for(auth or b"", self.ensembles)
+            return self._check_ensemble_name(auth or b"", self.ensembles)
         raise ZkError(ErrorCode.AUTH_FAILED)
 
-    def _look_for(self, auth: bytes, ensembles: tuple[str, ...]) -> Identities:
+    def _check_ensemble_name(self, auth: bytes, ensembles: tuple[str, ...]) -> Identities:
         name = auth.decode(errors="replace")
         if name and ensembles and name not in ensembles:
             raise RemoteProtocolError(

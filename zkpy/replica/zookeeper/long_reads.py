@@ -26,17 +26,17 @@ class LongReads:
 
     def __init__(
         self,
-        room: int,
+        budget: int,
         links: LinkTable,
         reply: Callable[[ClientLink, Request, int, Body], None],
-        go_on: Callable[[ClientLink], None],
+        resume_requests: Callable[[ClientLink], None],
     ) -> None:
-        """`room` is the work of one pass: see `Reads.room`.  `go_on` serves the requests behind a
-        read that has had to wait."""
-        self._room = room
+        """`budget` is the work of one pass: see `Reads.budget`.  `resume_requests` serves the
+        requests behind a read that has had to wait."""
+        self._budget = budget
         self._links = links
         self._reply = reply
-        self._go_on = go_on
+        self._resume_requests = resume_requests
         self.waiting: dict[int, ClientLink] = {}
         """Connections whose long read needs further passes, in the order of their turns."""
         self.begun: Steps[Body] | None = None
@@ -47,8 +47,9 @@ class LongReads:
     def enter(self, state: ReplicatedState, reads: Reads) -> None:
         self._state = state
         self._reads = reads
-        reads.room = self._room
-        self.waiting, self.begun = {}, None
+        reads.budget = self._budget
+        self.waiting = {}
+        self.begun = None
 
     def forget(self, link: ClientLink) -> None:
         if link.id in self.waiting:
@@ -57,7 +58,8 @@ class LongReads:
             del self.waiting[link.id]
 
     def take(self, link: ClientLink, request: Request) -> None:
-        """Answer at once if there is room for all of it.  Otherwise it begins anew in its turn."""
+        """Answer a read at once if the budget suffices.  Otherwise the read begins anew in its
+        turn."""
         if not self._take_step(link, request, self._begin(link, request)):
             link.queue.append(Waiting(link, request, _READING, 0))
             link.barred = True
@@ -69,8 +71,8 @@ class LongReads:
         return read(self._reads, link, request.body)
 
     def _take_step(self, link: ClientLink, request: Request, steps: Steps[Body]) -> bool:
-        """Go on with a read if this pass has room; returns whether the request is answered."""
-        if self._reads.room <= 0:
+        """Continue a read if any budget is left.  Returns whether the request is answered."""
+        if self._reads.budget <= 0:
             return False
         try:
             next(steps)
@@ -83,25 +85,32 @@ class LongReads:
         return True
 
     def read_more(self) -> None:
-        """Go on, in a new pass.
+        """Continue the waiting reads in a new pass.
 
         In a reader process that lags far behind, entries wait no longer.  The read that they
         interrupt begins anew, and has no pauses then, or it might never end."""
-        steps, self.begun = self.begun, None
-        self._reads.room = self._room
+        steps = self.begun
+        self.begun = None
+        self._reads.budget = self._budget
         if steps is not None and self._zxid != self._state.zxid:
-            steps, self._reads.room = None, ALL
+            steps = None
+            self._reads.budget = ALL
         is_first = True
         while self.waiting:
             link = next(iter(self.waiting.values()))
             request = link.queue[0].request
-            steps = steps or self._begin(link, request)
+            if steps is None:
+                steps = self._begin(link, request)
             if not self._take_step(link, request, steps):
-                if is_first:  # behind another one, entries have their turn
-                    self.begun, self._zxid = steps, self._state.zxid
+                # A later read begins anew in the next pass, so that entries are applied before it.
+                if is_first:
+                    self.begun = steps
+                    self._zxid = self._state.zxid
                 break
-            steps, is_first = None, False
-            self._reads.room = min(self._reads.room, self._room)
-            del self.waiting[link.id], link.queue[0]
-            self._go_on(link)
-        self._reads.room = self._room  # for the reads that arrive in this pass
+            steps = None
+            is_first = False
+            self._reads.budget = min(self._reads.budget, self._budget)
+            del self.waiting[link.id]
+            del link.queue[0]
+            self._resume_requests(link)
+        self._reads.budget = self._budget  # for the reads that arrive in this pass

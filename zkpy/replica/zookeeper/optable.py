@@ -2,7 +2,7 @@
 
 `Reads` answers READ rows from the tree, and LONG_READ rows in steps if they are long.  WRITE rows
 go through the log, and the reply is made from the result of applying them.  LOCAL rows concern the
-connection (`replica.requests`).  An opcode without a row is answered UNIMPLEMENTED, and the
+connection (`requests.py`).  An opcode without a row is answered UNIMPLEMENTED, and the
 connection is closed, as in ZooKeeper.
 """
 
@@ -15,14 +15,14 @@ from librt.strings import BytesWriter
 
 from zkpy.base.steps import Steps
 from zkpy.replica.zookeeper.links import Body
-from zkpy.replica.zookeeper.reads import Reader, Reads
+from zkpy.replica.zookeeper.reads import Caller, Reads
 from zkpy.state.apply import Applied
 from zkpy.wire import operations, records
 from zkpy.wire.codes import OpCode
 from zkpy.wire.jute import write_ustring
 
-ReadHandler = Callable[[Reads, Reader, Any], Body]
-LongReadHandler = Callable[[Reads, Reader, Any], Steps[Body]]
+ReadHandler = Callable[[Reads, Caller, Any], Body]
+LongReadHandler = Callable[[Reads, Caller, Any], Steps[Body]]
 ReplyBody = Callable[[Applied], bytes]
 
 
@@ -39,7 +39,7 @@ class Op:
 
     work: Work
     read: ReadHandler | None = None
-    """Makes the reply's body from the reader and the request's record; READ rows only."""
+    """Makes the reply's body from the caller and the request's record; READ rows only."""
     reply: ReplyBody | None = None
     """Makes the reply's body from the result of applying; WRITE rows only."""
     long_read: LongReadHandler | None = None
@@ -90,8 +90,8 @@ def _multi_reply(body: object, applied: Applied) -> bytes:
         return operations.encode_multi(errors)
     out = BytesWriter()
     for (opcode, _), result in zip(body.ops, results, strict=True):
-        shown_as, has_path, has_stat = _RESULTS[opcode]
-        records.MultiHeader(shown_as, False, 0).write(out)
+        result_opcode, has_path, has_stat = _RESULTS[opcode]
+        records.MultiHeader(result_opcode, done=False, error=0).write(out)
         if has_path:
             assert result.path is not None
             write_ustring(out, result.path)

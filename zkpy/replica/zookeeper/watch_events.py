@@ -1,4 +1,4 @@
-"""The events that this server's clients get, by their watches."""
+"""Sends watch events to the clients of this server that may read the changed znodes."""
 
 from collections import deque
 from typing import Final
@@ -23,8 +23,8 @@ _ACLS_OF_AN_EVENT: Final = 2
 _READ: Final = int(Perm.READ)
 
 
-class _Verdicts:
-    """Which connections may read by which ACLs, for the events of one transaction."""
+class _ReadChecks:
+    """Checks and remembers which connections an ACL lets read, during one transaction."""
 
     def __init__(self, checks_max: int) -> None:
         self._checks_left = checks_max
@@ -39,13 +39,15 @@ class _Verdicts:
         """The connections that all ACLs allow to read, and that have missed no event so far."""
         for packed, acl in acls.items():
             known = self._known.setdefault(packed, {})
-            for each in connections:
-                if each not in known:
-                    link = links.get(each)
-                    known[each] = link is not None and self._check(link, acl)
-            connections = [each for each in connections if known[each]]
+            for link_id in connections:
+                if link_id not in known:
+                    link = links.get(link_id)
+                    known[link_id] = link is not None and self._check(link, acl)
+            connections = [link_id for link_id in connections if known[link_id]]
         unchecked = self.unchecked
-        return [each for each in connections if each not in unchecked] if unchecked else connections
+        if unchecked:
+            return [link_id for link_id in connections if link_id not in unchecked]
+        return connections
 
     def _check(self, link: ClientLink, acl: AclList) -> bool:
         self._checks_left -= 1
@@ -75,12 +77,12 @@ class WatchEvents:
 
     def forget_more(self) -> None:
         """Remove a share of the watches of closed connections, if there are any left."""
-        room = WATCHES_AT_ONCE
-        while self.leaving and room > 0:
+        budget = WATCHES_AT_ONCE
+        while self.leaving and budget > 0:
             count = self.watches.count_paths(self.leaving[0])
-            if self.watches.forget(self.leaving[0], room):
+            if self.watches.forget(self.leaving[0], budget):
                 self.leaving.popleft()
-            room -= count + 1
+            budget -= count + 1
 
     def trigger_watches(self, zxid: int, applied: Applied, *, ends_session: bool) -> int:
         """Send the events of a transaction; returns their number.
@@ -92,11 +94,18 @@ class WatchEvents:
         The end of a session has no such limit, because no client could send a shorter one.  The
         leader bounds its size (`replica.leader.session_ends`)."""
         watches_before = self.watches.count
-        firings = self.watches.trigger(applied.changes, ALL if ends_session else self._events_max)
+        if ends_session:
+            budget = ALL
+        else:
+            budget = self._events_max
+        firings = self.watches.trigger(applied.changes, budget)
         count = 0
         if firings:
             one_shots = watches_before - self.watches.count
-            free_checks = ALL if ends_session else _ACLS_OF_AN_EVENT * one_shots
+            if ends_session:
+                free_checks = ALL
+            else:
+                free_checks = _ACLS_OF_AN_EVENT * one_shots
             count = self.notify(firings, zxid, applied.lost_acls or {}, free_checks)
         if self.watches.flooded:
             self._close_flooded(self.watches.take_flooded())
@@ -104,7 +113,7 @@ class WatchEvents:
 
     def _close_flooded(self, connections: list[int]) -> None:
         links = self._links
-        flooded = [links.by_id[each] for each in connections if each in links.by_id]
+        flooded = [links.by_id[link_id] for link_id in connections if link_id in links.by_id]
         for link in flooded:
             links.close(link)
         if flooded:
@@ -115,32 +124,34 @@ class WatchEvents:
             )
 
     def notify(
-        self, firings: list[Firing], zxid: int, lost: dict[str, AclList], free_checks: int = 0
+        self, firings: list[Firing], zxid: int, lost_acls: dict[str, AclList], free_checks: int = 0
     ) -> int:
         """Send events to connections that may read the path, by its ACL at the change.  Returns the
         number of all events, also of those that were not sent.
 
         `free_checks` is the number of checks of ACLs that do not count against the limit."""
-        links, by_id = self._links, self._links.by_id
-        verdicts: _Verdicts | None = None
+        links = self._links
+        by_id = self._links.by_id
+        checks: _ReadChecks | None = None
         count = 0
         for connections, event, path in firings:
             count += len(connections)
-            acls = self._acls_at_event(event, path, lost)
-            if acls and verdicts is None:
+            acls = self._acls_at_event(event, path, lost_acls)
+            if acls and checks is None:
                 events = sum([len(firing[0]) for firing in firings])
-                verdicts = _Verdicts(free_checks + self._count_checks(events))
-            if verdicts is not None:
-                connections = verdicts.find_readers(connections, by_id, acls)
-            encoded, sent = encode_event(zxid, event, path), 0
+                checks = _ReadChecks(free_checks + self._count_checks(events))
+            if checks is not None:
+                connections = checks.find_readers(connections, by_id, acls)
+            encoded = encode_event(zxid, event, path)
+            sent = 0
             for link_id in connections:
                 link = by_id.get(link_id)
                 if link is not None:  # otherwise its watches wait for `forget_more`
                     links.emit(link, encoded)
                     sent += 1
             links.counts.watch_bytes += sent * (len(encoded) - FRAME_HEAD)
-        if verdicts is not None and verdicts.unchecked:
-            self._close_flooded(list(verdicts.unchecked))
+        if checks is not None and checks.unchecked:
+            self._close_flooded(list(checks.unchecked))
         return count
 
     def _count_checks(self, events: int) -> int:
@@ -150,16 +161,17 @@ class WatchEvents:
         return spare + len(self._links.by_id) + WATCHES_AT_ONCE
 
     def _acls_at_event(
-        self, event: EventType, path: str, lost: dict[str, AclList]
+        self, event: EventType, path: str, lost_acls: dict[str, AclList]
     ) -> dict[bytes, AclList]:
         """The ACLs that must all allow the reader, by their packed form; none for an open znode.
 
         A multi can delete a znode and create it again.  The old ACL decides on the old znode's
         events, the new one on the creation, and both on events that may belong to either.
         """
-        gone, there = lost.get(path), self._tree.acls.get(path)
+        old_acl = lost_acls.get(path)
+        new_acl = self._tree.acls.get(path)
         if event is EventType.NODE_DELETED:
-            there = None
+            new_acl = None
         elif event is EventType.NODE_CREATED and path in self._tree.nodes:
-            gone = None
-        return {pack(acl): acl for acl in (gone, there) if acl is not None}
+            old_acl = None
+        return {pack(acl): acl for acl in (old_acl, new_acl) if acl is not None}

@@ -14,7 +14,7 @@ A connection gets one event for each cell, however many watches match.  A one-sh
 when it fires; a persistent or recursive one stays.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from enum import IntEnum
 from itertools import chain, islice
 from typing import Final
@@ -76,7 +76,7 @@ _CHANGED: _Fires = ((_DATA_TABLE, EventType.NODE_DATA_CHANGED),)
 _CHILDREN: _Fires = ((_CHILD_TABLE, EventType.NODE_CHILDREN_CHANGED),)
 
 
-def _what_fires(before: bytes | None, after: bytes | None) -> _Fires:
+def _events_of_change(before: bytes | None, after: bytes | None) -> _Fires:
     """The row of the table above; the parent has a change of its own behind its child's."""
     if before is None:
         return _CREATED
@@ -93,10 +93,10 @@ def _unite(groups: list[dict[int, None]]) -> dict[int, None]:
     """The connections of all groups, each once."""
     if len(groups) == 1:
         return groups[0]
-    told: dict[int, None] = {}
+    notified: dict[int, None] = {}
     for watchers in groups:
-        told.update(watchers)
-    return told
+        notified.update(watchers)
+    return notified
 
 
 class WatchTable:
@@ -127,22 +127,25 @@ class WatchTable:
         if watchers is None:
             if not self._is_watched(path):
                 self.path_count += 1
-            watchers = self._tables[kind][path] = {}
+            watchers = {}
+            self._tables[kind][path] = watchers
             if kind is Kind.RECURSIVE:
                 self._recursive.add(path)
         elif connection in watchers:
             return
         watchers[connection] = None
         self.count += 1
-        held = self._paths.get(connection)
-        if held is None:
-            held = self._paths[connection] = {}
-        elif isinstance(held, dict) and len(held) >= PART:
-            held = self._paths[connection] = ShardedDict(held.items())
-        kinds = held.get(path) or 0
+        watched = self._paths.get(connection)
+        if watched is None:
+            watched = {}
+            self._paths[connection] = watched
+        elif isinstance(watched, dict) and len(watched) >= PART:
+            watched = ShardedDict(watched.items())
+            self._paths[connection] = watched
+        kinds = watched.get(path) or 0
         if not kinds:
             self.pair_count += 1
-        held[path] = kinds | 1 << kind
+        watched[path] = kinds | (1 << kind)
         self._sizes[connection] = self._sizes.get(connection, 0) + WATCH_BYTES + len(path)
 
     def _is_watched(self, path: str) -> bool:
@@ -172,10 +175,10 @@ class WatchTable:
     def forget(self, connection: int, count: int = ALL) -> bool:
         """Remove the watches of a closed connection, on at most `count` paths; returns whether none
         is left."""
-        held = self._paths.get(connection)
-        if held is None:
+        watched = self._paths.get(connection)
+        if watched is None:
             return True
-        for path, kinds in list(islice(held.items(), count)):
+        for path, kinds in list(islice(watched.items(), count)):
             for kind in _KINDS_OF[kinds]:
                 self._drop(kind, path, connection)
         return connection not in self._paths
@@ -183,9 +186,9 @@ class WatchTable:
     def watched_paths(self) -> Iterator[str]:
         """Each watched path once.  The table may change during the iteration."""
         for kind in Kind:
-            before = self._tables[:kind]
+            earlier_tables = self._tables[:kind]
             for path in self._tables[kind].visit():
-                if not before or not any(path in table for table in before):
+                if not earlier_tables or not any(path in table for table in earlier_tables):
                     yield path
 
     def watchers(self, path: str) -> list[int]:
@@ -203,17 +206,22 @@ class WatchTable:
         """The paths that a connection watches.
 
         The table may change during the iteration; paths not watched any more are left out."""
-        held = self._paths.get(connection, {})
-        for path in list(held) if isinstance(held, dict) else held.visit():
-            if path in held:
+        watched = self._paths.get(connection, {})
+        paths: Iterable[str]
+        if isinstance(watched, dict):
+            paths = list(watched)
+        else:
+            paths = watched.visit()
+        for path in paths:
+            if path in watched:
                 yield path
 
     def held_by(self, connection: int) -> dict[str, int]:
         """path -> the kinds of a connection's watches there, for `restore`."""
         return dict(self._paths.get(connection, {}).items())
 
-    def restore(self, connection: int, held: dict[str, int]) -> None:
-        for path, kinds in held.items():
+    def restore(self, connection: int, watched: dict[str, int]) -> None:
+        for path, kinds in watched.items():
             for kind in _KINDS_OF[kinds]:
                 self.add(kind, path, connection)
 
@@ -225,33 +233,39 @@ class WatchTable:
         """The memory of a connection's watches, with its share of the watched paths."""
         size = self._sizes.get(connection, 0)
         shared = self.count_paths(connection) * self.path_count * PATH_BYTES
-        return size + shared // self.pair_count if size else 0
+        if size:
+            return size + shared // self.pair_count
+        return 0
 
     @property
     def connection_count(self) -> int:
         return len(self._paths)
 
-    def trigger(self, changes: list[Change], room: int = ALL) -> list[Firing]:
+    def trigger(self, changes: list[Change], budget: int = ALL) -> list[Firing]:
         """The events for these changes, in their order; one-shot watches that fire are removed.
 
-        Beyond the work of `room` plain events, events are left out: see `take_flooded`.  One-shot
-        watches take no room: each fires once, so the memory for watches bounds their work."""
+        Beyond the work of `budget` plain events, events are left out: see `take_flooded`.  One-shot
+        watches do not count: each fires once, so the memory for watches bounds their work."""
         firings: list[Firing] = []
-        if self.count:
-            for path, before, after in changes:
-                for kinds, event in _what_fires(before, after):
-                    if room <= 0:
-                        self._leave_out(kinds, path, event)
-                    elif groups := self._watchers_of(kinds, path, event):
-                        told = _unite(groups)
-                        matching = sum([len(group) for group in groups])
-                        persistent = matching - self._spend(kinds, path)
-                        room -= persistent * (1 + len(path) // EVENT_BYTES)
-                        firings.append((list(told), event, path))
-                        self.fired[event].add(len(told))
+        if not self.count:
+            return firings
+        for path, before, after in changes:
+            for kinds, event in _events_of_change(before, after):
+                if budget <= 0:
+                    self._skip_event(kinds, path, event)
+                    continue
+                groups = self._watchers_of(kinds, path, event)
+                if not groups:
+                    continue
+                notified = _unite(groups)
+                matching = sum([len(group) for group in groups])
+                persistent = matching - self._remove_one_shots(kinds, path)
+                budget -= persistent * (1 + len(path) // EVENT_BYTES)
+                firings.append((list(notified), event, path))
+                self.fired[event].add(len(notified))
         return firings
 
-    def _leave_out(self, kinds: tuple[Kind, ...], path: str, event: EventType) -> None:
+    def _skip_event(self, kinds: tuple[Kind, ...], path: str, event: EventType) -> None:
         for kind in kinds:
             self.flooded[kind, path] = None
         if event is not EventType.NODE_CHILDREN_CHANGED:
@@ -260,13 +274,14 @@ class WatchTable:
 
     def take_flooded(self) -> list[int]:
         """The connections for which `trigger` has left out events.  They have to be closed."""
-        flooded, self.flooded = self.flooded, {}
+        flooded = self.flooded
+        self.flooded = {}
         connections: dict[int, None] = {}
         for kind, path in flooded:
             connections.update(self._tables[kind].get(path) or {})
         return list(connections)
 
-    def _spend(self, kinds: tuple[Kind, ...], path: str) -> int:
+    def _remove_one_shots(self, kinds: tuple[Kind, ...], path: str) -> int:
         """Remove the one-shot watches of a path; returns their number."""
         before = self.count
         for kind in kinds:
@@ -292,7 +307,7 @@ class WatchTable:
     def _clear(self, kind: Kind, path: str) -> None:
         for connection in self._tables[kind].pop(path) or {}:
             self.count -= 1
-            self._unlist(connection, kind, path)
+            self._remove_from_connection(connection, kind, path)
         if not self._is_watched(path):
             self.path_count -= 1
 
@@ -309,16 +324,17 @@ class WatchTable:
             if not self._is_watched(path):
                 self.path_count -= 1
         self.count -= 1
-        self._unlist(connection, kind, path)
+        self._remove_from_connection(connection, kind, path)
 
-    def _unlist(self, connection: int, kind: Kind, path: str) -> None:
-        held = self._paths[connection]
+    def _remove_from_connection(self, connection: int, kind: Kind, path: str) -> None:
+        watched = self._paths[connection]
         self._sizes[connection] -= WATCH_BYTES + len(path)
-        left = held[path] & ~(1 << kind)
-        if left:
-            held[path] = left
+        remaining_kinds = watched[path] & ~(1 << kind)
+        if remaining_kinds:
+            watched[path] = remaining_kinds
             return
-        del held[path]
+        del watched[path]
         self.pair_count -= 1
-        if not held:
-            del self._paths[connection], self._sizes[connection]
+        if not watched:
+            del self._paths[connection]
+            del self._sizes[connection]
