@@ -108,7 +108,7 @@ async def serving(directory, *options):
         await server.listening.wait()
         try:
             with ExitStack() as clients:
-                yield Clients(server, {port.name: port.bound.port for port in ports}, clients)
+                yield Clients(server, {port.listener: port.bound.port for port in ports}, clients)
         finally:
             server.stop()
             assert await running == 0

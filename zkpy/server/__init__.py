@@ -11,7 +11,8 @@ in_process_client.py  clients of this server inside its own process
 in_process_link.py    their connections
 short_connections.py  short connections inside the process, in sessions that outlast them
 kerberos.py           clients that authenticate by Kerberos
-listeners.py          the ports of the admin server, metrics, etcd and Consul
+listeners.py          the table of ports for the admin server, metrics, etcd and Consul
+sites.py              accepts their connections, and makes the sites that answer
 sockets.py            binds this server's ports, and makes addresses for sockets
 tls_layer.py          the TLS layer between a socket and a protocol
 descriptors.py        the limit of open files, and each port's share of it

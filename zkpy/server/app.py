@@ -52,10 +52,11 @@ from zkpy.server.disk.log_disk import Disk as LogFiles
 from zkpy.server.disk.log_disk import LogDisk
 from zkpy.server.disk.space import Space
 from zkpy.server.driver import Core, Driver
-from zkpy.server.listeners import HttpServer, Port, find_etcd_urls, import_for_start
+from zkpy.server.listeners import Port, find_etcd_urls
 from zkpy.server.members.connections import OtherMembers
 from zkpy.server.members.departure import depart, stop_when_removed
 from zkpy.server.resources import acquire
+from zkpy.server.sites import HttpServer, import_for_start
 from zkpy.server.zookeeper.browsers import answer_browser
 from zkpy.server.zookeeper.connection_view import reset_connections, show_connection
 from zkpy.server.zookeeper.tcp import TcpClients

@@ -1,102 +1,204 @@
-"""The HTTP ports: which ones a server has, and when it goes on without them.
+"""The ports of the admin server, of metrics, and of etcd's and Consul's clients.
 
-The modules that answer are imported with the first connection: most servers get few HTTP requests,
-and an HTTP library takes memory.  A thread imports them, while connections wait in the kernel.
-Ports that have work without connections are an exception: see `import_for_start`.
+`LISTENERS` has a row for each kind of port.  This module binds the ports, and `sites` serves them.
 """
 
-import asyncio
 import importlib.util
 import logging
 import socket
 import threading
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import attrs
 
-from zkpy.admin.history import SAMPLE_S, History
-from zkpy.admin.view import ServerView
 from zkpy.base.errors import ConfigError
-from zkpy.config import ClientAddress, Config, reach
+from zkpy.config import ClientAddress, Config
 from zkpy.config.member_lines import is_wildcard
 from zkpy.config.urls import Url
-from zkpy.server.lazy_imports import load
 from zkpy.server.sockets import bind, bind_one, close_all, refusal_of, wait_to_bind
-
-if TYPE_CHECKING:
-    from ssl import SSLContext
-
-    from zkpy.admin.families import Family
-    from zkpy.base.web import Request, Response, Site
-    from zkpy.replica.core import Replica
-    from zkpy.server.admin.backups import Backups
-    from zkpy.server.admin.console import Console
-    from zkpy.server.certificates.contexts import Certificates
-    from zkpy.server.consul.dns import DnsServer
-    from zkpy.server.consul.port import CatalogSite
-    from zkpy.server.driver import Driver
-    from zkpy.server.etcd.port import EtcdPort
-    from zkpy.server.http.connections import Hub
-    from zkpy.server.readers.supervisor import Readers
 
 log = logging.getLogger("zkpy.server")
 
-LIBRARY: Final = "httptools"
 BACKLOG: Final = 64
 KEPT_S: Final = 3600.0
 """How long a connection to the catalog may pause between two requests.  Clients keep theirs in a
 pool, Go's for 90 s and Java's for up to 20 minutes.  A heartbeat on one that the server closes at
 this moment would fail."""
-ADMIN: Final = "admin server"
-METRICS: Final = "metrics"
-SECURE_METRICS: Final = "metrics over HTTPS"
-CATALOG: Final = "Consul's API"
-DNS: Final = "Consul's DNS"
-ETCD: Final = "etcd's API"
-ETCD_PROBES: Final = "etcd's probes and metrics"
-_MODULES: Final = {
-    **dict.fromkeys((ADMIN, METRICS, SECURE_METRICS), "zkpy.admin.web"),
-    CATALOG: "zkpy.server.consul.port",
-    DNS: "zkpy.server.consul.dns",
-    **dict.fromkeys((ETCD, ETCD_PROBES), "zkpy.server.etcd.port"),
-}
-"""Name of a port -> the module that answers there."""
+
+
+@attrs.frozen
+class Endpoint:
+    """One address at which the settings ask for a port."""
+
+    address: ClientAddress
+    path: str = ""
+    """The path for the URL in the log."""
+    commands: str | None = None
+    """The path of the admin commands; None at all other ports."""
+    takes_http: bool = True
+    takes_https: bool = False
+
+
+@attrs.frozen(eq=False, kw_only=True)
+class Listener:
+    """One kind of port."""
+
+    name: str
+    """For the log."""
+    find_endpoints: Callable[[Config], Iterator[Endpoint]]
+    module: str
+    """The module that answers there."""
+    library: str = "httptools"
+    package: str = "httptools"
+    """The package that installs the library."""
+    begins_at_start: Callable[[Config], bool] = lambda config: False
+    """Whether the port has work before its first connection."""
+    takes_datagrams: bool = False
+    url_prefix: str = "http://"
+    """How the log names a port that takes connections without TLS."""
+    uses_metrics_certificate: bool = False
+    shows_etcd: bool = False
+    """Its pages have figures of etcd's port."""
+    kept_s: float = 0.0
+    is_prompt: bool = False
+    """`kept_s` and `is_prompt` are those of `zkpy.server.http.connections.Room`."""
+
+
+def _url_endpoints(urls: Iterable[Url]) -> Iterator[Endpoint]:
+    for url in urls:
+        yield Endpoint(url.address, takes_http=not url.tls, takes_https=url.tls)
+
+
+def _metrics_endpoints(config: Config) -> Iterator[Endpoint]:
+    if config.admin.metrics is not None:
+        yield Endpoint(config.admin.metrics, "/metrics")
+
+
+def _secure_metrics_endpoints(config: Config) -> Iterator[Endpoint]:
+    admin = config.admin
+    if admin.secure_metrics is not None:
+        yield Endpoint(
+            admin.secure_metrics, "/metrics", takes_http=admin.metrics_unified, takes_https=True
+        )
+
+
+def _catalog_endpoints(config: Config) -> Iterator[Endpoint]:
+    catalog = config.catalog
+    if catalog.address is not None:
+        yield Endpoint(
+            catalog.address,
+            "/v1/catalog/services",
+            takes_http=not catalog.only_https,
+            takes_https=catalog.only_https,
+        )
+
+
+def _dns_endpoints(config: Config) -> Iterator[Endpoint]:
+    if config.catalog.dns is not None:
+        yield Endpoint(config.catalog.dns)
+
+
+def _admin_endpoints(config: Config) -> Iterator[Endpoint]:
+    admin = config.admin
+    has_tls = config.web_tls is not None
+    if admin.address is not None:
+        yield Endpoint(
+            admin.address,
+            admin.path,
+            commands=admin.path,
+            takes_http=not (has_tls and admin.only_https),
+            takes_https=has_tls and (admin.only_https or admin.takes_https),
+        )
+
+
+ETCD: Final = Listener(
+    name="etcd's API",
+    find_endpoints=lambda config: _url_endpoints(config.etcd.urls),
+    module="zkpy.server.etcd.port",
+    # The other members have to know of this port before its first client.
+    begins_at_start=lambda config: config.is_ensemble or config.etcd.tls,
+)
+ETCD_PROBES: Final = Listener(
+    name="etcd's probes and metrics",
+    find_endpoints=lambda config: _url_endpoints(config.etcd.metrics_urls),
+    module="zkpy.server.etcd.port",
+    uses_metrics_certificate=True,
+)
+METRICS: Final = Listener(
+    name="metrics",
+    find_endpoints=_metrics_endpoints,
+    module="zkpy.admin.web",
+    shows_etcd=True,
+)
+SECURE_METRICS: Final = Listener(
+    name="metrics over HTTPS",
+    find_endpoints=_secure_metrics_endpoints,
+    module="zkpy.admin.web",
+    url_prefix="https://",
+    uses_metrics_certificate=True,
+    shows_etcd=True,
+)
+CATALOG: Final = Listener(
+    name="Consul's API",
+    find_endpoints=_catalog_endpoints,
+    module="zkpy.server.consul.port",
+    begins_at_start=lambda config: True,
+    kept_s=KEPT_S,
+    is_prompt=True,
+)
+DNS: Final = Listener(
+    name="Consul's DNS",
+    find_endpoints=_dns_endpoints,
+    module="zkpy.server.consul.dns",
+    library="dns",
+    package="dnspython",
+    begins_at_start=lambda config: True,
+    takes_datagrams=True,
+    url_prefix="",
+)
+ADMIN: Final = Listener(
+    name="admin server",
+    find_endpoints=_admin_endpoints,
+    module="zkpy.admin.web",
+    shows_etcd=True,
+)
+LISTENERS: Final = (ETCD, ETCD_PROBES, METRICS, SECURE_METRICS, CATALOG, DNS, ADMIN)
+"""The admin server is bound last, so that its default port gives way to the ports in zoo.cfg."""
 
 
 @attrs.define
 class Port:
-    """One bound HTTP port."""
+    """One bound port."""
 
-    address: ClientAddress
-    path: str
-    """The path for the URL in the log."""
-    commands: str | None
-    """The path of the admin commands; None on the port for metrics."""
+    listener: Listener
+    endpoint: Endpoint
     sockets: list[socket.socket]
-    name: str
-    takes_http: bool = True
-    takes_https: bool = False
 
     @property
     def bound(self) -> ClientAddress:
         """The address, with the port that port 0 became."""
-        return ClientAddress(self.address.host, self.sockets[0].getsockname()[1])
+        return ClientAddress(self.endpoint.address.host, self.sockets[0].getsockname()[1])
 
     @property
     def modules(self) -> list[str]:
         """The modules that the connections of this port need."""
-        https = ["zkpy.server.http.https"] if self.takes_https else []
-        return ["zkpy.server.http.connections", _MODULES[self.name], *https]
+        modules = ["zkpy.server.http.connections", self.listener.module]
+        if self.endpoint.takes_https:
+            modules.append("zkpy.server.http.https")
+        return modules
 
     @property
     def url(self) -> str:
-        host = "127.0.0.1" if is_wildcard(self.address.host) else self.address.host
-        address = ClientAddress(host, self.sockets[0].getsockname()[1])
-        scheme = "http" if self.takes_http and self.name != SECURE_METRICS else "https"
-        return f"{address}" if self.name == DNS else f"{scheme}://{address}{self.path}"
+        address = self.bound
+        if is_wildcard(address.host):
+            address = ClientAddress("127.0.0.1", address.port)
+        prefix = "https://"
+        if self.endpoint.takes_http:
+            prefix = self.listener.url_prefix
+        return f"{prefix}{address}{self.endpoint.path}"
 
 
 def bind_http(config: Config, stack: ExitStack) -> list[Port]:
@@ -104,63 +206,34 @@ def bind_http(config: Config, stack: ExitStack) -> list[Port]:
 
     The admin server is on by default.  If its port is taken and zoo.cfg does not name it, the
     server goes on without it."""
-    admin, catalog = config.admin, config.catalog
-    asked = [
-        (admin.metrics, "/metrics", None, METRICS),
-        (admin.secure_metrics, "/metrics", None, SECURE_METRICS),
-        (catalog.address, "/v1/catalog/services", None, CATALOG),
-        (catalog.dns, "", None, DNS),
-        # Last, so that the default port gives way to those that zoo.cfg names.
-        (admin.address, admin.path, admin.path, ADMIN),
-    ]
-    of_etcd = [
-        attrs.evolve(port, takes_http=not url.tls, takes_https=url.tls)
-        for name, urls in ((ETCD, config.etcd.urls), (ETCD_PROBES, config.etcd.metrics_urls))
-        for url in urls
-        if (port := _bind(url.address, "", None, name, stack)) is not None
-    ]
-    ports = [
-        _bind(address, path, commands, name, stack)
-        for address, path, commands, name in asked
-        if address is not None
-    ]
-    has_tls = config.web_tls is not None
-    takes = {  # HTTP, and HTTPS
-        SECURE_METRICS: (admin.metrics_unified, True),
-        CATALOG: (not catalog.only_https, catalog.only_https),
-        ADMIN: (
-            not (admin.only_https and has_tls),
-            has_tls and (admin.only_https or admin.takes_https),
-        ),
-    }
-    return of_etcd + [
-        attrs.evolve(port, takes_http=http, takes_https=https)
-        for port in ports
-        if port is not None
-        for http, https in (takes.get(port.name, (True, False)),)
-    ]
+    ports = []
+    for listener in LISTENERS:
+        for endpoint in listener.find_endpoints(config):
+            port = _bind(listener, endpoint, stack)
+            if port is not None:
+                ports.append(port)
+    return ports
 
 
-def _bind(
-    address: ClientAddress, path: str, commands: str | None, name: str, stack: ExitStack
-) -> Port | None:
-    line = address.host_line
-    library, package = ("dns", "dnspython") if name == DNS else (LIBRARY, LIBRARY)
-    if importlib.util.find_spec(library) is None:
-        why = f"no {name} on {address}: the package {package} is not installed"
-        _go_without(address, why, ConfigError)
+def _bind(listener: Listener, endpoint: Endpoint, stack: ExitStack) -> Port | None:
+    address = endpoint.address
+    if importlib.util.find_spec(listener.library) is None:
+        reason = f"no {listener.name} on {address}: the package {listener.package} is not installed"
+        _go_without(address, reason, ConfigError)
         return None
+    attempt = partial(listen, address, also_datagrams=listener.takes_datagrams)
     try:
-        attempt = partial(listen, address, also_datagrams=name == DNS)
-        waiting = wait_to_bind(attempt, line, threading.Event()) if line else attempt()
-        sockets = waiting or []
+        if address.host_line:
+            sockets = wait_to_bind(attempt, address.host_line, threading.Event()) or []
+        else:
+            sockets = attempt()
     except OSError as why:
         reason = f"cannot listen on {address}: {why.strerror or why}"
         _go_without(address, reason, refusal_of(why))
         return None
-    for each in sockets:
-        stack.enter_context(each)
-    return Port(address, path, commands, sockets, name)
+    for opened in sockets:
+        stack.enter_context(opened)
+    return Port(listener, endpoint, sockets)
 
 
 def listen(address: ClientAddress, *, also_datagrams: bool = False) -> list[socket.socket]:
@@ -189,303 +262,4 @@ def _go_without(address: ClientAddress, reason: str, refusal: type[ConfigError])
 
 
 def find_etcd_urls(ports: list[Port]) -> list[Url]:
-    return [Url(port.bound, port.takes_https) for port in ports if port.name == ETCD]
-
-
-def _begins_at_start(port: Port, config: Config) -> bool:
-    """The catalog has work without connections, too.  The other members have to know of etcd's port
-    before its first client."""
-    if port.name == ETCD:
-        return config.is_ensemble or config.etcd.tls
-    return port.name in (CATALOG, DNS)
-
-
-def import_for_start(ports: list[Port], config: Config) -> None:
-    """Import what `HttpServer.listen` needs, before the event loop runs: it takes up to 100 ms."""
-    for port in ports:
-        if _begins_at_start(port, config):
-            importlib.import_module(_MODULES[port.name])
-
-
-@attrs.define(eq=False)
-class HttpServer:
-    """Answers HTTP requests on the bound ports."""
-
-    _ports: list[Port]
-    _config: Config
-    _view: Callable[[], ServerView]
-    _driver: "Driver | None" = None
-    """For the console, which reads the tree as a client."""
-    _replica: "Replica | None" = None
-    _readers: "Readers | None" = None
-    """If there are any, they serve etcd's clients, and a site gets their figures first."""
-    _certificates: "Certificates | None" = None
-    _metrics_certificates: "Certificates | None" = None
-    _etcd_certificates: "Certificates | None" = None
-    _console: "Console | None" = attrs.field(default=None, init=False)
-    _backups: "Backups | None" = attrs.field(default=None, init=False)
-    _etcd: "EtcdPort | None" = attrs.field(default=None, init=False)
-    _servers: list[asyncio.Server] = attrs.field(factory=list, init=False)
-    _openings: list[asyncio.Task[None]] = attrs.field(factory=list, init=False)
-    """For each socket, the task that waits for its first connection."""
-    _hub: "Hub | None" = attrs.field(default=None, init=False)
-    _catalog: "CatalogSite | None" = attrs.field(default=None, init=False)
-    _dns: "DnsServer | None" = attrs.field(default=None, init=False)
-    _sites: "dict[str, Site]" = attrs.field(factory=dict, init=False)
-    """Name of a port -> what answers there, made for the first connection."""
-    _history: History = attrs.field(factory=History, init=False)
-    _sampling: asyncio.Task[None] | None = attrs.field(default=None, init=False)
-    _told_broken: bool = attrs.field(default=False, init=False)
-
-    async def listen(self) -> None:
-        for certificates in filter(None, (self._certificates, self._metrics_certificates)):
-            certificates.start()
-        for port in sorted(self._ports, key=lambda port: port.name == DNS):  # it needs the catalog
-            if port.name == DNS:
-                await self._listen_for_dns(port)
-                continue
-            self._listen_on(port)
-            if port.name == CATALOG:
-                self._find_site(port)  # it has work without connections, too
-            if self._has_console(port):
-                self._sampling = asyncio.create_task(self._take_samples())
-
-    async def _take_samples(self) -> None:
-        """Keep the figures for the charts of the console."""
-        while True:
-            if self._readers is not None:
-                await self._readers.inquiries.refresh(())
-            try:
-                self._history.take(self._view())
-            except Exception:  # a wrong figure must not end the server
-                log.exception("cannot take a sample for the charts of the console")
-            await asyncio.sleep(SAMPLE_S)
-
-    def _whole_view(self) -> ServerView:
-        """The view, with what the ports of etcd and Consul know."""
-        count_checks = dict if self._catalog is None else self._catalog.count_checks
-        return attrs.evolve(
-            self._view(), count_checks=count_checks, etcd_families=self._measure_etcd
-        )
-
-    def _measure_etcd(self) -> "Iterator[Family]":
-        from zkpy.server.etcd.metrics import key_families
-
-        is_alone = self._readers is None or self._readers.is_alone
-        return key_families(self._begin_etcd().api, has_all_watches=is_alone)
-
-    async def _render_metrics(self) -> str:
-        """`/metrics` at etcd's ports is the same as at the admin server."""
-        from zkpy.admin.prometheus import render
-
-        if self._readers is not None:
-            await self._readers.inquiries.refresh(())
-        return render(self._whole_view())
-
-    def _listen_on(self, port: Port) -> None:
-        etcd = port.name == ETCD and _begins_at_start(port, self._config)
-        tls = self._begin_etcd().tls if etcd else None
-        tls = tls if port.takes_https else None
-        if port.name == ETCD and self._readers is not None and not self._readers.is_alone:
-            self._readers.listen_for_etcd(port.sockets, BACKLOG)
-            return
-        for each in port.sockets:
-            self._openings.append(asyncio.create_task(self._accept_on(each, port, tls)))
-
-    async def _accept_on(self, opened: socket.socket, port: Port, tls: "SSLContext | None") -> None:
-        """Wait for a connection, load what answers it, and accept all from then on."""
-        await _until_readable(opened)
-        try:
-            await load(*port.modules, *self._modules_for_etcd(port))
-        except Exception:
-            self._tell_broken()
-        server = await asyncio.get_running_loop().create_server(
-            partial(self._welcome, port), sock=opened, backlog=BACKLOG, ssl=tls
-        )
-        self._servers.append(server)
-
-    def _modules_for_etcd(self, port: Port) -> list[str]:
-        """The metrics and the console ask etcd's port, which may have had no client yet."""
-        asks = port.name in (ADMIN, METRICS, SECURE_METRICS) and self._config.etcd.address
-        return [_MODULES[ETCD]] if asks else []
-
-    def take_over(self) -> None:
-        """Serve what no reader serves any more."""
-        for port in self._ports:
-            if port.name == ETCD:
-                self._listen_on(port)
-
-    async def _listen_for_dns(self, port: Port) -> None:
-        from zkpy.server.consul.dns import DnsServer
-
-        assert self._hub is not None and self._catalog is not None
-        self._dns = DnsServer(port.sockets, self._hub, self._catalog.resolver)
-        await self._dns.listen()
-
-    def tell(self) -> None:
-        """Log the URLs."""
-        for port in self._ports:
-            log.info("%s on %s", port.name, port.url)
-            if self._has_console(port):
-                log.info("web console on %s", port.url.removesuffix(port.path) + "/")
-
-    def stop(self) -> None:
-        for opening in self._openings:
-            opening.cancel()
-        if self._sampling is not None:
-            self._sampling.cancel()
-        for server in self._servers:
-            server.close()
-        for certificates in filter(None, (self._certificates, self._metrics_certificates)):
-            certificates.stop()
-        if self._console is not None:
-            self._console.close()
-        if self._catalog is not None:
-            self._catalog.close()
-        if self._dns is not None:
-            self._dns.stop()
-        if self._etcd is not None:
-            self._etcd.stop()
-        if self._hub is not None:
-            self._hub.close()
-
-    def _welcome(self, port: Port) -> asyncio.BaseProtocol:
-        """Make a connection's protocol.  An exception would end the server, so none gets out."""
-        try:
-            return self._open(port)
-        except Exception:
-            self._tell_broken()
-            return Closed()
-
-    def _tell_broken(self) -> None:
-        if not self._told_broken:
-            log.exception("cannot answer HTTP requests: closing their connections")
-        self._told_broken = True
-
-    def _open(self, port: Port) -> asyncio.BaseProtocol:
-        if port.name == ETCD:
-            return self._begin_etcd().welcome()
-        from zkpy.server.http.connections import Connection
-
-        site, hub = self._find_site(port)
-        kept_s = KEPT_S if port.name == CATALOG else 0.0
-        room = hub.room(port.name, site.connections_max, kept_s, is_prompt=port.name == CATALOG)
-        secure = port.name in (SECURE_METRICS, ETCD_PROBES)
-        certificates = self._metrics_certificates if secure else self._certificates
-        if certificates is None or not port.takes_https:
-            return Connection(hub, room, site)
-        from zkpy.server.http.https import HttpsEntrance
-
-        follow = partial(Connection, hub, room, site)
-        return HttpsEntrance(certificates, room, follow, may_be_plain=port.takes_http)
-
-    def _begin_etcd(self) -> "EtcdPort":
-        from zkpy.server.etcd.port import EtcdPort
-
-        if self._etcd is None:
-            assert self._driver and self._replica
-            self._etcd = EtcdPort(
-                self._config,
-                self._etcd_certificates,
-                self._driver,
-                self._replica,
-                self._find_hub(),
-                find_etcd_urls(self._ports),
-            )
-            self._etcd.probes.render_metrics = self._render_metrics
-        return self._etcd
-
-    def _find_site(self, port: Port) -> "tuple[Site, Hub]":
-        hub = self._find_hub()
-        site = self._sites.get(port.name)
-        if site is None:
-            site = self._sites[port.name] = self._make_site(port, hub)
-        return site, hub
-
-    def _find_hub(self) -> "Hub":
-        from zkpy.server.http.connections import Hub
-
-        if self._hub is None:
-            idle_s = self._config.admin.idle_ms / 1000
-            memory = None if self._driver is None else self._driver.memory
-            self._hub = Hub(asyncio.get_running_loop(), idle_s, memory)
-        return self._hub
-
-    def _make_site(self, port: Port, hub: "Hub") -> "Site":
-        if port.name == ETCD_PROBES:
-            return self._begin_etcd().probes
-        if port.name == CATALOG:
-            from zkpy.server.consul.port import CatalogSite
-
-            assert self._driver and self._replica
-            self._catalog = CatalogSite(self._config, self._driver, self._replica, hub.step_runner)
-            return self._catalog
-        from zkpy.admin.web import AdminSite, Pages
-
-        pages = Pages(port.commands, self._config.four_letter_words, self._config.own_names)
-        ask_console = self._ask_console if self._has_console(port) else None
-        site = AdminSite(
-            pages,
-            self._whole_view,
-            ask_console,
-            self._config.limits.frame_bytes_max,
-            self._ask_backup,
-        )
-        return site if self._readers is None else self._readers.freshen(site)
-
-    def _has_console(self, port: Port) -> bool:
-        """The console gives way to commands at its own path."""
-        is_free = port.commands is not None and not port.commands.startswith("/console")
-        return self._config.admin.console and self._driver is not None and is_free
-
-    async def _ask_backup(self, request: "Request") -> "Response":
-        await load("zkpy.server.admin.backups")
-        from zkpy.server.admin.backups import Backups
-
-        if self._backups is None:
-            assert self._driver and self._replica
-            self._backups = Backups(self._config, self._driver, self._replica)
-        return await self._backups.answer_admin(request)
-
-    async def _ask_console(self, request: "Request") -> "Response":
-        await load("zkpy.server.admin.console")
-        answer = self._find_console().answer(request)
-        return await answer if isinstance(answer, Awaitable) else answer
-
-    def _find_console(self) -> "Console":
-        if self._console is None:
-            from zkpy.server.admin.console import Console
-
-            address = self._config.admin.address
-            assert self._hub and self._driver and address
-            self._console = Console(
-                self._driver,
-                self._whole_view,
-                address.host,
-                self._hub.step_runner,
-                self._history,
-                self._find_protocols_site,
-            )
-        return self._console
-
-    def _find_protocols_site(self, protocol: str) -> "Site":
-        """What answers HTTP requests at the port of etcd's or Consul's clients."""
-        name = ETCD if protocol == reach.ETCD else CATALOG
-        port = next(each for each in self._ports if each.name == name)
-        return self._begin_etcd().gateway if name == ETCD else self._find_site(port)[0]
-
-
-async def _until_readable(opened: socket.socket) -> None:
-    loop, readable, descriptor = asyncio.get_running_loop(), asyncio.Event(), opened.fileno()
-    loop.add_reader(descriptor, readable.set)
-    try:
-        await readable.wait()
-    finally:
-        loop.remove_reader(descriptor)
-
-
-class Closed(asyncio.Protocol):
-    """Closes a connection at once."""
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        transport.close()
+    return [Url(port.bound, port.endpoint.takes_https) for port in ports if port.listener is ETCD]

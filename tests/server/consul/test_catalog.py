@@ -121,7 +121,7 @@ async def serving(directory, *options):
         running = asyncio.create_task(server.run())
         await server.listening.wait()
         try:
-            found = {port.name: port.bound.port for port in ports}
+            found = {port.listener: port.bound.port for port in ports}
             yield Port(server.driver, replica, {"client": server.address.port, **found})
         finally:
             server.stop()

@@ -21,10 +21,11 @@ from zkpy.admin.web import AdminSite, Pages
 from zkpy.base.errors import ConfigError
 from zkpy.config import ClientAddress
 from zkpy.config.http import Admin
-from zkpy.server import listeners, sockets
+from zkpy.server import sockets
 from zkpy.server import step_runner as pump_module
 from zkpy.server.http import connections as http
-from zkpy.server.listeners import HttpServer, bind_http
+from zkpy.server.listeners import bind_http
+from zkpy.server.sites import HttpServer
 from zkpy.server.step_runner import StepRunner
 
 HERE = ClientAddress("127.0.0.1", 0, "zoo.cfg:3")
@@ -94,7 +95,7 @@ async def serving(idle_ms=30_000, metrics=False):
     admin = Admin(HERE, idle_ms=idle_ms, metrics=HERE if metrics else None)
     config = attrs.evolve(CONFIG, admin=admin, four_letter_words=("*",))
     with ExitStack() as stack:
-        ports = {port.name: port for port in bind_http(config, stack)}
+        ports = {port.listener.name: port for port in bind_http(config, stack)}
         site = Site(ports["admin server"].sockets[0].getsockname()[1])
         site.metrics_port = ports["metrics"].sockets[0].getsockname()[1] if metrics else 0
         server = site.server = HttpServer(list(ports.values()), config, site.look)
@@ -782,7 +783,7 @@ def test_configured_ports_are_bound_before_default_ones():
     address = ClientAddress("127.0.0.1", port)
     config = attrs.evolve(CONFIG, admin=Admin(address, metrics=attrs.evolve(HERE, port=port)))
     with ExitStack() as stack:
-        assert [each.name for each in bind_http(config, stack)] == ["metrics"]
+        assert [port.listener.name for port in bind_http(config, stack)] == ["metrics"]
 
 
 def test_a_host_that_does_not_resolve_yet_is_waited_for(monkeypatch, caplog):
@@ -806,14 +807,14 @@ def test_of_two_servers_starting_at_once_one_has_the_port():
         assert bind_http(second, stack) == []
 
 
-def test_without_h11_there_is_no_http(monkeypatch, caplog):
-    monkeypatch.setattr(listeners, "LIBRARY", "a_missing_package")
+def test_without_httptools_there_is_no_http(monkeypatch, caplog):
+    monkeypatch.setitem(sys.modules, "httptools", None)
     caplog.set_level(logging.WARNING)
     with ExitStack() as stack:
         assert (
             bind_http(attrs.evolve(CONFIG, admin=Admin(ClientAddress("127.0.0.1", 0))), stack) == []
         )
-        assert "a_missing_package is not installed" in caplog.text
+        assert "httptools is not installed" in caplog.text
         with pytest.raises(ConfigError, match="is not installed"):
             bind_http(ADMIN, stack)
 

@@ -13,7 +13,8 @@ from tests.server.authority import Authority, lines_of
 from zkpy.base.errors import ConfigError
 from zkpy.config import option_setting, standalone
 from zkpy.server.boot import read_certificates
-from zkpy.server.listeners import HttpServer, bind_http
+from zkpy.server.listeners import bind_http
+from zkpy.server.sites import HttpServer
 from zkpy.testing.realserver import free_ports
 
 ASKED = b"GET /commands/ruok HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"
@@ -178,7 +179,7 @@ async def test_metrics_have_http_and_https_on_one_port(authority):
 def test_the_log_has_the_safe_address_of_metrics(authority):
     with ExitStack() as stack:
         (port,) = bind_http(configure_metrics(authority, "metricsProvider.httpPort=0"), stack)
-        assert port.takes_http and port.url.startswith("https://")
+        assert port.endpoint.takes_http and port.url.startswith("https://")
 
 
 def test_metrics_over_https_need_stores(tmp_path):
