@@ -34,7 +34,7 @@ IMPORTS = """
 .storage: .base
 .offline.zookeeper_files: .base .state .wire
 .replica: .base .state .wire .zab
-.admin: .base .config .replica.status .state .wire.codes
+.admin: .base .config .replica.status .state .wire.codes .wire.grpc_status
 .etcd: .base .replica.keys .state.keys .wire bcrypt
 .formats:
 .consul: .base .formats .replica.zookeeper.digest_md5 .replica.zookeeper.identities .state .wire

@@ -20,6 +20,7 @@ etcd.py              etcd's API: keys, watches, leases
 etcd_admin.py        the rest of etcd's API
 protobuf_message.py  the types of their fields
 protobuf.py          their codec
+grpc_status.py       the status codes of gRPC
 http2.py             HTTP/2: a connection's frames, streams of headers and data
 hpack.py             the compression of HTTP/2's headers
 other_protocols.py   clients of other protocols, by their first bytes

@@ -8,14 +8,7 @@ import pytest
 
 from tests.etcd.scene import BY_NAME, Caller
 from zkpy.etcd.deadlines import parse_timeout
-from zkpy.etcd.grpc import (
-    DROPPED,
-    INTERNAL,
-    PARTIAL_BYTES_MAX,
-    RESOURCE_EXHAUSTED,
-    RESUMED_AT_ONCE,
-    GrpcConnection,
-)
+from zkpy.etcd.grpc import DROPPED, PARTIAL_BYTES_MAX, RESUMED_AT_ONCE, GrpcConnection
 from zkpy.etcd.leases import LISTED_AT_ONCE, LISTS_MAX
 from zkpy.state.keys.keyspaces import ETCD
 from zkpy.wire.etcd import (
@@ -30,6 +23,7 @@ from zkpy.wire.etcd import (
     TxnRequest,
 )
 from zkpy.wire.etcd_admin import LockRequest
+from zkpy.wire.grpc_status import INTERNAL, RESOURCE_EXHAUSTED
 
 MIB = 1024 * 1024
 FRAME = 16 * 1024

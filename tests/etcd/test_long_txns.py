@@ -6,7 +6,6 @@ from types import SimpleNamespace
 import pytest
 
 from tests.etcd.test_grpc import MIB, Client
-from zkpy.etcd.grpc import INTERNAL
 from zkpy.replica.keys.validation import check
 from zkpy.state.keys.refusals import DUPLICATE_KEY, Refusal
 from zkpy.wire.etcd import (
@@ -16,6 +15,7 @@ from zkpy.wire.etcd import (
     RequestOp,
     TxnRequest,
 )
+from zkpy.wire.grpc_status import INTERNAL
 from zkpy.wire.protobuf import FIELDS_MAX, has_too_many_fields
 from zkpy.wire.protobuf_message import layout_of
 

@@ -18,9 +18,10 @@ from zkpy.admin.families import (
     one,
     totals,
 )
-from zkpy.admin.protocols import GRPC_CODES, find_totals
+from zkpy.admin.protocols import find_totals
 from zkpy.admin.view import ServerView
 from zkpy.base.traffic import Traffic
+from zkpy.wire import grpc_status
 
 _GRPC_TYPES: Final = {
     "etcdserverpb.Watch/Watch": "bidi_stream",
@@ -96,7 +97,7 @@ def _etcd_families(view: ServerView) -> Iterator[Family]:
     metrics, entries = view.metrics, view.metrics.batch_entries.summary().total
     writes = [each for name, each in metrics.etcd.methods.items() if name in _WRITES]
     pending = sum(each.started - sum(each.results.values()) for each in writes)
-    failed = sum(each.results.get(GRPC_CODES.index("Unavailable"), 0) for each in writes)
+    failed = sum(each.results.get(grpc_status.UNAVAILABLE, 0) for each in writes)
     yield from _grpc_families(metrics.etcd)
     yield histogram(
         "etcd_disk_wal_fsync_duration_seconds",
@@ -168,7 +169,7 @@ def leader_changes_family(count: int) -> Family:
 def _grpc_families(traffic: Traffic) -> Iterator[Family]:
     methods = [(_grpc_labels(name), each) for name, each in traffic.methods.items()]
     handled = [
-        ((("grpc_code", GRPC_CODES[code]), *labels), count)
+        ((("grpc_code", grpc_status.NAMES[code]), *labels), count)
         for labels, each in methods
         for code, count in each.results.items()
     ]

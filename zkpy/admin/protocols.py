@@ -8,15 +8,10 @@ import attrs
 
 from zkpy.admin.view import ServerView
 from zkpy.base.traffic import Traffic
+from zkpy.wire import grpc_status
 from zkpy.wire.codes import ErrorCode
 
 PROTOCOLS: Final = ("zookeeper", "etcd", "consul")
-GRPC_CODES: Final = """
-    OK Canceled Unknown InvalidArgument DeadlineExceeded NotFound AlreadyExists PermissionDenied
-    ResourceExhausted FailedPrecondition Aborted OutOfRange Unimplemented Internal Unavailable
-    DataLoss Unauthenticated
-    """.split()
-"""The names of gRPC's statuses, in the order of their numbers."""
 _ORDINARY: Final = frozenset(
     {"NO_NODE", "NODE_EXISTS", "BAD_VERSION", "NOT_EMPTY", "NO_WATCHER"}
     | {"OK", "Canceled", "NotFound"}
@@ -48,7 +43,7 @@ def find_totals(view: ServerView) -> dict[str, Totals]:
             view.status.packets_received, _unusual(errors), latency.count, latency.total / 1e9
         )
     if config.etcd.address:
-        found["etcd"] = _add_up(metrics.etcd, GRPC_CODES.__getitem__)
+        found["etcd"] = _add_up(metrics.etcd, grpc_status.NAMES.__getitem__)
     if config.catalog.address:
         found["consul"] = _add_up(metrics.consul, str)
     return found

@@ -13,6 +13,7 @@ from zkpy.base.audit_lines import FAILURE, SUCCESS, UNKNOWN, Pair, audit_line, k
 from zkpy.etcd.calls import Call
 from zkpy.wire.etcd import RequestOp, TxnRequest, TxnResponse
 from zkpy.wire.etcd_admin import AlarmAction, AlarmRequest, AlarmType, PermissionType
+from zkpy.wire.grpc_status import CANCELED, DEADLINE_EXCEEDED, INTERNAL, OK, UNAVAILABLE
 
 CHANGES: Final[dict[str, tuple[str, ...]]] = {
     "Put": ("key", "lease"),
@@ -48,8 +49,8 @@ CHANGES: Final[dict[str, tuple[str, ...]]] = {
 _LABELS: Final = {"ID": "lease", "TTL": "ttl", "user": "name", "memberID": "member"}
 """Field -> its name in the line, where `user` is the caller."""
 _CHOICES: Final[dict[str, type[IntEnum]]] = {"action": AlarmAction, "alarm": AlarmType}
-_UNDECIDED: Final = (1, 4, 13, 14)
-"""Canceled, DeadlineExceeded, Internal and Unavailable: a write may be carried out all the same."""
+_UNDECIDED: Final = (CANCELED, DEADLINE_EXCEEDED, INTERNAL, UNAVAILABLE)
+"""With these statuses, a write may be carried out all the same."""
 
 
 def describe_call(call: Call) -> list[str]:
@@ -59,7 +60,7 @@ def describe_call(call: Call) -> list[str]:
         return []
     if isinstance(request, AlarmRequest) and request.action == AlarmAction.GET:
         return []
-    result = SUCCESS if call.code == 0 else UNKNOWN if call.code in _UNDECIDED else FAILURE
+    result = SUCCESS if call.code == OK else UNKNOWN if call.code in _UNDECIDED else FAILURE
     who = (("protocol", "etcd"), ("user", call.user or call.subject), ("ip", call.address))
     if isinstance(request, TxnRequest):
         assert isinstance(call.response, TxnResponse | None)

@@ -29,13 +29,7 @@ from zkpy.etcd.users import (
     is_password_of,
 )
 from zkpy.state.keys.keyspaces import ETCD_AUTH
-from zkpy.state.keys.refusals import (
-    FAILED_PRECONDITION,
-    INVALID_ARGUMENT,
-    LEASE_EXISTS,
-    NO_SPACE,
-    Refusal,
-)
+from zkpy.state.keys.refusals import LEASE_EXISTS, NO_SPACE, Refusal
 from zkpy.state.keys.row import Fields, key_of, value_of
 from zkpy.wire.etcd import (
     Compare,
@@ -74,6 +68,7 @@ from zkpy.wire.etcd_admin import (
     Permission,
     PermissionType,
 )
+from zkpy.wire.grpc_status import FAILED_PRECONDITION, INVALID_ARGUMENT
 
 NO_ROOT: Final = (FAILED_PRECONDITION, "etcdserver: root user does not exist")
 NO_ROOT_ROLE: Final = (FAILED_PRECONDITION, "etcdserver: root user does not have root role")

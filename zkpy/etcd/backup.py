@@ -18,9 +18,10 @@ from zkpy.etcd.database_file import DatabaseFile
 from zkpy.etcd.users import Users, lasting_entries
 from zkpy.state.keys.keyspace import Keyspace
 from zkpy.state.keys.keyspaces import ETCD, ETCD_AUTH, Keyspaces
-from zkpy.state.keys.refusals import FAILED_PRECONDITION, RESOURCE_EXHAUSTED, UNAVAILABLE, Refusal
+from zkpy.state.keys.refusals import Refusal
 from zkpy.wire import txn
 from zkpy.wire.etcd_admin import SnapshotRequest, SnapshotResponse
+from zkpy.wire.grpc_status import FAILED_PRECONDITION, RESOURCE_EXHAUSTED, UNAVAILABLE
 
 AT_ONCE_MAX: Final = 2
 """The files that a process sends at a time.  Each keeps what is deleted meanwhile in memory."""

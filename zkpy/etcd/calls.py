@@ -24,15 +24,13 @@ If the client leaves, the generator is closed: `finally` tidies up.
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Generator
-from typing import Any, Final, TypeAlias
+from typing import Any, TypeAlias
 
 from mypy_extensions import mypyc_attr, trait
 
 from zkpy.base.traffic import MethodCounts
+from zkpy.wire.grpc_status import CANCELED
 from zkpy.wire.protobuf_message import Message
-
-CANCELED: Final = 1
-"""The status of a call whose client has left."""
 
 
 class Job:
@@ -106,7 +104,7 @@ class Call(ABC):
         self.running: Stream | Procedure | int | None = None
         """What has to end with the call; a number is that of a request to the core."""
         self.code = CANCELED
-        """The status with which the call has ended."""
+        """The status with which the call has ended.  It stays CANCELED if the client leaves."""
         self.response: Message | None = None
         """The response of a call that has only one."""
         self.name = ""

@@ -13,7 +13,7 @@ from zkpy.etcd.calls import Call, Job, Part, Pass, Procedure, Tick
 from zkpy.etcd.kv import in_parts
 from zkpy.replica.keys.space_alarm import ALARMS
 from zkpy.state.keys.keyspaces import ETCD_AUTH
-from zkpy.state.keys.refusals import NOT_FOUND, Refusal
+from zkpy.state.keys.refusals import Refusal
 from zkpy.state.keys.row import key_of
 from zkpy.wire.etcd import (
     DeleteRangeRequest,
@@ -44,6 +44,7 @@ from zkpy.wire.etcd_admin import (
     StatusRequest,
     StatusResponse,
 )
+from zkpy.wire.grpc_status import NOT_FOUND, UNIMPLEMENTED
 from zkpy.wire.protobuf_message import Message
 
 VERSION: Final = "3.6.0"
@@ -53,7 +54,6 @@ HASHED_KEYS: Final = 1000
 """Keys read for a hash at once."""
 EMPTY_HASH: Final = crc32(b"key")
 """The hash of no keys.  Tools take 0 for a member that has not answered."""
-UNIMPLEMENTED: Final = 12
 MEMBERS: Final = (
     "zkpy: etcd's clients can change the members only of a cluster that `zkpy etcd` runs with peer "
     "URLs, or whose zoo.cfg has etcdManagesMembers=true. Change the members of other ensembles in "

@@ -3,8 +3,9 @@
 from typing import Final
 
 from zkpy.etcd.calls import Call
+from zkpy.wire.grpc_status import DEADLINE_EXCEEDED
 
-EXCEEDED: Final = (4, "context deadline exceeded")
+EXCEEDED: Final = (DEADLINE_EXCEEDED, "context deadline exceeded")
 NEVER: Final = 1 << 62
 STEP_MS: Final = 20
 """All deadlines are looked through at most this often, so a call may end that much late."""

@@ -5,8 +5,9 @@ from typing import Final
 from zkpy.etcd.api import EtcdService
 from zkpy.etcd.calls import Call, Procedure, Tick
 from zkpy.replica.keys.requests import server_id
-from zkpy.state.keys.refusals import FAILED_PRECONDITION, UNAVAILABLE, Refusal
+from zkpy.state.keys.refusals import Refusal
 from zkpy.wire.etcd_admin import MoveLeaderRequest, MoveLeaderResponse
+from zkpy.wire.grpc_status import FAILED_PRECONDITION, UNAVAILABLE
 
 NOT_LEADER: Final = (FAILED_PRECONDITION, "etcdserver: not leader")
 BAD_TRANSFEREE: Final = (FAILED_PRECONDITION, "etcdserver: bad leader transferee")

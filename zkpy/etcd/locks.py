@@ -12,7 +12,7 @@ from zkpy.etcd.api import EtcdService
 from zkpy.etcd.calls import Call, News, Part, Procedure, Step
 from zkpy.etcd.leases import new_id
 from zkpy.state.keys.history import Change
-from zkpy.state.keys.refusals import UNAVAILABLE, Refusal
+from zkpy.state.keys.refusals import Refusal
 from zkpy.state.keys.row import Fields, key_of
 from zkpy.wire.etcd import (
     Compare,
@@ -41,10 +41,10 @@ from zkpy.wire.etcd_admin import (
     ResignRequest,
     UnlockRequest,
 )
+from zkpy.wire.grpc_status import UNAVAILABLE, UNKNOWN
 
 TTL_S: Final = 60
 """The lifetime of the lease that a client gets if it brings none.  No client renews it."""
-UNKNOWN: Final = 2
 EXPIRED: Final = "mutex: session is expired"
 NO_LEADER: Final = "election: no leader"
 NOT_LEADER: Final = "election: not leader"

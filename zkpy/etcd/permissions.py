@@ -25,16 +25,17 @@ from zkpy.wire.etcd import (
     WatchCreateRequest,
 )
 from zkpy.wire.etcd_admin import AlarmAction, AlarmRequest, AuthRoleGetRequest, AuthUserGetRequest
+from zkpy.wire.grpc_status import FAILED_PRECONDITION, INVALID_ARGUMENT, UNAUTHENTICATED
 
-INVALID_CHANGE: Final = (3, "etcdserver: invalid auth management")
+INVALID_CHANGE: Final = (INVALID_ARGUMENT, "etcdserver: invalid auth management")
 LOGIN_REQUIRED: Final = (
-    16,
+    UNAUTHENTICATED,
     "zkpy: this server requires a login (enforce.auth.enabled or sessionRequireClientSASLAuth), but"
     " etcd's users are off: use gRPC with a client certificate, or switch the users on while the"
     " server runs without that setting",
 )
 WOULD_LOCK_OUT: Final = (
-    9,
+    FAILED_PRECONDITION,
     "zkpy: this server requires a login (enforce.auth.enabled or sessionRequireClientSASLAuth), so"
     " without users this client could not call it any more: remove that setting first",
 )

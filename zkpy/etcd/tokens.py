@@ -26,8 +26,9 @@ from zkpy.replica.keys.requests import KeyRequests
 from zkpy.state.keys.keyspaces import ETCD_AUTH
 from zkpy.state.keys.refusals import Refusal
 from zkpy.wire.etcd import LeaseGrantRequest
+from zkpy.wire.grpc_status import UNAUTHENTICATED
 
-INVALID_TOKEN: Final = (16, "etcdserver: invalid auth token")
+INVALID_TOKEN: Final = (UNAUTHENTICATED, "etcdserver: invalid auth token")
 TOKENS_MAX: Final = 100_000
 """A process remembers this many verified tokens."""
 RENEWAL_S: Final = 2

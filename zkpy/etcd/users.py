@@ -19,10 +19,11 @@ from collections.abc import Iterable, Sequence
 from itertools import accumulate
 from typing import Final
 
-from zkpy.state.keys.refusals import FAILED_PRECONDITION, INVALID_ARGUMENT, Refusal
+from zkpy.state.keys.refusals import Refusal
 from zkpy.state.keys.row import key_of, value_of
 from zkpy.state.keys.table import SortedRows
 from zkpy.wire.etcd_admin import Permission, PermissionType
+from zkpy.wire.grpc_status import FAILED_PRECONDITION, INVALID_ARGUMENT, PERMISSION_DENIED
 from zkpy.wire.protobuf_message import Field, Message
 
 ROOT: Final = "root"
@@ -32,10 +33,9 @@ SECRET: Final = b"secret"
 USERS: Final = b"users/"
 ROLES: Final = b"roles/"
 
-_PERMISSION_DENIED: Final = 7
 USER_EMPTY: Final = (INVALID_ARGUMENT, "etcdserver: user name is empty")
 USER_NOT_FOUND: Final = (FAILED_PRECONDITION, "etcdserver: user name not found")
-DENIED: Final = (_PERMISSION_DENIED, "etcdserver: permission denied")
+DENIED: Final = (PERMISSION_DENIED, "etcdserver: permission denied")
 
 _SCRYPT_COST: Final = 2**14
 BCRYPT: Final = re.compile(rb"\$2[aby]\$(0[4-9]|1[0-6])\$[./A-Za-z0-9]{53}")

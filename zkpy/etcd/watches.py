@@ -21,7 +21,7 @@ from zkpy.replica.keys.requests import REQUEST_BYTES_MIN
 from zkpy.replica.keys.watches import WatchNews
 from zkpy.state.keys.history import Change
 from zkpy.state.keys.keyspaces import ETCD
-from zkpy.state.keys.refusals import COMPACTED, RESOURCE_EXHAUSTED, UNAVAILABLE, Refusal
+from zkpy.state.keys.refusals import COMPACTED, Refusal
 from zkpy.wire.etcd import (
     FilterType,
     ResponseHeader,
@@ -29,6 +29,7 @@ from zkpy.wire.etcd import (
     WatchRequest,
     WatchResponse,
 )
+from zkpy.wire.grpc_status import RESOURCE_EXHAUSTED, UNAVAILABLE
 from zkpy.wire.protobuf import write_varint
 
 NO_WATCH: Final = -1

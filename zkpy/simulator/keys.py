@@ -43,7 +43,7 @@ from zkpy.state.keys.keyspaces import (
     Write,
     request_of,
 )
-from zkpy.state.keys.refusals import UNAVAILABLE, Refusal
+from zkpy.state.keys.refusals import Refusal
 from zkpy.wire.consul import ConsulRequest, Operation, Verb
 from zkpy.wire.etcd import (
     CompactionRequest,
@@ -58,6 +58,7 @@ from zkpy.wire.etcd import (
     RequestOp,
     TxnRequest,
 )
+from zkpy.wire.grpc_status import UNAVAILABLE
 from zkpy.wire.protobuf_message import Message
 from zkpy.wire.txn import LEADER, KeysTxn, TxnHeader
 

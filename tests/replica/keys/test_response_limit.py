@@ -8,9 +8,10 @@ from tests.simulator.single_server import Solo
 from zkpy.base.data_limits import DataLimits
 from zkpy.replica.keys.response_limit import AT_ONCE, PARTS
 from zkpy.state.keys.keyspaces import CONSUL, ETCD
-from zkpy.state.keys.refusals import RESOURCE_EXHAUSTED, TOO_MANY_REQUESTS, Refusal
+from zkpy.state.keys.refusals import TOO_MANY_REQUESTS, Refusal
 from zkpy.wire import etcd as pb
 from zkpy.wire.consul import ConsulRequest, Operation, Verb
+from zkpy.wire.grpc_status import RESOURCE_EXHAUSTED
 
 ROOM = 10_000
 VALUE = bytes(3000)

@@ -14,9 +14,10 @@ from zkpy.replica.keys.work_limit import (
     check_lease_keys,
 )
 from zkpy.state.keys.keyspaces import CONSUL, ETCD
-from zkpy.state.keys.refusals import RESOURCE_EXHAUSTED, Refusal
+from zkpy.state.keys.refusals import Refusal
 from zkpy.wire import etcd as pb
 from zkpy.wire.consul import ConsulRequest, Operation, Verb
+from zkpy.wire.grpc_status import RESOURCE_EXHAUSTED
 
 COUNT = 1000
 LIMIT = 3 * COUNT

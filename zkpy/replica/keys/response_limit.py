@@ -10,10 +10,11 @@ while it only refers to the rows, before a port copies them.
 from typing import Final
 
 from zkpy.base.limits import Limits
-from zkpy.state.keys.refusals import INTERNAL, RESOURCE_EXHAUSTED, TOO_MANY_REQUESTS, Refusal
+from zkpy.state.keys.refusals import TOO_MANY_REQUESTS, Refusal
 from zkpy.state.size import show_bytes
 from zkpy.wire.consul import ConsulResponse
 from zkpy.wire.etcd import RangeResponse, TxnResponse
+from zkpy.wire.grpc_status import INTERNAL, RESOURCE_EXHAUSTED
 
 PARTS: Final = 8
 """One answer may take the clients' memory divided by this.  It is copied several times."""

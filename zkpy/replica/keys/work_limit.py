@@ -20,7 +20,7 @@ from zkpy.state.keys import consul_rules
 from zkpy.state.keys.etcd_rules import end_of, first_key_needed, is_sorted, rows_needed
 from zkpy.state.keys.history import size_of
 from zkpy.state.keys.keyspace import Keyspace
-from zkpy.state.keys.refusals import RESOURCE_EXHAUSTED, Refusal
+from zkpy.state.keys.refusals import Refusal
 from zkpy.state.keys.row import SHARED_ROW_BYTES, key_length, key_of
 from zkpy.state.keys.table import ALL, BLOCK
 from zkpy.wire.consul import ConsulRequest, Operation, Verb
@@ -33,6 +33,7 @@ from zkpy.wire.etcd import (
     SortTarget,
     TxnRequest,
 )
+from zkpy.wire.grpc_status import RESOURCE_EXHAUSTED
 
 LISTED: Final = 1
 EXAMINED: Final = 2 if COMPILED else 6

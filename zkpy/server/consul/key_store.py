@@ -29,11 +29,11 @@ from zkpy.state.keys.keyspaces import CONSUL
 from zkpy.wire.consul import ConsulRequest, ConsulResponse, Operation
 from zkpy.wire.etcd import CompactionRequest
 from zkpy.wire.forwarding import Identities
+from zkpy.wire.grpc_status import PERMISSION_DENIED, RESOURCE_EXHAUSTED, UNAVAILABLE
 
 CHANGES_MAX: Final = 256
 """After more changes than this in one pass, all blocking queries look again, because finding the
 right ones would take longer."""
-_PERMISSION_DENIED: Final = 7
 _NOTHING: Final = ConsulRequest()
 _WORDS: Final = {
     refusals.NO_SPACE: (
@@ -172,7 +172,7 @@ class KeyStore:
         try:
             authorizer(self.access(identities))
         except Refusal as refusal:
-            raise refusals.Refusal(_PERMISSION_DENIED, refusal.text) from None
+            raise refusals.Refusal(PERMISSION_DENIED, refusal.text) from None
 
     async def _ask(self, number: int) -> Any:
         """The core answers each request, at the latest when it has waited too long for a leader."""
@@ -227,12 +227,12 @@ class KeyStore:
 def _unless_refused(answer: object) -> Any:
     if not isinstance(answer, refusals.Refusal):
         return answer
-    if answer.code == _PERMISSION_DENIED:
+    if answer.code == PERMISSION_DENIED:
         raise Refusal(403, answer.message)
     known = _WORDS.get((answer.code, answer.message))
     if known is not None:
         raise Refusal(*known)
-    if answer.code == refusals.RESOURCE_EXHAUSTED:  # beyond `maxRequestWork`: a retry cannot help
+    if answer.code == RESOURCE_EXHAUSTED:  # beyond `maxRequestWork`: a retry cannot help
         raise Refusal(413, answer.reason)
-    is_leaderless = answer.code == refusals.UNAVAILABLE
+    is_leaderless = answer.code == UNAVAILABLE
     raise Refusal(500, f"No cluster leader: {answer.reason}" if is_leaderless else answer.reason)

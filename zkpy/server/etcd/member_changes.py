@@ -20,14 +20,7 @@ from zkpy.replica.keys.requests import member_id, server_id
 from zkpy.server.driver import Driver
 from zkpy.server.etcd.members import Members
 from zkpy.server.in_process_client import SUPER, InProcessClient, RequestError
-from zkpy.state.keys.refusals import (
-    FAILED_PRECONDITION,
-    INVALID_ARGUMENT,
-    MAY_BE_DONE,
-    NOT_FOUND,
-    UNAVAILABLE,
-    Refusal,
-)
+from zkpy.state.keys.refusals import MAY_BE_DONE, Refusal
 from zkpy.wire.codes import ErrorCode, OpCode
 from zkpy.wire.etcd_admin import (
     MemberAddRequest,
@@ -37,6 +30,7 @@ from zkpy.wire.etcd_admin import (
     MembersResponse,
     MemberUpdateRequest,
 )
+from zkpy.wire.grpc_status import FAILED_PRECONDITION, INVALID_ARGUMENT, NOT_FOUND, UNAVAILABLE
 from zkpy.wire.protobuf_message import Message
 from zkpy.wire.records import ReconfigRequest, SyncRequest
 

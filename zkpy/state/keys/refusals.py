@@ -5,13 +5,14 @@ raise Refusal(*COMPACTED)
 
 from typing import Final
 
-INVALID_ARGUMENT: Final = 3
-NOT_FOUND: Final = 5
-RESOURCE_EXHAUSTED: Final = 8
-FAILED_PRECONDITION: Final = 9
-_OUT_OF_RANGE: Final = 11
-INTERNAL: Final = 13
-UNAVAILABLE: Final = 14
+from zkpy.wire.grpc_status import (
+    FAILED_PRECONDITION,
+    INVALID_ARGUMENT,
+    NOT_FOUND,
+    OUT_OF_RANGE,
+    RESOURCE_EXHAUSTED,
+    UNAVAILABLE,
+)
 
 
 class Refusal(Exception):
@@ -40,16 +41,16 @@ TOO_MANY_OPERATIONS: Final = (
 DUPLICATE_KEY: Final = (INVALID_ARGUMENT, "etcdserver: duplicate key given in txn request")
 TOO_LARGE: Final = (INVALID_ARGUMENT, "etcdserver: request is too large")
 MALFORMED: Final = (INVALID_ARGUMENT, "etcdserver: malformed request")
-COMPACTED: Final = (_OUT_OF_RANGE, "etcdserver: mvcc: required revision has been compacted")
+COMPACTED: Final = (OUT_OF_RANGE, "etcdserver: mvcc: required revision has been compacted")
 FUTURE_REVISION: Final = (
-    _OUT_OF_RANGE,
+    OUT_OF_RANGE,
     "etcdserver: mvcc: required revision is a future revision",
 )
 NO_SPACE: Final = (RESOURCE_EXHAUSTED, "etcdserver: mvcc: database space exceeded")
 TOO_MANY_REQUESTS: Final = (RESOURCE_EXHAUSTED, "etcdserver: too many requests")
 LEASE_NOT_FOUND: Final = (NOT_FOUND, "etcdserver: requested lease not found")
 LEASE_EXISTS: Final = (FAILED_PRECONDITION, "etcdserver: lease already exists")
-LEASE_TOO_LONG: Final = (_OUT_OF_RANGE, "etcdserver: too large lease TTL")
+LEASE_TOO_LONG: Final = (OUT_OF_RANGE, "etcdserver: too large lease TTL")
 NO_LEADER: Final = (UNAVAILABLE, "etcdserver: no leader")
 MAY_BE_DONE: Final = (
     UNAVAILABLE,
