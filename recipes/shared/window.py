@@ -9,7 +9,9 @@ the window allows a few round trips at that rate.
 The size of a read is known only from its answer.  So a read counts as much as the largest of the
 recent answers, and a burst of reads begins with two, unless the link is fast enough for more of the
 largest znodes.  Each answer then admits one more, up to the number that keeps the connection busy.
-Large answers that follow a long run of small ones can still exceed the bound, once.
+Large answers that follow a long run of small ones can still exceed the bound, once: up to 16 reads
+are then in flight, plus 10 for each millisecond of the round trip, and they must cross the link in
+0.3 T.  A heartbeat is also late if the link suddenly falls below a fifth of the measured rate.
 """
 
 import math

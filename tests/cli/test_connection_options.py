@@ -2,6 +2,7 @@
 
 import os
 import subprocess
+import sys
 
 import click
 import pytest
@@ -11,6 +12,7 @@ from kazoo.security import make_digest_acl, make_digest_acl_credential
 from tests.server.authority import Authority
 from tests.server.etcd.members import issue
 from tests.server.processes import ZKPY, Group
+from tests.silence import silent_address
 from tests.waiting import LIMIT_S, until
 from zkpy.cli.main import zkpy
 from zkpy.recipes.config import ConfigPublisher
@@ -116,8 +118,6 @@ def as_variables(options):
 @pytest.mark.parametrize("source", ["variables", "options against variables"])
 @pytest.mark.parametrize("command", CLIENTS)
 def test_a_command_reaches_a_secured_server(secured, files, tmp_path, command, source):
-    (tmp_path / "values.json").write_text('{"rate": 3}')
-    (tmp_path / "dump.json").write_text('[\n{"path": "/team/loaded", "data": ""}\n]\n')
     right = dict(secured.options)
     if command == "backup":
         right["--server"] = f"{HOST}:{secured.admin_port}"
@@ -134,7 +134,27 @@ def test_a_command_reaches_a_secured_server(secured, files, tmp_path, command, s
     else:
         environment = os.environ | as_variables(wrong)
         words += [f"{option}={value}" for option, value in right.items()]
-    words += CLIENTS[command].format(port=secured.client_port).split()
+    assert run_command(secured, tmp_path, command, words, environment) == 0
+
+
+@pytest.mark.served
+@pytest.mark.parametrize("command", CLIENTS)
+def test_a_command_gets_past_a_silent_address(secured, tmp_path, command):
+    unshuffled = "import random, zkpy.cli; random.shuffle = lambda items: None; zkpy.cli.main()"
+    words = [sys.executable, "-c", unshuffled, *command.split()]
+    port = secured.admin_port if command == "backup" else secured.client_port
+    with silent_address() as silent:
+        # More addresses make each share, and so the test, shorter.
+        servers = ",".join([silent, *[f"{HOST}:{port}"] * 9])
+        environment = os.environ | as_variables(secured.options | {"--server": servers})
+        code = run_command(secured, tmp_path, command, words, environment)
+    assert code == (1 if command == "status" else 0)  # `status` reports the silent server.
+
+
+def run_command(secured, tmp_path, command, words, environment):
+    (tmp_path / "values.json").write_text('{"rate": 3}')
+    (tmp_path / "dump.json").write_text('[\n{"path": "/team/loaded", "data": ""}\n]\n')
+    words = words + CLIENTS[command].format(port=secured.client_port).split()
     with subprocess.Popen(words, env=environment, cwd=tmp_path, stdin=subprocess.PIPE) as running:
         try:
             if command == "register":
@@ -145,7 +165,7 @@ def test_a_command_reaches_a_secured_server(secured, files, tmp_path, command, s
             running.communicate(timeout=LIMIT_S)
         finally:
             running.kill()
-    assert running.returncode == 0
+    return running.returncode
 
 
 @pytest.mark.served

@@ -120,10 +120,14 @@ def backup(
     if not os.path.isdir(directory):
         raise click.BadParameter(f"there is no directory {directory}", param_hint="FILE")
     for url in servers:
+        connect_s = timeout
+        if url is not servers[-1]:
+            connect_s /= len(servers)  # A machine without power must not take the whole time.
         descriptor, partial = tempfile.mkstemp(".part", f"{os.path.basename(path)}.", directory)
         try:
             with open(descriptor, "w+b") as file:
-                with closing(_connect(url, tls, timeout)) as link:
+                with closing(_make_link(url, tls, connect_s)) as link:
+                    _connect(link, timeout)
                     zxid = _fetch(link, url, credential, stale, file)
                 size = _verify(file)
             os.replace(partial, path)
@@ -139,13 +143,27 @@ def backup(
     raise StorageError("no member gave a backup, so nothing was saved")
 
 
-def _connect(url: SplitResult, tls: Tls, timeout_s: float) -> http.client.HTTPConnection:
+def _make_link(url: SplitResult, tls: Tls, timeout_s: float) -> http.client.HTTPConnection:
     host, port = url.hostname or "", url.port or ADMIN_PORT
     if url.scheme == "http" and (is_on_command_line("ca") or is_on_command_line("cert")):
         raise click.UsageError(f"--ca and --cert need https, but {url.geturl()} is plain HTTP")
     if url.scheme == "http" or not (url.scheme or tls.is_on):
         return http.client.HTTPConnection(host, port, timeout_s)
     return http.client.HTTPSConnection(host, port, timeout=timeout_s, context=tls.context())
+
+
+def _connect(link: http.client.HTTPConnection, silence_s: float) -> None:
+    """Connect within the link's own timeout.  The member may then be silent for `silence_s`."""
+    try:
+        link.connect()
+    except OSError as why:
+        raise _no_answer(why) from why
+    link.sock.settimeout(silence_s)
+
+
+def _no_answer(why: OSError | http.client.HTTPException) -> Failure:
+    hint = "" if isinstance(why, ssl.SSLError) else WRONG_PORT
+    return Failure(f"no answer: {describe_error(why)}{hint}")
 
 
 def _fetch(
@@ -166,8 +184,7 @@ def _fetch(
             said = f"{answer.status} {answer.reason}: {' '.join(text.split())}"
             raise Failure(f"{said}{_advise(answer.status, said, credential)}")
     except (OSError, http.client.HTTPException) as why:
-        hint = "" if isinstance(why, ssl.SSLError) else WRONG_PORT
-        raise Failure(f"no answer: {describe_error(why)}{hint}") from why
+        raise _no_answer(why) from why
     _copy(answer, file)
     zxid = answer.headers.get("last_zxid", "")
     return int(zxid) if zxid.isdigit() else 0
