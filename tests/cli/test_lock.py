@@ -2,9 +2,12 @@
 
 import os
 import select
+import shlex
 import signal
+import socket
 import subprocess
 import sys
+from unittest.mock import Mock
 
 import pytest
 from click.testing import CliRunner
@@ -12,6 +15,7 @@ from kazoo.security import make_acl
 
 from tests.pages import commands
 from tests.waiting import LIMIT_S, until
+from zkpy.cli import process_group
 from zkpy.cli.main import zkpy
 from zkpy.cli.watchdog import signal_group
 from zkpy.recipes.locks import Lock, Semaphore
@@ -19,6 +23,7 @@ from zkpy.testing.proxy import FaultProxy
 
 pytestmark = pytest.mark.served
 ZKPY = (sys.executable, "-m", "zkpy", "lock")
+WAITING = "waiting for the rest of its process group"
 STUBBORN = "trap '' TERM; sleep 600 9>$0 & exec 9>$0; echo $$; wait"
 """Two processes ignore SIGTERM, and keep a named pipe open for as long as they live."""
 
@@ -115,10 +120,72 @@ def test_a_signal_takes_a_waiter_out_of_the_queue(start, rival):
         assert len(rival.contenders()) == 1
 
 
+def test_the_lock_is_held_until_the_rest_of_the_group_has_ended(start, rival):
+    running = start("exec 7<&0; (read line <&7; echo saved) & exit 3")
+    assert WAITING in running.stderr.readline()
+    assert not rival.acquire(blocking=False)
+    assert running.communicate("\n", LIMIT_S) == ("saved\n", "")
+    assert running.returncode == 3
+
+
+@pytest.mark.parametrize(("number", "code"), [(signal.SIGTERM, 143), (signal.SIGINT, -2)])
+def test_a_signal_to_the_rest_of_the_group_is_no_success(start, number, code):
+    running = start("sleep 600 &")
+    assert WAITING in running.stderr.readline()
+    running.send_signal(number)
+    assert running.wait(LIMIT_S) == code
+
+
+def test_without_a_terminal_a_command_that_handles_sigint_keeps_its_code(start):
+    running = start("trap 'exit 0' INT; echo ready; while :; do sleep 0.05; done")
+    running.stdout.readline()
+    running.send_signal(signal.SIGINT)
+    assert running.wait(LIMIT_S) == 0
+
+
+FIRST_THREAD_ENDS = """import ctypes, os, threading
+threading.Thread(target=lambda: (os.read(0, 1), os._exit(0))).start()
+print(flush=True)
+ctypes.CDLL(None).pthread_exit(None)"""
+
+
+def test_a_zombie_does_not_count_but_a_thread_does(start):
+    """The member's parent has left the group, and never waits for it."""
+    parent = f"""import os, subprocess, sys, time
+member = subprocess.Popen([sys.executable, "-c", {FIRST_THREAD_ENDS!r}])
+os.setsid()
+time.sleep(600)"""
+    running = start(f'exec 7<&0; "$0" -c {shlex.quote(parent)} <&7 & echo $!', argument=ZKPY[0])
+    parents_id = int(running.stdout.readline() + running.stdout.readline())
+    try:
+        with pytest.raises(subprocess.TimeoutExpired):
+            running.wait(0.5)
+        running.stdin.close()
+        assert running.wait(LIMIT_S) == 0
+    finally:
+        os.kill(parents_id, signal.SIGKILL)
+
+
+def test_macos_needs_no_proc_and_refuses_a_signal_to_zombies(monkeypatch, tmp_path):
+    killpg = Mock(side_effect=[None, None, None, PermissionError])
+    with monkeypatch.context() as macos:
+        macos.setattr(process_group, "PROCESSES", tmp_path / "missing")
+        macos.setattr(process_group, "sys", Mock(platform="darwin"))
+        macos.setattr(os, "killpg", killpg)
+        process_group.wait_until_empty(2**30)
+    assert killpg.call_count == 4
+
+
 def kill_watchdog(running, group, proxy):
     children = subprocess.check_output(["pgrep", "-P", str(running.pid)]).split()
     (watchdog,) = set(map(int, children)) - {group}
     os.kill(watchdog, signal.SIGKILL)
+
+
+def stall_after_end(running, group, proxy):
+    os.kill(group, signal.SIGKILL)
+    assert WAITING in running.stderr.readline()
+    proxy.stall()
 
 
 FAULTS = {
@@ -126,7 +193,7 @@ FAULTS = {
     "killed": (lambda running, group, proxy: os.killpg(running.pid, signal.SIGKILL), -9),
     "stopped": (lambda running, group, proxy: os.killpg(running.pid, signal.SIGSTOP), 76),
     "watchdog killed": (kill_watchdog, 76),
-    "command leaves a child": (lambda running, group, proxy: os.kill(group, signal.SIGKILL), 137),
+    "silent network after the command's end": (stall_after_end, 76),
 }
 
 
@@ -169,18 +236,104 @@ def test_the_command_outlives_a_lost_connection_and_the_first_deadline(zookeeper
     assert running.returncode == 0
 
 
-def test_the_command_has_the_terminal_and_gives_it_back(zookeeper):
-    log_in = "import os, sys; os.login_tty(0); os.execvp('sh', sys.argv[1:])"
-    script = '"$@"; first=$?; read second; exit $((first + second))'
-    locked = [*ZKPY, "/job", "-s", zookeeper.hosts, "--", "sh", "-c", "read n </dev/tty; exit $n"]
-    keyboard, terminal = os.openpty()
-    try:
-        os.write(keyboard, b"3\n4\n")
-        command = [sys.executable, "-c", log_in, "sh", "-c", script, "sh", *locked]
-        assert subprocess.call(command, stdin=terminal, timeout=LIMIT_S) == 7
-    finally:
-        os.close(keyboard)
-        os.close(terminal)
+class Terminal:
+    """A script runs in it, and calls `zkpy lock` as "$@"."""
+
+    def __init__(self, hosts):
+        self.locked = [*ZKPY, "/job", "-s", hosts]
+        self.keyboard, self.device = os.openpty()
+        self.screen = b""
+
+    def run(self, script):
+        log_in = """import os, signal, sys
+signal.signal(signal.SIGINT, signal.SIG_DFL)
+os.login_tty(0)
+os.execvp("bash", sys.argv[1:])"""
+        command = [sys.executable, "-c", log_in, "bash", "-c", script, "bash", *self.locked]
+        self.script = subprocess.Popen(command, stdin=self.device)
+
+    def read(self):
+        if select.select([self.keyboard], [], [], 0)[0]:
+            self.screen += os.read(self.keyboard, 4096)
+        return self.screen.decode()
+
+    def expect(self, text):
+        until(lambda: text in self.read(), explain=self.read)
+
+    def finish(self, keys):
+        """Type the keys, and return the exit code.  On macOS, an exit waits for the screen."""
+
+        def has_ended():
+            self.read()
+            return self.script.poll() is not None
+
+        os.write(self.keyboard, keys)
+        until(has_ended, explain=self.read)
+        return self.script.returncode
+
+
+@pytest.fixture
+def terminal(zookeeper):
+    terminal = Terminal(zookeeper.hosts)
+    yield terminal
+    os.close(terminal.keyboard)
+    os.close(terminal.device)
+    with terminal.script:
+        signal_group(terminal.script.pid, signal.SIGKILL)
+
+
+def test_the_command_has_the_terminal_and_gives_it_back(terminal):
+    terminal.run(""" "$@" -- sh -c 'read n </dev/tty; exit $n'; a=$?; read b; exit $((a + b))""")
+    assert terminal.finish(b"3\n4\n") == 7
+    assert "zkpy" not in terminal.read()
+
+
+LOOP = "echo ready >&2; while :; do sleep 0.05; done"
+
+
+@pytest.mark.parametrize("redirect", ["", ">/dev/null"])
+@pytest.mark.parametrize(
+    ("command", "sign"),
+    [
+        (LOOP, "ready"),
+        (f"trap 'exit 0' INT; {LOOP}", "ready"),
+        ("sleep 600 &", WAITING),
+        ("echo ready >&2", "ready"),
+    ],
+    ids=["dies", "catches it", "left a job", "has ended"],
+)
+def test_ctrl_c_stops_the_calling_script(terminal, rival, command, sign, redirect):
+    terminal.run(f'"$@" --at-least=600 -- sh -c {shlex.quote(command)} {redirect}; exit 0')
+    terminal.expect(sign)
+    assert terminal.finish(b"\x03") == -signal.SIGINT
+    assert rival.contenders() == []
+
+
+def test_an_exit_code_of_130_is_no_ctrl_c(terminal):
+    terminal.run('"$@" -- sh -c "exit 130"; exit $(($? + 1))')
+    assert terminal.finish(b"") == 131
+
+
+def test_a_program_that_cannot_start_gives_the_terminal_back(terminal, tmp_path):
+    (tmp_path / "empty").touch(0o755)
+    terminal.run(f'"$@" -- {tmp_path}/empty; a=$?; read b; exit $((a - b))')
+    assert terminal.finish(b"25\n") == 100
+
+
+def test_a_wait_on_a_terminal_names_the_holder_until_ctrl_c(terminal, rival):
+    with rival:
+        terminal.run('"$@" -- true; exit 0')
+        terminal.expect(f"process {os.getpid()} on {socket.gethostname()}")
+        assert terminal.finish(b"\x03") == -signal.SIGINT
+        assert len(rival.contenders()) == 1
+
+
+def test_the_holders_of_leases_are_named_as_text(terminal, zookeeper):
+    client = zookeeper.client()
+    with Semaphore(client, "/job", "ann", leases=2), Semaphore(client, "/job", "\x1b[2J", leases=2):
+        terminal.run('"$@" --leases=2 -- true')
+        terminal.expect(r"waiting for /job, which is held by ann, \x1b[2J")
+    assert terminal.finish(b"") == 0
 
 
 def test_the_command_inherits_open_files(zookeeper):

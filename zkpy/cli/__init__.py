@@ -11,7 +11,7 @@ The table of commands is in `main`.  These modules are no commands of their own:
     of config     config_watch, values_file
     of log        log_selection
     of dump, load subtrees
-    of lock       watchdog
+    of lock       process_group, terminal, watchdog
     of status     configured_servers
     shared        child, client, formatting, numbers, options, parameters, recipe_client,
                   refusals, srvr

@@ -14,7 +14,7 @@ import subprocess
 import sys
 import threading
 from collections.abc import Callable
-from concurrent.futures import Future
+from concurrent.futures import Future, wait
 from typing import Final, TypeVar
 
 import attrs
@@ -32,10 +32,12 @@ from zkpy.cli.child import (
     wait_for,
 )
 from zkpy.cli.client.link import SESSION_TIMEOUT_S
-from zkpy.cli.formatting import append_to_files
+from zkpy.cli.formatting import append_to_files, quote_data
 from zkpy.cli.numbers import Number, Whole
+from zkpy.cli.process_group import wait_until_empty
 from zkpy.cli.recipe_client import Connection, connection_options, end_session, parse_path
 from zkpy.cli.refusals import explain
+from zkpy.cli.terminal import TerminalLoan, can_lend_terminal, is_in_foreground
 from zkpy.cli.watchdog import EXIT_EXPIRED, Watchdog, signal_group
 from zkpy.recipes.locks import HoldState, Lock, LockError, Semaphore
 from zkpy.recipes.shared.session import CLOCK, Session, now
@@ -49,6 +51,8 @@ GRACE: Final = 1 / 20
 time to move from a silent server to another one."""
 POLL_S: Final = 0.1
 """How often the watchdog gets its deadline."""
+QUIET_S: Final = 0.25
+"""A shorter wait gets no message."""
 YEAR_S: Final = 365 * 24 * 3600
 
 
@@ -105,8 +109,9 @@ def lock(
 ) -> None:
     """Run COMMAND while holding the lock at PATH, and exit with its code.
 
-    COMMAND gets the fencing token in ZKPY_LOCK_TOKEN, and the signals that this command gets. Its
-    process group is ended before another client can get the lock.
+    COMMAND gets the fencing token in ZKPY_LOCK_TOKEN, and the signals that this command gets. The
+    lock is held until COMMAND's process group is empty. If the lock is in danger, the group is
+    ended before another client can get it.
 
     The exit code is 75 if the lock was not free within --timeout, 76 if COMMAND was ended because
     the lock was lost, and 125 if no server answers within 10 s or the server refuses.
@@ -128,6 +133,7 @@ def lock(
         # The end of the session releases the lock, which the recipe would log as a loss.
         logging.getLogger("zkpy.recipes").setLevel(logging.ERROR)
         end_session(client)
+        run.exit_if_interrupted()
     sys.exit(code)
 
 
@@ -138,7 +144,14 @@ class LockedRun:
     lock: Lock | Semaphore
     _news: "queue.SimpleQueue[int | None]" = attrs.field(factory=queue.SimpleQueue)
     """The numbers of signals.  None only wakes the main thread."""
-    _is_told_to_end: bool = False
+    _signals: set[int] = attrs.Factory(set)
+    """The signals that this process has got."""
+    _signal_to_rest: int | None = None
+    """The last signal that was passed on after the command itself had ended."""
+    _terminal: TerminalLoan | None = None
+    _group_got_sigint: bool = False
+    """Whether the command's group got SIGINT while it had the terminal."""
+    _must_end_by_sigint: bool = False
 
     @property
     def session(self) -> Session:
@@ -148,7 +161,21 @@ class LockedRun:
         for number in (*ENDING, *OTHERS):
             is_under_nohup = number == signal.SIGHUP and signal.getsignal(number) == signal.SIG_IGN
             if not is_under_nohup:
-                signal.signal(number, lambda caught, _: self._news.put(caught))
+                signal.signal(number, self._on_signal)
+
+    def _on_signal(self, number: int, _: object) -> None:
+        self._signals.add(number)
+        if number == signal.SIGINT and is_in_foreground():
+            self._must_end_by_sigint = True
+        self._news.put(number)
+
+    def exit_if_interrupted(self) -> None:
+        """bash stops a script only if it got SIGINT, and its child has died of that signal."""
+        signal.signal(signal.SIGINT, signal.SIG_DFL)
+        if self._group_got_sigint and signal.SIGINT not in self._signals:
+            os.kill(0, signal.SIGINT)  # The script is in this process's group.
+        elif self._must_end_by_sigint:
+            signal.raise_signal(signal.SIGINT)
 
     def acquire(self, connection: Connection, timeout_s: float | None) -> None:
         """Return with the lock, or exit."""
@@ -161,9 +188,12 @@ class LockedRun:
         self.lock.add_listener(lambda _: self._news.put(None))
         Session.of(client)  # A session that is watched from its handshake on is trusted longer.
         acquired = self._in_thread(connect_and_acquire)
+        if os.isatty(2):
+            self._in_thread(lambda: self._name_holders(acquired))
         while not acquired.done():
             number = self._next_signal()
             if number is not None and number in (*ENDING, signal.SIGHUP):
+                self._must_end_by_sigint = number == signal.SIGINT
                 sys.exit(exit_code(-number))
         try:
             if acquired.result():
@@ -179,34 +209,63 @@ class LockedRun:
             tell(f"{path} was not free within {timeout_s:g} s")
         sys.exit(EXIT_BUSY)
 
+    def _name_holders(self, acquired: Future[bool]) -> None:
+        """Tell once which clients this one waits for."""
+        client = self.lock.client
+        directory = self.lock.path
+        leases = 1
+        if isinstance(self.lock, Semaphore):
+            directory += "/leases"
+            leases = self.lock.leases
+        while not wait([acquired], QUIET_S).done:
+            names = []
+            # A holder may leave meanwhile.  `acquire` reports an error that lasts.
+            with contextlib.suppress(KazooException):
+                for holder in self.lock.contenders()[:leases]:
+                    # `holder.identifier` lacks the process and the host of an unnamed client.
+                    data, stat = client.get(f"{directory}/{holder.node}")
+                    if client.client_id and stat.ephemeralOwner != client.client_id[0]:
+                        names.append(quote_data(data) or f"session {stat.ephemeralOwner:#x}")
+            if len(names) == leases:
+                tell(f"waiting for {self.lock.path}, which is held by {', '.join(names)}")
+                return
+
     def run(self, command: tuple[str, ...], at_least_s: float) -> int:
         """Run the command, and return the exit code.  Its group has ended by then."""
         keep_until = now() + at_least_s
-        has_terminal = is_in_foreground()
         # A command that Ctrl-Z stops would keep the lock and the terminal.  It inherits this.
         signal.signal(signal.SIGTSTP, signal.SIG_IGN)
         try:
-            code = self._run_watched(command, has_terminal=has_terminal)
+            code = self._run_watched(command)
         finally:
-            if has_terminal:
-                take_terminal()
-        was_interrupted = self._is_told_to_end or code == exit_code(-signal.SIGINT)
-        while not was_interrupted and now() < min(keep_until, self._deadline()):
-            was_interrupted = self._next_signal() in ENDING
+            self._take_terminal_back()
+        if code == exit_code(-signal.SIGINT):
+            self._must_end_by_sigint = signal.SIGINT in self._signals
+        elif not self._group_got_sigint:
+            while self._signals.isdisjoint(ENDING) and now() < min(keep_until, self._deadline()):
+                self._next_signal()
         return code
 
-    def _run_watched(self, command: tuple[str, ...], *, has_terminal: bool) -> int:
+    def _take_terminal_back(self) -> None:
+        if self._terminal is not None:
+            self._group_got_sigint = self._terminal.end()
+            self._terminal = None
+
+    def _start(self, command: tuple[str, ...]) -> tuple["subprocess.Popen[bytes]", Watchdog]:
         def prepare_child() -> None:
-            if has_terminal:
-                os.setpgid(0, 0)
-                take_terminal()
-            else:
+            if self._terminal is None:
                 os.setsid()  # A group in a terminal's background is stopped when it reads.
-            watchdog.watch_own_group()
+                watchdog.watch_own_group()
+            else:
+                os.setpgid(0, 0)
+                watchdog.watch_own_group()
+                self._terminal.begin()
 
         assert CLOCK is not None
         environment = os.environ | {"ZKPY_LOCK_TOKEN": str(self.lock.token)}
         try:
+            if can_lend_terminal():
+                self._terminal = TerminalLoan()
             watchdog = Watchdog(CLOCK, GRACE * self.session.timeout)
             watchdog.set_deadline(self._deadline())
             if now() >= self._deadline():
@@ -217,9 +276,16 @@ class LockedRun:
             )
         except OSError as why:
             refuse(f"cannot run {command[0]}: {why.strerror or why}")
+        return child, watchdog
+
+    def _run_watched(self, command: tuple[str, ...]) -> int:
+        child, watchdog = self._start(command)
         try:
             ended = self._in_thread(lambda: wait_for(child))
             has_ended_itself = self._supervise(child, ended, watchdog)
+            if has_ended_itself:
+                self._take_terminal_back()
+                has_ended_itself = self._supervise_rest(child, watchdog)
             if not has_ended_itself:
                 signal_group(child.pid, signal.SIGKILL)
             watchdogs_code = watchdog.finish()
@@ -230,12 +296,32 @@ class LockedRun:
             refuse("the command was ended, because its watchdog was killed", EXIT_LOST)
         if watchdogs_code == EXIT_EXPIRED or not has_ended_itself:
             refuse(f"the command was ended, because {self.lock.path} may be lost", EXIT_LOST)
+        if code == 0 and self._signal_to_rest is not None:  # The work may have been cut short.
+            return exit_code(-self._signal_to_rest)
         return code
 
+    def _supervise_rest(self, child: "subprocess.Popen[bytes]", watchdog: Watchdog) -> bool:
+        """Wait for the processes that the command has left.  False if they must be killed now."""
+
+        def tell_of_wait() -> None:
+            if not wait([emptied], QUIET_S).done:
+                tell(
+                    f"the command has ended; waiting for the rest of its process group {child.pid} "
+                    f"before releasing {self.lock.path}"
+                )
+
+        emptied = self._in_thread(lambda: wait_until_empty(child.pid))
+        self._in_thread(tell_of_wait)  # A full or closed pipe must not end the group.
+        if not self._supervise(child, emptied, watchdog):
+            return False
+        emptied.result()
+        watchdog.forget_group()
+        return True
+
     def _supervise(
-        self, child: "subprocess.Popen[bytes]", ended: Future[int], watchdog: Watchdog
+        self, child: "subprocess.Popen[bytes]", ended: Future[T], watchdog: Watchdog
     ) -> bool:
-        """Pass signals and deadlines on until the child ends.  False if it must be killed now."""
+        """Pass signals and deadlines on until `ended` is done.  False if the group must die now."""
         while not ended.done():
             deadline = self._deadline()
             if now() >= deadline:
@@ -245,14 +331,21 @@ class LockedRun:
             except BrokenPipeError:
                 return False
             number = self._next_signal()
-            if number is None:
-                continue
+            if number is not None:
+                self._pass_on(number, child)
+        return True
+
+    def _pass_on(self, number: int, child: "subprocess.Popen[bytes]") -> None:
+        if child.returncode is None:
             if number in ENDING:
-                self._is_told_to_end = True
                 signal_group(child.pid, number)
             else:
                 pass_on(number, child)
-        return True
+        elif number != signal.SIGWINCH and signal_group(child.pid, 0):
+            self._signal_to_rest = number
+            if number == signal.SIGINT:  # What a script starts with & ignores SIGINT.
+                number = signal.SIGTERM
+            signal_group(child.pid, number)
 
     def _deadline(self) -> float:
         """The time until which no other client can get the lock."""
@@ -281,19 +374,3 @@ class LockedRun:
 
         threading.Thread(target=run, daemon=True).start()
         return result
-
-
-def is_in_foreground() -> bool:
-    """Whether this process has a terminal that no other program of a pipeline needs."""
-    try:
-        return os.tcgetpgrp(0) == os.getpgrp() == os.tcgetpgrp(1)
-    except OSError:  # There is no terminal.
-        return False
-
-
-def take_terminal() -> None:
-    """Move this process's group to the foreground."""
-    handler = signal.signal(signal.SIGTTOU, signal.SIG_IGN)
-    with contextlib.suppress(OSError):  # The terminal has hung up.
-        os.tcsetpgrp(0, os.getpgrp())
-    signal.signal(signal.SIGTTOU, handler)

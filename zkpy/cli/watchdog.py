@@ -6,10 +6,12 @@ the seconds by which SIGTERM comes before the deadline.  It reads these lines:
 
     deadline TIME   the group gets SIGKILL at this time of the clock
     group ID        the group to watch; a deadline has come before
+    empty           the group has ended by itself
 
 The end of the input ends the group, too.
 """
 
+import contextlib
 import math
 import os
 import select
@@ -52,6 +54,11 @@ class Watchdog:
         """The child calls this between fork and exec, so that it never runs unwatched."""
         os.write(self._input.fileno(), f"group {os.getpgrp()}\n".encode())
 
+    def forget_group(self) -> None:
+        """The watchdog would wait for the zombies of a group that has ended."""
+        with contextlib.suppress(BrokenPipeError):  # `finish` tells why the watchdog has ended.
+            os.write(self._input.fileno(), b"empty\n")
+
     def finish(self) -> int:
         """Have the rest of the group ended, and return the watchdog's exit code."""
         self._input.close()
@@ -89,6 +96,8 @@ def watch(clock: int, grace_s: float) -> int:
                     deadline = float(value)
                 case [b"group", value]:
                     group = int(value)
+                case [b"empty"]:
+                    group = None
                 case _:
                     break
         elif group is not None and time.clock_gettime(clock) >= deadline - grace_s:
