@@ -79,8 +79,8 @@ def test_a_lease_that_is_ending_is_renewed_for_no_client():
 def read_at_once(honest):
     def read(self, *arguments, **options):
         number = honest(self, *arguments, **options)
-        if self._asked and self._asked[-1].number == number:
-            self._settle(self._asked.pop())
+        if self._awaiting_sync and self._awaiting_sync[-1].number == number:
+            self._process_query(self._awaiting_sync.pop())
         return number
 
     return read
@@ -89,7 +89,7 @@ def read_at_once(honest):
 def skip_a_revision(honest):
     def read(self, number, changes_max):
         news = honest(self, number, changes_max)
-        self._watches[number].unread += news.more
+        self._watches[number].unread_revision += news.more
         return news
 
     return read
