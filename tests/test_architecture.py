@@ -57,7 +57,8 @@ IMPORTS = """
     .embedded .start .storage .testing .wire click kazoo
 .cli.client.security: .recipes.shared.hooks click kazoo
 .cli.config: .cli .formats .recipes click kazoo
-.cli.config_watch: .cli .recipes click kazoo
+.cli.config_compare: .formats
+.cli.config_watch: .cli .formats .recipes click kazoo
 .cli.values_file: .formats .recipes yaml
 .cli.lock: .cli .recipes click kazoo
 .cli.register: .base .cli .recipes click kazoo

@@ -69,10 +69,13 @@ class Draft:
     """The revision that was sent, while it may have been carried out."""
     base: bytes = b""
     """The document that `change` has read."""
+    restores: int = 0
 
     def document(self, revision: int) -> Document:
         at = time.time_ns() // 1_000_000
-        return Document(revision, self.id, at, self.by, self.note, self.values)
+        return Document(
+            revision, self.id, at, self.by, self.note, self.values, restores=self.restores
+        )
 
 
 @attrs.frozen
@@ -170,13 +173,14 @@ class ConfigPublisher(Generic[T]):
                 except ConflictError as why:
                     log.debug("%s: edit is repeated: %s", self.path, why)
 
-    def rollback(self, revision: int, *, note: str = "") -> int:
+    def rollback(self, revision: int, *, expected: int | None = None, note: str = "") -> int:
         """Publish the values of an earlier revision again, as a new revision.  They must pass this
-        publisher's schema and `check`.  Raises the errors of `at` and `publish`."""
+        publisher's schema and `check`.  `expected` works as in `publish`.  Raises the errors of
+        `at` and `publish`."""
         values = self._read_copy(revision).values
         self._run_check(self.schema.read(values), values)
         note = note or f"rollback to {revision}"
-        return self._publish(Draft(values, self._by, note, expected=None))
+        return self._publish(Draft(values, self._by, note, expected, restores=revision))
 
     current_async = awaitable(current)
     at_async = awaitable(at)

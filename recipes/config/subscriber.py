@@ -7,8 +7,10 @@
 
 Each new revision is read whole, checked, and written to the file before programs see it. A revision
 that is refused changes nothing: the last good one stays. It also stays while the servers cannot be
-reached, even after a restart; `Freshness.STALE` then marks it.  A subscriber that has no value
-yet looks for the last good revision in the history.
+reached, even after a restart; `Freshness.STALE` then marks it.
+
+The schema's refusal is final, so a subscriber without a value then looks in the history.  `accept`
+may fail because a database is away, so the subscriber tries the same values again.
 """
 
 import contextlib
@@ -16,9 +18,10 @@ import enum
 import logging
 import math
 import threading
+import time
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path
-from typing import Any, Generic, Self, TypeVar
+from typing import Any, Final, Generic, Self, TypeVar
 
 import attrs
 from kazoo.client import KazooClient
@@ -43,7 +46,6 @@ from zkpy.recipes.config.document import (
 from zkpy.recipes.config.errors import (
     ConfigError,
     FormatError,
-    InvalidConfigError,
     NotPublishedError,
 )
 from zkpy.recipes.config.publisher import check_value
@@ -62,6 +64,10 @@ from zkpy.recipes.shared.watches import Watch
 log = logging.getLogger(__name__)
 
 T = TypeVar("T")
+
+_FIRST_PAUSE_S: Final = 1.0
+_PAUSE_MAX_S: Final = 600.0
+_PAUSE_WITHOUT_VALUE_MAX_S: Final = 30.0
 
 
 class Freshness(enum.Enum):
@@ -106,7 +112,7 @@ class ConfigSubscriber(Running, Generic[T]):
         """`file` holds the last good copy; each subscriber needs its own.  Without a file, a
         program that restarts has no value until a server answers.  `accept` is called with each new
         value first, and refuses it by raising.  It can try the value out, for example by opening a
-        connection pool.
+        connection pool.  After an error it is called again, with growing pauses.
 
         With `plain`, the znode holds the values as a JSON object, which another tool writes.  The
         revision is then the znode's version plus 1.
@@ -117,7 +123,9 @@ class ConfigSubscriber(Running, Generic[T]):
         self._file = None if file is None else Path(file)
         self._reporter = None if name is None else Reporter(client, self.path, name)
         self._logged_keys: set[str] = set()
-        self._loop = Loop(client, f"config {self.path}", self._step, begin=self._begin)
+        self._loop = Loop(
+            client, f"config {self.path}", self._step, begin=self._begin, offline=self._try_copy
+        )
         self._accept = None if accept is None else self._loop.callbacks.awaited(accept)
         self._plain = plain
         self._listeners: list[Callable[[Published[T]], object]] = []
@@ -134,6 +142,11 @@ class ConfigSubscriber(Running, Generic[T]):
         self.refused: Refused | None = None
         """The revision in force, if it was refused."""
         self._refused_data = b""
+        self._copy: Good[T] | None = None
+        """The file's copy, until `accept` has taken it or the server has a usable revision."""
+        self._pause_s = 0.0
+        self._retry_at: float | None = None
+        """When `accept` gets the values again on which it has failed."""
         self._problem = ""
         """The reason in `refused`, for the report.  `reconsider` does not clear it."""
         self.store_problem: OSError | ConfigError | None = None
@@ -216,10 +229,12 @@ class ConfigSubscriber(Running, Generic[T]):
 
     def _begin(self) -> None:
         self.was_read, self.refused = False, None
+        self._reset_retries()
         if self._good is not None:
             self._is_left_over = self._file is None
         elif self._file is not None:
-            self._restore(load(self._file, self.path, self.schema))
+            self._copy = load(self._file, self.path, self.schema)
+            self._try_copy()
 
     def stop(self) -> None:
         """Stop following the server. The value stays available, as stale."""
@@ -243,23 +258,45 @@ class ConfigSubscriber(Running, Generic[T]):
         self.stop()
 
     def reconsider(self) -> None:
-        """Check a refused revision again."""
+        """Check a refused revision again, at once."""
         self.refused = None
         self._loop.wake()
 
-    def _restore(self, good: Good[T] | None) -> None:
-        if good is None:
-            return
-        try:
-            self._try_out(good.document, good.published.value)
-        except InvalidConfigError as why:
-            log.warning("%s: the copy in %s is refused: %s", self.path, self._file, why)
-            return
-        self._show(good)
+    def _try_copy(self) -> float | None:
+        """Use the file's copy.  Returns the time until the next try, if one is needed."""
+        copy = self._copy
+        if copy is None:
+            return None
+        if self._time_to_retry() in (None, 0):
+            if problem := self._try_out(copy):
+                log.warning("%s: the copy in %s is refused: %s", self.path, self._file, problem)
+            else:
+                self._show(copy)
+        return self._time_to_retry()
+
+    # --- retries ------------------------------------------------------------------------------
+
+    def _reset_retries(self) -> None:
+        self._pause_s = 0.0
+        self._retry_at = None
+
+    def _next_pause(self) -> float | None:
+        """Return the pause after a failure of `accept`.  A subclass gives up with None."""
+        longest_s = _PAUSE_MAX_S if self._has_value() else _PAUSE_WITHOUT_VALUE_MAX_S
+        self._pause_s = min(max(2 * self._pause_s, _FIRST_PAUSE_S), longest_s)
+        return self._pause_s
+
+    def _time_to_retry(self) -> float | None:
+        if self._retry_at is None:
+            return None
+        return max(0.0, self._retry_at - time.monotonic())
+
+    def _has_value(self) -> bool:
+        return self._good is not None and not self._is_left_over
 
     # --- the loop -----------------------------------------------------------------------------
 
-    def _step(self, wait: Wait) -> None:
+    def _step(self, wait: Wait) -> float | None:
         breaks = self._loop.breaks
         self._loop.sync(wait, self.path)
         found = wait.follow(wait.read, self.path, self._watch.of(self.path))
@@ -270,6 +307,9 @@ class ConfigSubscriber(Running, Generic[T]):
             self._is_left_over &= not is_current
         if self._reporter is not None and found is not None and not self._loop.stopping:
             self._report(wait, self._reporter, found)
+        if found is None or self._copy is not None:
+            return self._try_copy()
+        return self._time_to_retry()
 
     def _report(self, wait: Wait, reporter: Reporter, found: Found) -> None:
         version = found[1].version
@@ -286,27 +326,44 @@ class ConfigSubscriber(Running, Generic[T]):
         What was read is in force, even if its revision is smaller than ours, as after a restore:
         a session never reads an older state than before, and a new session begins with a sync."""
         data, node = found[0], node_of(found[1])
-        if self.refused is not None and (self.refused.node, self._refused_data) == (node, data):
-            return False
         if not data and node.version == 0:
             self._problem = ""
+            if self._copy is None:
+                self._reset_retries()
             return self._good is None
-        try:
-            good = self._examine(self._decode(found), node)
-        except ConfigError as why:
-            log.error("%s: version %s is refused: %s", self.path, node.version, why)
-            good = self._search_history(wait, node, data)
-            self._problem = str(why) or repr(why)
-            with self._loop.change():
-                self.refused, self._refused_data = Refused(node, str(why)), data
-                if good is self._good:  # The history has confirmed the value of an earlier start.
-                    good, self._is_left_over = None, False
-        else:
-            self.refused, self._problem = None, ""
-        if good is not None:
+        refused = self.refused
+        if refused is None or (refused.node, self._refused_data) != (node, data):
+            self._reset_retries()
+        elif self._time_to_retry() != 0:
+            return False
+        good, problem = self._choose(wait, found)
+        self._retry_at = None
+        if good is not self._copy:
+            self._copy = None
+        is_ours = bool(good and self._good and good.document == self._good.document)
+        if good is not None and not is_ours and (failure := self._try_out(good)):
+            log.error("%s: revision %s is refused: %s", self.path, good.node.version, failure)
+            good = None
+            problem = problem or failure
+        self._problem = problem
+        with self._loop.change():
+            self.refused = Refused(node, problem) if problem else None
+            self._refused_data = data if problem else b""
+            if is_ours and problem:  # The history has confirmed the value of an earlier start.
+                self._is_left_over = False
+        if good is not None and not is_ours:
             self._keep(good)
             self._show(good)
-        return not self._problem
+        return not problem
+
+    def _choose(self, wait: Wait, found: Found) -> tuple[Good[T] | None, str]:
+        """Return the revision to use, and the reason if it is not the one in force."""
+        node = node_of(found[1])
+        try:
+            return self._examine(self._decode(found), node), ""
+        except ConfigError as why:
+            log.error("%s: version %s is refused: %s", self.path, node.version, why)
+            return self._search_history(wait, node) or self._copy, str(why) or repr(why)
 
     def _decode(self, found: Found) -> Document:
         data, stat = found
@@ -314,17 +371,16 @@ class ConfigSubscriber(Running, Generic[T]):
             return decode_plain(data, stat.version, stat.mtime)
         return decode_version(data, stat.version)
 
-    def _examine(self, document: Document, node: Node) -> Good[T] | None:
-        """Check a revision; None if it is the one that we have.  Raises ConfigError."""
+    def _examine(self, document: Document, node: Node) -> Good[T]:
+        """Check a revision with the schema.  Raises ConfigError."""
         if self._good is not None and self._good.document == document:
-            return None
-        new = published(document, self.schema)
-        self._try_out(document, new.value)
-        return Good(Node(node.born, document.revision), document, new)
+            return self._good
+        return Good(Node(node.born, document.revision), document, published(document, self.schema))
 
-    def _search_history(self, wait: Wait, node: Node, refused_data: bytes) -> Good[T] | None:
-        """Return the newest usable revision, if this subscriber has no value."""
-        if self._plain or (self._good is not None and not self._is_left_over):
+    def _search_history(self, wait: Wait, node: Node) -> Good[T] | None:
+        """If this subscriber has no value, return the newest revision that fits the schema and was
+        not rolled back."""
+        if self._plain or self._has_value():
             return None
         folder = f"{self.path}/{HISTORY}"
         try:
@@ -332,21 +388,35 @@ class ConfigSubscriber(Running, Generic[T]):
         except NoAuthError:
             log.warning("%s: this client may not look for an earlier revision", folder)
             return None
+        restored = 0
         for revision in reversed(revisions):
+            if restored and revision > restored:
+                continue
             try:
                 found = wait.read(f"{folder}/{history_name(revision)}")
-                if found is not None and found[0] != refused_data:
-                    return self._examine(decode_version(found[0], revision), node) or self._good
+                if found is not None:
+                    document = decode_version(found[0], revision)
+                    restored = document.restores
+                    return self._examine(document, node)
             except (ConfigError, NoAuthError) as why:
-                log.warning("%s: revision %s cannot be used either: %r", self.path, revision, why)
+                log.warning("%s: revision %s cannot be used: %r", folder, revision, why)
         return None
 
-    def _try_out(self, document: Document, value: T) -> None:
-        for key in find_unknown_keys(self.schema, document.values, value, self._logged_keys):
+    def _try_out(self, good: Good[T]) -> str:
+        """Call `accept`.  If it fails, plan the next try and return the reason."""
+        values, value = good.document.values, good.published.value
+        for key in find_unknown_keys(self.schema, values, value, self._logged_keys):
             self._logged_keys.add(key)
             log.warning("%s: the schema does not know the key %r, and ignores it", self.path, key)
-        if self._accept is not None:
-            check_value(self._accept, value, document.values)
+        self._retry_at = None
+        try:
+            if self._accept is not None:
+                check_value(self._accept, value, values)
+        except ConfigError as why:
+            if (pause_s := self._next_pause()) is not None:
+                self._retry_at = time.monotonic() + pause_s
+            return str(why) or repr(why)
+        return ""
 
     def _keep(self, good: Good[T]) -> None:
         """Write the file. An error is logged and does not hold back the revision; the next revision
@@ -365,6 +435,7 @@ class ConfigSubscriber(Running, Generic[T]):
 
     def _show(self, good: Good[T]) -> None:
         log.info("%s: using revision %s", self.path, good.published.revision)
+        self._copy = None
         with self._telling:
             with self._loop.change():
                 self._good, self._is_left_over = good, False

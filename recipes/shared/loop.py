@@ -66,9 +66,11 @@ class Loop:
         broken: Callable[[], object] = nothing,
         *,
         begin: Callable[[], object] = nothing,
+        offline: Callable[[], float | None] = nothing,
     ) -> None:
         """`broken` is called in the loop's thread after the connection was lost, and after a
-        restart.  Each `start` that is not refused calls `begin`, while there is no thread."""
+        restart.  Each `start` that is not refused calls `begin`, while there is no thread.
+        `offline` takes the place of `step` while the session is not confirmed."""
         self.client, self.session, self.name = client, Session.of(client), name
         self.callbacks = Callbacks()
         """Wraps the program's callbacks, so that they use the event loop of each start."""
@@ -79,6 +81,7 @@ class Loop:
         """Whether this client has no last zxid: at the start, and after the end of a session.  A
         member that lags behind may then show it an older state than it has seen."""
         self._step, self._broken, self._begin = step, broken, begin
+        self._offline = offline
         self._event = Signal()
         self._mutex = threading.RLock()
         self._readers: dict[Wait, None] = {}
@@ -322,7 +325,7 @@ class Loop:
             if self.session.confirms:
                 return self._call_step()
             # The trust may run out and return before the listeners are told of either.
-            return POLL_S if self.session.state is State.CONFIRMED else None
+            return POLL_S if self.session.state is State.CONFIRMED else self._offline()
         except (CancelledError, ConnectionClosedError):
             return None
         except (*UNKNOWN_OUTCOME, NotReadOnlyCallError) as why:

@@ -99,6 +99,12 @@ def test_a_configuration_is_edited_and_rolled_back(page, client):
         assert (subscriber.revision, subscriber.value) == (3, first)
         assert page.run("document.querySelectorAll('main img').length") == 0
     page.see("No subscriber with a name")
+    for port in (80, 81):
+        publisher.publish({"zkpy:text": f"{HOSTILE}\nlisten {port};\n"})
+    page.see("revision 5 is in force")
+    page.click("Changes of revision 5")
+    page.see("+ listen 81;")
+    page.click("Close")
     client.delete("/till", recursive=True)
 
 

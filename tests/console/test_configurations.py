@@ -5,7 +5,7 @@ import base64
 from tests.console.test_rights import ANN, ANNS, create
 from tests.console.test_stores import ask
 from tests.server.all_ports import serving
-from zkpy.formats.configurations import KEEP, Document, decode, encode
+from zkpy.formats.configurations import KEEP, Document, Report, decode, encode
 from zkpy.wire.codes import OpCode
 from zkpy.wire.records import OPEN_ACL, SetACLRequest, SetDataRequest
 
@@ -76,3 +76,18 @@ async def test_an_open_copy_of_a_protected_configuration_is_pointed_out(tmp_path
         await edit(clients, b"{}", 1)
         history = (await ask(clients, "node", path="/c", login=ANN))["configuration"]["history"]
         assert [row["is_more_open"] for row in history] == [False, True]
+
+
+async def test_the_list_of_uses_warns_of_a_refusal(tmp_path):
+    async with serving(tmp_path) as clients:
+        client = await plant(clients)
+        for path in ("/c/subscribers", "/c/subscribers/a"):
+            await create(client, path, ANNS)
+        for path, data, level, words in (
+            ("/c/subscribers/a", encode(Report("web", 1, 1, "")), "well", "in force"),
+            ("/c/subscribers/a", encode(Report("web", 0, 1, "no")), "care", "refused by 1"),
+            ("/c", b"by hand", "bad", "another tool"),
+        ):
+            await client.request(OpCode.SET_DATA, SetDataRequest(path, data, -1))
+            (use,) = (await ask(clients, "uses", below="/", login=ANN))["uses"]
+            assert use["level"] == level and words in use["says"]

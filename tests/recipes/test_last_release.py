@@ -72,6 +72,7 @@ def test_protected_configuration_with_a_named_subscriber(old, new):
         old("assert config.ConfigPublisher(client, '/c', Settings, keep=1).rollback(1) == 2")
         subscriber.wait(revision=2, timeout=LIMIT_S)
     assert publisher.rollback(2) == 3
+    old("assert config.ConfigPublisher(client, '/c', Settings).current().revision == 3")
     assert new.get_acls("/c/history/0000000002")[0] == acl
 
 

@@ -8,7 +8,7 @@ The table of commands is in `main`.  These modules are no commands of their own:
 
     of the shell  shell_commands
     of check      port_table
-    of config     config_watch, values_file
+    of config     config_compare, config_watch, values_file
     of log        log_selection
     of dump, load subtrees
     of lock       process_group, terminal, watchdog

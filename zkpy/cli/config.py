@@ -1,30 +1,31 @@
 """`zkpy config`: published configurations from the shell, as thin commands on the recipe."""
 
 import contextlib
-import difflib
-import json
 import logging
 import os
 import pkgutil
+import signal
 import socket
 import sys
 import time
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from pathlib import Path
-from typing import Any, BinaryIO, Final
+from typing import Any, BinaryIO, Final, NoReturn
 
 import click
 from kazoo.exceptions import KazooException, NoAuthError
 
-from zkpy.cli.child import check_command, refuse, tell
-from zkpy.cli.config_watch import Watcher, format_values
+from zkpy.cli.child import ENDING, check_command, refuse, tell
+from zkpy.cli.client.link import NotConnected
+from zkpy.cli.config_compare import are_same, list_changes, why_no_rollback
+from zkpy.cli.config_watch import COMMAND_TIMEOUT_S, Watcher, check_suffix, format_values
 from zkpy.cli.formatting import append_to_files, escape_controls, quote_data, show_time
 from zkpy.cli.numbers import Number, Whole
 from zkpy.cli.recipe_client import Connection, connection_options, end_session, parse_path
 from zkpy.cli.refusals import explain
 from zkpy.cli.values_file import FILE_BYTES_MAX, FORMATS, read_values
-from zkpy.formats.configurations import SUBSCRIBERS, guess_keep
+from zkpy.formats.configurations import HISTORY, SUBSCRIBERS, guess_keep, history_name, text_of
 from zkpy.recipes.config import (
     ConfigError,
     ConfigPublisher,
@@ -36,6 +37,7 @@ from zkpy.recipes.config import (
     Schema,
     TimeUp,
 )
+from zkpy.recipes.config.document import decode
 from zkpy.recipes.config.reports import read_reports
 from zkpy.recipes.config.unknown_keys import find_unknown_keys
 from zkpy.recipes.shared.wait import Wait
@@ -76,8 +78,9 @@ def config() -> None:
 @click.argument("file", type=click.File("rb"))
 @click.option(
     "--format",
-    type=click.Choice(["json", "toml", "yaml"]),
-    help="The format of FILE, if its name does not tell.",
+    type=click.Choice(["json", "toml", "yaml", "text"]),
+    help="The format of FILE, if its name does not tell. With text, any file in UTF-8 is "
+    "published as it is.",
 )
 @click.option(
     "--expected",
@@ -106,10 +109,12 @@ def publish(
 ) -> None:
     """Publish the values in FILE, and print the number of the new revision.
 
-    FILE is JSON, TOML or YAML, and replaces all values. The name - stands for standard input.
+    FILE is JSON, TOML, YAML or text, and replaces all values. The name - means standard input.
     """
     if dry_run and wait_s:
         raise click.UsageError("--dry-run publishes nothing, so leave --wait out.")
+    if schema and format == "text":
+        raise click.UsageError("A schema cannot check text, so leave --schema out.")
     values = _read_file(file, format, schema)
     with _connect(connection, path) as publisher:
         if expected is None:
@@ -132,22 +137,30 @@ def rollback(
 ) -> None:
     """Publish the values of REVISION again, and print the number of the new revision.
 
-    The default is the revision before the one in force.
+    The default is the revision before the one in force. If its values were rolled back, or may have
+    been, the command publishes nothing and asks for REVISION.
     """
     with _connect(connection, path) as publisher:
-        revision = revision or _previous(publisher)
-        write = partial(_for_writing(publisher).rollback, revision, note=note)
+        expected = None
+        if revision is None:
+            expected = _require_revision(publisher)
+            revision = _choose_rollback(publisher, expected)
+        write = partial(_for_writing(publisher).rollback, revision, expected=expected, note=note)
         _publish_and_wait(publisher, write, wait_s)
 
 
-@config.command(short_help="Print the values as JSON.")
+@config.command(short_help="Print the values as JSON, or the text.")
 @path_argument
 @click.argument("revision", type=Whole(1), required=False)
 @connection_options
 def get(path: str, revision: int | None, connection: Connection) -> None:
-    """Print the values in force, or the values of REVISION, as JSON."""
+    """Print the values in force, or the values of REVISION, as JSON. Text is printed as it is."""
     with _connect(connection, path) as publisher:
-        click.echo(format_values(_read_revision(publisher, revision)), nl=False)
+        data = format_values(_read_revision(publisher, revision))
+    if sys.stdout.isatty():
+        click.echo(escape_controls(data.decode().expandtabs()), nl=False)
+    else:
+        click.echo(data, nl=False)
 
 
 @config.command(short_help="List the last revisions.")
@@ -174,12 +187,12 @@ def history(path: str, connection: Connection) -> None:
 @click.argument("new", type=Whole(1), required=False)
 @connection_options
 def diff(path: str, old: int | None, new: int | None, connection: Connection) -> None:
-    """Print the difference between the revisions OLD and NEW.
+    """Print the values or lines that differ between the revisions OLD and NEW.
 
     By default, NEW is the revision in force, and OLD is the revision before it.
     """
     with _connect(connection, path) as publisher:
-        old = old or _previous(publisher)
+        old = old or _previous(publisher, _require_revision(publisher))
         before, after = _read_revision(publisher, old), _read_revision(publisher, new)
         _print_difference(before, after, f"revision {old}", f"revision {new or 'in force'}")
 
@@ -202,25 +215,40 @@ def status(path: str, connection: Connection) -> None:
             _print_table(rows)
 
 
-@config.command(short_help="Keep a file up to date, and run a command at each revision.")
+@config.command(short_help="Keep a file up to date, and run a command at each change.")
 @path_argument
 @click.option(
     "--file",
     type=click.Path(dir_okay=False, path_type=Path),
-    help="The file for the values, as JSON. An existing file keeps its permissions; a new one can "
-    "be read only by its owner.",
+    help="The file for the values as JSON, or for the text. An existing file keeps its "
+    "permissions; a new one can be read only by its owner.",
 )
 @click.option("--name", help="Report to `status` and `publish --wait` under this name.")
+@click.option(
+    "--command-timeout",
+    "timeout_s",
+    type=Number(0.1, 86400),
+    metavar="SECONDS",
+    help=f"End COMMAND after this time, as a failure. The default is {COMMAND_TIMEOUT_S}.",
+)
 @connection_options
 @click.argument("command", metavar="[-- COMMAND]", nargs=-1, type=click.UNPROCESSED)
 def watch(
-    path: str, file: Path | None, name: str | None, connection: Connection, command: tuple[str, ...]
+    path: str,
+    file: Path | None,
+    name: str | None,
+    timeout_s: float | None,
+    connection: Connection,
+    command: tuple[str, ...],
 ) -> None:
-    """Replace a file atomically at the start and at each revision, and then run COMMAND.
+    """Keep the revision in force in a file, and run COMMAND whenever the file's bytes change.
 
-    COMMAND checks or reloads the file, and ends. If it fails, the revision is refused and the file
-    is put back. Without --file, each revision is printed as a line of JSON.
+    COMMAND checks or reloads the file, and ends. If it fails, the file is put back, COMMAND runs
+    again, and the revision is tried again later. Without --file, each revision is printed as a line
+    of JSON. If no server answers, this command waits for one.
     """
+    if timeout_s and not command:
+        raise click.UsageError("--command-timeout needs a COMMAND.")
     if command and file is None:
         raise click.UsageError("COMMAND needs --file, from which it can read the values.")
     if command:
@@ -228,13 +256,20 @@ def watch(
     if file is not None:
         _check_target(file)
     append_to_files()
-    with _connect(connection, path, logging.INFO) as publisher:
+    timeout_s = timeout_s or COMMAND_TIMEOUT_S
+    for number in ENDING:
+        signal.signal(number, lambda *_: sys.exit(0))
+    with _connect(connection, path, logging.INFO, waits_for_server=True) as publisher:
         try:
-            watcher = Watcher(publisher.client, publisher.path, name, file, command)
+            watcher = Watcher(publisher.client, publisher.path, name, file, command, timeout_s)
         except ValueError as why:
             raise click.BadParameter(str(why), param_hint="--name") from None
-        if not _in_force(publisher):
-            tell(f"waiting for the first revision of {path}")
+        with contextlib.suppress(FormatError, InvalidConfigError):  # The watcher reports these.
+            found = publisher.current()
+            if found is None:
+                tell(f"waiting for the first revision of {path}")
+            elif file is not None:
+                check_suffix(file, found.value)
         watcher.run()
 
 
@@ -244,7 +279,9 @@ def watch(
 def _read_file(file: BinaryIO, format: str | None, schema_name: str | None) -> dict[str, Any]:
     format = format or FORMATS.get(Path(file.name).suffix.lower())
     if format is None:
-        raise click.UsageError(f"The name {file.name} does not tell the format: add --format.")
+        raise click.UsageError(
+            f"The name {file.name} does not tell the format: add --format text, json, toml or yaml."
+        )
     try:
         values = Schema(dict).read(read_values(file.read(FILE_BYTES_MAX + 1), format))
         if schema_name is not None:
@@ -266,8 +303,6 @@ def _import_schema(name: str) -> Schema[Any]:
 
 def _check_target(file: Path) -> None:
     folder = file.resolve().parent
-    if file.suffix.lower() == ".toml":
-        raise click.BadParameter("the file gets JSON, which is not TOML", param_hint="--file")
     if file.exists() and not file.is_file():
         raise click.BadParameter(f"{file} is not a regular file", param_hint="--file")
     if not (folder.is_dir() and os.access(folder, os.W_OK)):
@@ -279,14 +314,23 @@ def _check_target(file: Path) -> None:
 
 @contextlib.contextmanager
 def _connect(
-    connection: Connection, path: str, log_level: int = logging.WARNING
+    connection: Connection,
+    path: str,
+    log_level: int = logging.WARNING,
+    *,
+    waits_for_server: bool = False,
 ) -> Iterator[Publisher]:
     """Connect for the length of the block, and turn its errors into messages."""
     logging.basicConfig(level=log_level, format="zkpy: %(message)s")
     client = connection.make_client()
     try:
-        connection.start(client)
-        yield ConfigPublisher(client, path, dict, timeout=ANSWER_S)
+        try:
+            connection.start(client)
+        except NotConnected as why:
+            if not waits_for_server:
+                raise
+            tell(f"{why}; waiting for a server")
+        yield ConfigPublisher(client, path, dict, timeout=None if waits_for_server else ANSWER_S)
     except NoAuthError as why:
         reason = str(why) or f"{path}: the ACL does not permit this"
         refuse(f"{reason}; use --auth", EXIT_FAILED)
@@ -325,12 +369,35 @@ def _require_revision(publisher: Publisher) -> int:
     return revision
 
 
-def _previous(publisher: Publisher) -> int:
-    in_force = _require_revision(publisher)
+def _previous(publisher: Publisher, in_force: int) -> int:
     earlier = [revision for revision in publisher.history() if revision < in_force]
     if not earlier:
         raise NotPublishedError(f"{publisher.path} has no revision before {in_force}")
     return earlier[-1]
+
+
+def _choose_rollback(publisher: Publisher, in_force: int) -> int:
+    """Return the revision before the one in force, or exit if it may have been rolled back."""
+    previous = _previous(publisher, in_force)
+    copies = {}
+    for revision in publisher.history():
+        path = f"{publisher.path}/{HISTORY}/{history_name(revision)}"
+        try:
+            with Wait(publisher.client, ANSWER_S) as wait:
+                found = wait.persist(partial(wait.read, path))
+            copies[revision] = decode(found[0] if found else b"")
+        except (FormatError, NoAuthError):
+            _ask_for_number(f"revision {revision} cannot be read")
+    if previous not in copies:
+        _ask_for_number(f"revision {previous} has left the history")
+    if reason := why_no_rollback(list(copies.values()), copies[previous]):
+        _ask_for_number(reason)
+    return previous
+
+
+def _ask_for_number(reason: str) -> NoReturn:
+    advice = "add the number of the revision that you want, from `zkpy config history`"
+    refuse(f"nothing was published, because {reason}: {advice}", EXIT_FAILED)
 
 
 def _read_revision(publisher: Publisher, revision: int | None) -> dict[str, Any]:
@@ -423,14 +490,16 @@ def _print_table(rows: Iterable[list[str]]) -> None:
         click.echo("  ".join(map(str.ljust, row, widths)).rstrip())
 
 
-def _print_difference(old: object, new: object, old_name: str, new_name: str) -> None:
-    def lines_of(values: object) -> list[str]:
-        return json.dumps(values, indent=2, sort_keys=True, ensure_ascii=False).split("\n")
-
-    lines = list(
-        difflib.unified_diff(lines_of(old), lines_of(new), old_name, new_name, lineterm="")
-    )
-    if lines:
-        click.echo(escape_controls("\n".join(lines)))
-    else:
+def _print_difference(
+    old: dict[str, Any], new: dict[str, Any], old_name: str, new_name: str
+) -> None:
+    if are_same(old, new):
         tell("the values are the same")
+        return
+    if old and (text_of(old) is None) != (text_of(new) is None):
+        lines = ["One is a text file, and the other has keys with values."]
+    else:
+        lines = list(list_changes(old, new)) or [
+            "Only white space or the nesting of lists differs."
+        ]
+    click.echo(escape_controls("\n".join([f"--- {old_name}", f"+++ {new_name}", *lines])))

@@ -1,26 +1,45 @@
 """The work of `zkpy config watch`: a subscriber that prints its values, or keeps them in a file."""
 
+import contextlib
 import json
+import os
 import queue
 import signal
 import subprocess
+import threading
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 import click
 from kazoo.client import KazooClient
 
-from zkpy.cli.child import ENDING, pass_on, tell, wait_for
+from zkpy.cli.child import ENDING, exit_code, tell, wait_for
+from zkpy.formats.configurations import text_of
 from zkpy.recipes.config import ConfigSubscriber
 from zkpy.recipes.config.store import replace_file
 
+COMMAND_TIMEOUT_S: Final = 60
+GRACE_S: Final = 5.0
+"""The time between SIGTERM and SIGKILL, and the time limit once the watcher is stopping."""
+HEALTHY_PAUSES_S: Final = (5.0, 10.0, 20.0, 40.0)
+"""The pauses between tries while the command works with the old file.  Each try may restart the
+program twice, and systemd refuses a sixth start within ten seconds."""
 
-def format_values(values: dict[str, Any]) -> str:
-    """Return JSON in ASCII, which is safe for a terminal and needs no choice of an encoding."""
-    return json.dumps(values, indent=2) + "\n"
+
+def format_values(values: dict[str, Any]) -> bytes:
+    """Return a text file as it was published, and other values as JSON in ASCII."""
+    text = text_of(values)
+    if text is None:
+        text = json.dumps(values, indent=2) + "\n"
+    return text.encode(errors="backslashreplace")
 
 
-class Watcher:
+def check_suffix(file: Path, values: dict[str, Any]) -> None:
+    if file.suffix.lower() == ".toml" and text_of(values) is None:
+        raise click.UsageError(f"{file} would get JSON, not TOML: publish with --format text")
+
+
+class Watcher(ConfigSubscriber[dict[str, Any]]):
     def __init__(
         self,
         client: KazooClient,
@@ -28,56 +47,103 @@ class Watcher:
         name: str | None,
         file: Path | None,
         command: tuple[str, ...],
+        timeout_s: float,
     ) -> None:
-        self._file, self._command = file, command
+        super().__init__(client, path, dict, accept=self._deliver, name=name)
+        self._target = file
+        self._command = command
+        self._timeout_s = timeout_s
         self._child: subprocess.Popen[bytes] | None = None
         self._news = queue.SimpleQueue[dict[str, Any] | None]()
         """Values to print.  None ends the run."""
-        self._subscriber = ConfigSubscriber(client, path, dict, accept=self._accept, name=name)
+        self._works_with_old_file = False
+        self._healthy_pauses = iter(HEALTHY_PAUSES_S)
 
     def run(self) -> None:
         """Follow the configuration until a signal ends this process."""
         for number in ENDING:
             signal.signal(number, self._on_signal)
-        with self._subscriber:
+        with self:
             while (values := self._news.get()) is not None:
                 click.echo(json.dumps(values))
 
     def _on_signal(self, number: int, frame: object) -> None:
         self._news.put(None)
-        if (child := self._child) is not None:
-            pass_on(number, child)
+        self._timeout_s = min(self._timeout_s, GRACE_S)
+        self._signal_command(number)
 
-    def _accept(self, values: dict[str, Any]) -> None:
-        if self._file is None:
+    def _reset_retries(self) -> None:
+        super()._reset_retries()
+        self._healthy_pauses = iter(HEALTHY_PAUSES_S)
+
+    def _next_pause(self) -> float | None:
+        if not self._works_with_old_file:
+            return super()._next_pause()
+        pause_s = next(self._healthy_pauses, None)
+        if pause_s is None:
+            tell("the command works only with the old file, which stays until the next publish")
+        return pause_s
+
+    def _deliver(self, values: dict[str, Any]) -> None:
+        self._works_with_old_file = False
+        if self._target is None:
             self._news.put(values)
         else:
-            self._install(self._file.resolve(), format_values(values).encode())
+            check_suffix(self._target, values)
+            self._install(self._target.resolve(), format_values(values))
 
     def _install(self, file: Path, data: bytes) -> None:
-        """Replace the file and run the command.  If the command fails, put the file back."""
-        previous, stat = None, None
-        if file.exists():
-            previous, stat = file.read_bytes(), file.stat()
-        replace_file(file, data, like=stat)
+        """Put the data in force.  If the command fails, put the old file in force again."""
+        previous = _read(file)
         try:
-            self._run_command()
-        except OSError as why:
-            if previous == data and not self._subscriber.revision:
-                # After a boot, the program may not run yet.  An older revision would not help.
-                tell(f"{why}, but {file} had these values before, and keeps them")
-                return
-            if previous is None:
-                file.unlink(missing_ok=True)
-            else:
-                replace_file(file, previous, like=stat)
+            self._apply(file, data)
+        except OSError:
+            if _read(file) != previous:
+                try:
+                    self._apply(file, previous)
+                except OSError as why:
+                    tell(f"going back to the old {file} has failed, too: {why}")
+                else:
+                    self._works_with_old_file = True
             raise
 
+    def _apply(self, file: Path, data: bytes | None) -> None:
+        """Write or remove the file, and run the command unless it has succeeded since the last
+        change.  A marker on disk remembers that, because this process may be killed in between."""
+        marker = file.with_name(f".{file.name}.pending")
+        if data != _read(file):
+            marker.touch()
+            if data is None:
+                file.unlink()
+            else:
+                replace_file(file, data, like=file.stat() if file.exists() else None)
+        if self._command and marker.exists():
+            self._run_command()
+        marker.unlink(missing_ok=True)
+
     def _run_command(self) -> None:
-        if not self._command:
-            return
-        self._child = subprocess.Popen(self._command)
-        code = wait_for(self._child)
+        name, timeout_s = self._command[0], self._timeout_s
+        self._child = child = subprocess.Popen(self._command, process_group=0)
+        waiter = threading.Thread(target=wait_for, args=[child], daemon=True)
+        waiter.start()
+        waiter.join(timeout_s)
+        is_late = waiter.is_alive()
+        if is_late:
+            for number in (signal.SIGTERM, signal.SIGKILL):
+                self._signal_command(number)
+                waiter.join(GRACE_S)
         self._child = None
-        if code != 0:
-            raise ChildProcessError(f"{self._command[0]} has ended with exit code {code}")
+        if is_late:
+            raise TimeoutError(f"{name} has not ended within {timeout_s:g} s (--command-timeout)")
+        if code := exit_code(child.returncode):
+            raise ChildProcessError(f"{name} has ended with exit code {code}")
+
+    def _signal_command(self, number: int) -> None:
+        if (child := self._child) is not None:
+            # macOS answers with EPERM if the group has only zombies.
+            with contextlib.suppress(ProcessLookupError, PermissionError):
+                os.killpg(child.pid, number)
+
+
+def _read(file: Path) -> bytes | None:
+    return file.read_bytes() if file.exists() else None

@@ -1,4 +1,4 @@
-"""Reads the values for `zkpy config publish` from a file in JSON, TOML or YAML.
+"""Reads the values for `zkpy config publish` from a file in JSON, TOML or YAML, or a text file.
 
 No error quotes a line of the file, because a line may hold a secret.
 """
@@ -9,7 +9,7 @@ import tomllib
 from collections.abc import Iterable
 from typing import Any, Final
 
-from zkpy.formats.configurations import MAX_BYTES
+from zkpy.formats.configurations import MAX_BYTES, TEXT_KEY
 from zkpy.recipes.config.schema import plain_of
 
 FORMATS: Final = {".json": "json", ".toml": "toml", ".yaml": "yaml", ".yml": "yaml"}
@@ -27,6 +27,10 @@ def read_values(data: bytes, format: str) -> dict[str, Any]:
     if len(data) > FILE_BYTES_MAX:
         raise ValueError(f"the file has more than {FILE_BYTES_MAX:,} bytes")
     try:
+        if format == "text":
+            if not data:
+                raise ValueError("the file is empty: to publish no settings, put a line end in it")
+            return {TEXT_KEY: data.decode()}
         text = re.sub("\r\n?", "\n", data.decode(json.detect_encoding(data)))
     except UnicodeDecodeError as why:
         line = data.count(b"\n", 0, why.start) + 1

@@ -11,6 +11,7 @@ from typing import Any, Final
 import attrs
 
 from zkpy.base.errors import ZkError
+from zkpy.base.words import counted
 from zkpy.console.members import BAD, CARE
 from zkpy.console.tree import AT_ONCE, SHOWN_BYTES, Reader, Refused, refusal_of
 from zkpy.console.znode_purposes import ROWS_MAX, TIME_MS_MAX, Purpose
@@ -20,7 +21,13 @@ from zkpy.state.paths import prefix_of
 from zkpy.wire.codes import CreateMode, ErrorCode, OpCode, Perm
 from zkpy.wire.jute import Record
 from zkpy.wire.operations import MultiRequest
-from zkpy.wire.records import CreateRequest, DeleteRequest, ErrorResponse, SetDataRequest
+from zkpy.wire.records import (
+    CreateRequest,
+    DeleteRequest,
+    ErrorResponse,
+    ExistsRequest,
+    SetDataRequest,
+)
 
 _STATES: Final = ("refused", "behind", "current")
 """The order in which the page lists subscribers."""
@@ -35,6 +42,7 @@ class Edit:
     at: int
     by: str
     note: str
+    restores: int = 0
 
 
 def _copy_path(path: str, revision: int) -> str:
@@ -62,19 +70,50 @@ async def is_configuration(reader: Reader, path: str) -> bool:
     return bool(revisions and await _read_header(reader, _copy_path(path, revisions[-1])))
 
 
+async def warn_of_refusals(reader: Reader, path: str, use: Purpose | None) -> Purpose | None:
+    """Return a znode's entry in the list of uses, with a warning if subscribers refuse it."""
+    if not await is_configuration(reader, path):
+        return use
+    try:
+        found = await reader.client.request(OpCode.EXISTS, ExistsRequest(path, False))
+    except ZkError as why:
+        if why.code not in (ErrorCode.NO_NODE, ErrorCode.NO_AUTH):
+            raise
+        return None
+    version = found.stat.version
+    subscribers = await _list_subscribers(reader, prefix_of(path) + SUBSCRIBERS, version)
+    is_overwritten = await _is_overwritten(reader, path, version)
+    return _add_warning(use, path, subscribers, is_overwritten=is_overwritten)
+
+
+async def _is_overwritten(reader: Reader, path: str, version: int) -> bool:
+    header = await _read_header(reader, path)
+    return header is None or header.revision < version
+
+
+def _add_warning(
+    use: Purpose | None, path: str, subscribers: list[dict[str, Any]], *, is_overwritten: bool
+) -> Purpose | None:
+    if is_overwritten:
+        says = "Subscribers refuse this znode, which another tool has written. Edit or roll back."
+        return Purpose("Configuration", path, says, BAD)
+    refusals = [row["state"] for row in subscribers].count("refused")
+    if use is None or not refusals:
+        return use
+    says = f"{use.says}; refused by {counted(refusals, 'subscriber')}"
+    return attrs.evolve(use, says=says, level=CARE)
+
+
 async def add_details(reader: Reader, node: dict[str, Any]) -> None:
     """Add the history and the subscribers to what `Reader.read` has returned."""
     path, version = node["path"], node["stat"]["version"]
-    header = await _read_header(reader, path)
-    is_overwritten = header is None or header.revision < version
+    is_overwritten = await _is_overwritten(reader, path, version)
     folder = prefix_of(path) + SUBSCRIBERS
     subscribers = await _list_subscribers(reader, folder, version)
     states = [row["state"] for row in subscribers]
-    if is_overwritten:
-        says = "Subscribers refuse this znode, which another tool has written. Edit or roll back."
-        node["use"] = attrs.asdict(Purpose("Configuration", path, says, BAD))
-    elif "refused" in states and node["use"] is not None:
-        node["use"]["level"] = CARE
+    use = Purpose(**node["use"]) if node["use"] else None
+    if use := _add_warning(use, path, subscribers, is_overwritten=is_overwritten):
+        node["use"] = attrs.asdict(use)
     node["configuration"] = {
         "is_overwritten": is_overwritten,
         "history": await _list_history(reader, path),
@@ -82,6 +121,12 @@ async def add_details(reader: Reader, node: dict[str, Any]) -> None:
         "subscribers": subscribers[:ROWS_MAX],
         "counts": {state: states.count(state) for state in _STATES},
     }
+
+
+def list_reports(reader: Reader, path: str) -> tuple[str, list[str]]:
+    """Return the folder of a configuration's reports, and the first reports in it."""
+    folder = prefix_of(path) + SUBSCRIBERS
+    return folder, [f"{folder}/{name}" for name in islice(reader.names(folder), ROWS_MAX)]
 
 
 async def _list_history(reader: Reader, path: str) -> list[dict[str, Any]]:
@@ -136,7 +181,7 @@ async def roll_back(reader: Reader, path: str, revision: object, how: Edit) -> d
         values = formats.decode(await reader.data_of(_copy_path(path, revision))).values
     except ValueError:
         raise Refused(404, f"The history has no revision {revision} that you may read.") from None
-    how = attrs.evolve(how, note=how.note or f"rollback to {revision}")
+    how = attrs.evolve(how, note=how.note or f"rollback to {revision}", restores=revision)
     return await _publish(reader, path, values, how)
 
 
@@ -145,7 +190,9 @@ async def _publish(reader: Reader, path: str, values: dict[str, Any], how: Edit)
     await reader.rest()
     try:
         data = formats.encode(
-            Document(revision, uuid.uuid4().hex, how.at, how.by, how.note, values)
+            Document(
+                revision, uuid.uuid4().hex, how.at, how.by, how.note, values, restores=how.restores
+            )
         )
     except (ValueError, RecursionError):
         raise Refused(400, "A value cannot be written as JSON in UTF-8.") from None

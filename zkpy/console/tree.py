@@ -277,13 +277,18 @@ class Reader:
                 break
         return {"found": found, "below": below, "looked": walk.looked, "complete": walk.complete}
 
-    async def find_uses(self, below: str) -> dict[str, Any]:
-        """What the znodes at `below` and further down are used for."""
+    async def find_uses(
+        self,
+        below: str,
+        amend: Callable[["Reader", str, Purpose | None], Awaitable[Purpose | None]],
+    ) -> dict[str, Any]:
+        """What the znodes at `below` and further down are used for.  `amend` adds warnings."""
         walk, found = Walk(self, below, self.is_catalogs), list[Purpose]()
         async for path in walk.visit():
             if self.count_children(path) <= AT_ONCE:
                 names = [*self.names(path)]
                 use = await recognise(self, path, await self.data_of(path), names)
+                use = await amend(self, path, use)
                 found += [use] if use is not None else []
             if len(found) >= FOUND_MAX:
                 walk.complete = False

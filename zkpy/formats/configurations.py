@@ -9,6 +9,9 @@ Documents and reports are JSON in UTF-8:
     {"format":1,"revision":7,"id":"<32 hex>","at":1700000000000,"by":"ops","note":"","values":{...}}
     {"format":1,"name":"web-1","revision":6,"seen":7,"problem":"rate: not an int"}
 
+A rollback also has `"restores":<revision>` before its values.  The values of a text file are
+`{"zkpy:text":"..."}`.
+
 One document holds all values of a configuration, in one znode, so no reader can see half of a
 publish. Several znodes with a manifest would do the same, but need more reads per subscriber, and
 old values would have to be kept as long as a client may read an old manifest. The price of one
@@ -20,6 +23,7 @@ whole document, with its id, tells whether a subscriber has seen it before.
 """
 
 import json
+import re
 from typing import Any, Final, Literal
 
 import attrs
@@ -27,6 +31,7 @@ import attrs
 FORMAT: Final = 1
 HISTORY: Final = "history"
 SUBSCRIBERS: Final = "subscribers"
+TEXT_KEY: Final = "zkpy:text"
 MAX_BYTES: Final = 500_000
 """The largest size of a document. A publish carries the document twice, in one request of less than
 1 MiB (a server's default for jute.maxbuffer)."""
@@ -53,6 +58,8 @@ class Header:
 class Document(Header):
     """The contents of one publish, with its values in their plain form."""
 
+    restores: int = attrs.field(default=0, kw_only=True, eq=False)
+    """The revision that a rollback has published again, or 0."""
     values: dict[str, Any]
 
 
@@ -80,6 +87,8 @@ class Report:
 def encode(record: Document | Report) -> bytes:
     """Raises ValueError."""
     plain = {"format": FORMAT, **attrs.asdict(record, recurse=False)}
+    if plain.get("restores") == 0:
+        del plain["restores"]
     return json.dumps(plain, ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode()
 
 
@@ -89,7 +98,16 @@ def decode(data: bytes) -> Document:
     header = _read_fields(plain, Header)
     if not isinstance(plain.get("values"), dict):
         raise ValueError("not a configuration: values are no mapping")
-    return Document(**header, values=plain["values"])
+    return Document(**header, restores=_read_restores(plain), values=plain["values"])
+
+
+def _read_restores(plain: dict[str, Any]) -> int:
+    restores = plain.get("restores")
+    if type(restores) is int:
+        return restores
+    # Up to 0.4.0, only the default note marks a rollback.
+    noted = re.fullmatch(r"rollback to (\d{1,10})", plain["note"])
+    return int(noted[1]) if noted else 0
 
 
 def decode_header(data: bytes) -> Header:
@@ -131,7 +149,15 @@ def _refuse_constant(name: str) -> float:
 
 def is_document(plain: dict[str, Any]) -> bool:
     """Whether a JSON object is a whole document, and not only its values."""
-    return plain.keys() == {"format", *attrs.fields_dict(Document)}
+    return {*plain, "restores"} == {"format", *attrs.fields_dict(Document)}
+
+
+def text_of(values: dict[str, Any]) -> str | None:
+    """Return the text, if a text file was published."""
+    text = values.get(TEXT_KEY)
+    if len(values) == 1 and isinstance(text, str):
+        return text
+    return None
 
 
 # --- revisions -------------------------------------------------------------------------------

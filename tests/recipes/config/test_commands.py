@@ -15,6 +15,9 @@ from kazoo.security import make_digest_acl
 from tests.pages import commands
 from tests.recipes.config.settings import Settings
 from tests.waiting import LIMIT_S, until
+from zkpy.cli import config
+from zkpy.cli.client.link import NotConnected
+from zkpy.cli.config_watch import Watcher
 from zkpy.cli.main import zkpy
 from zkpy.recipes.config import ConfigPublisher, ConfigSubscriber
 
@@ -32,6 +35,7 @@ def run(server, root, tmp_path, monkeypatch, caplog):
     monkeypatch.chdir(tmp_path)
     monkeypatch.syspath_prepend(tmp_path)
     caplog.set_level(logging.NOTSET, "kazoo")  # This restores the level that the commands change.
+    monkeypatch.setattr("zkpy.cli.config.ENDING", ())  # pytest keeps its handlers of signals.
     Path("shop.toml").write_text("left = 7\n")
 
     def invoke(verb, *words, code=0):
@@ -173,3 +177,141 @@ def test_watch_without_a_file_prints_each_revision(watch, publisher):
         for left in (1, 2):
             publisher.publish({"left": left})
             assert json.loads(process.stdout.readline()) == {"left": left}
+
+
+@pytest.fixture
+def watcher(run, client, root, monkeypatch):
+    """Makes a watcher with short pauses, whose command appends the file to `loaded`."""
+    monkeypatch.setattr("zkpy.cli.config_watch.HEALTHY_PAUSES_S", (0.01,))
+    monkeypatch.setattr("zkpy.recipes.config.subscriber._FIRST_PAUSE_S", 0.01)
+
+    def make(script, timeout_s=LIMIT_S):
+        command = ("sh", "-c", f"cat file >>loaded; {script}")
+        return Watcher(client, root, None, Path("file"), command, timeout_s)
+
+    return make
+
+
+def test_the_command_runs_at_each_change_and_a_healthy_program_is_left_alone(watcher, publisher):
+    Path("file").write_text("a")
+    with watcher("! grep -q X file") as watching:
+        for text in "abbXXbc":
+            revision = publisher.publish({"zkpy:text": text})
+            if text == "X":
+                loaded = "b" + "XbXb" * (revision - 3)
+                until(lambda loaded=loaded: Path("loaded").read_text() == loaded)
+            else:
+                watching.wait(revision=revision, timeout=LIMIT_S)
+    assert Path("loaded").read_text() == "bXbXbXbXbc"
+
+
+def test_watch_goes_on_while_the_command_fails_with_both_files(watcher, publisher):
+    Path("file").write_text("a")
+    publisher.publish({"zkpy:text": "b"})
+    with watcher("grep -q bababab loaded") as watching:
+        watching.wait(timeout=LIMIT_S)
+    assert Path("loaded").read_text() == "bababab"
+
+
+def test_a_command_that_was_cut_short_runs_at_the_next_start(watcher, publisher):
+    Path("file").write_text("a")
+    publisher.publish({"zkpy:text": "b"})
+    with watcher("sleep 1000; true", timeout_s=0.1) as watching:
+        until(lambda: watching.refused)
+        assert "--command-timeout" in watching.refused.problem
+    publisher.publish({"zkpy:text": "a"})
+    with watcher("touch ran") as watching:
+        watching.wait(timeout=LIMIT_S)
+    assert Path("ran").exists() and not Path(".file.pending").exists()
+
+
+def test_watch_waits_for_a_server(run, monkeypatch):
+    def start_late(connection, client):
+        client.start_async()
+        raise NotConnected("no server answers")
+
+    monkeypatch.setattr(config.Connection, "start", start_late)
+    monkeypatch.setattr(Watcher, "run", lambda _: None)
+    assert "waiting for a server" in run("watch").stderr
+    run("get", code=1)
+
+
+def test_text_comes_back_with_the_same_bytes(run, watch, publisher):
+    data = "\ufeffA=\u00e4\r\n\tB=\x1b[1m\0\rC".encode()
+    Path("nginx.conf").write_bytes(data)
+    run("publish", "shop.toml")
+    assert "--format text" in run("watch", "--file=out.toml", code=2).stderr
+    assert "--format text" in run("publish", "nginx.conf", code=2).stderr
+    run("publish", "nginx.conf", "--format=text")
+    assert run("get").stdout_bytes == data
+    with watch("--name=web", "--file=out.toml"):
+        until(publisher.subscribers)
+    assert Path("out.toml").read_bytes() == data
+    for data, reason in ((b"", "empty"), (b"a\n\xe4", "line 2"), (b"a" * 500_000, "limit")):
+        Path("nginx.conf").write_bytes(data)
+        assert reason in run("publish", "nginx.conf", "--format=text", code=1).stderr
+
+
+@pytest.mark.parametrize(
+    ("steps", "keep", "result"),
+    [
+        ("ab", 20, "a"),
+        ("ab1", 20, None),
+        ("ab1", 2, None),
+        ("ab11", 20, None),
+        ("abc2", 20, None),
+        ("aba", 20, None),
+        ("abb", 20, None),
+        ("ab1b", 20, "a"),
+        ("ab1c", 20, "a"),
+        ("ab1bc", 20, None),
+        ("ab1c1d", 20, "a"),
+        ("ababc", 20, "b"),
+    ],
+)
+def test_rollback_without_a_number(run, client, root, steps, keep, result):
+    """A letter is a publish, and a digit is a rollback."""
+    publisher = ConfigPublisher(client, root, dict, keep=keep)
+    for step in steps:
+        if step.isdigit():
+            publisher.rollback(int(step), note="by the pipeline")
+        else:
+            publisher.publish({"mode": step})
+    if result is None:
+        assert "add the number" in run("rollback", code=1).stderr
+        assert publisher.current().revision == len(steps)
+    else:
+        run("rollback")
+        assert publisher.current().value == {"mode": result}
+
+
+def test_rollback_does_not_undo_a_rollback_that_overtakes_it(run, publisher, monkeypatch):
+    def overtake(history, target):
+        publisher.rollback(1)
+
+    for mode in "abc":
+        publisher.publish({"mode": mode})
+    monkeypatch.setattr(config, "why_no_rollback", overtake)
+    assert "revision 4 is in force" in run("rollback", code=1).stderr
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "shown"),
+    [
+        ({"pw": "SECRET"}, {"pw": "SECRET", "z": 1}, '+  "z": 1'),
+        ({"a": {"b": 1, "pw": "SECRET"}}, {"a": {"b": True, "pw": "SECRET"}}, '"a"."b": true'),
+        ({"a": ["SECRET"]}, {"a": ["x", "SECRET"]}, '+  "a"[0]: "x"'),
+        ({"a": ["x", "SECRET"]}, {"a": ["SECRET", "x"]}, "moved"),
+        ({"a": {"pw": "SECRET"}}, {"b": {"pw": "SECRET"}}, '"b"."pw": (moved'),
+        ({"zkpy:text": "P=SECRET"}, {"zkpy:text": "\ufeffP=SECRET\r\nA=1"}, "+  line 2: A=1"),
+        ({"zkpy:text": "P=SECRET"}, {"zkpy:text": "P=SECRET\n"}, "white space"),
+        ({"P": "SECRET"}, {"zkpy:text": "P=SECRET"}, "text file"),
+    ],
+)
+def test_a_difference_has_no_unchanged_value(run, publisher, old, new, shown):
+    publisher.publish(old)
+    Path("new.json").write_text(json.dumps(new))
+    preview = run("publish", "new.json", "--dry-run").output
+    publisher.publish(new)
+    for output in (preview, run("diff").output):
+        assert shown in output and "SECRET" not in output

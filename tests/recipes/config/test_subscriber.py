@@ -3,6 +3,7 @@
 import contextlib
 import shutil
 import threading
+from unittest.mock import Mock
 
 import pytest
 from kazoo.exceptions import CancelledError
@@ -207,7 +208,8 @@ def test_a_restarted_subscriber_finds_its_value_in_the_history(client, root, pub
         assert subscriber.refused and subscriber.freshness is Freshness.STALE
 
 
-def test_reconsider_checks_a_refused_revision_again(client, root, publisher):
+def test_reconsider_checks_a_refused_revision_again(client, root, publisher, monkeypatch):
+    monkeypatch.setattr(ConfigSubscriber, "_next_pause", lambda _: None)
     doors = threading.Event()
 
     def accept(new):
@@ -220,6 +222,46 @@ def test_reconsider_checks_a_refused_revision_again(client, root, publisher):
         doors.set()
         subscriber.reconsider()
         assert current(subscriber, 1) == Settings.pair(1)
+
+
+@pytest.fixture
+def flaky(monkeypatch):
+    """An `accept` that fails three times."""
+    monkeypatch.setattr("zkpy.recipes.config.subscriber._FIRST_PAUSE_S", 0.01)
+    return Mock(side_effect=[ConnectionError("the database is away")] * 3 + [None])
+
+
+@pytest.mark.parametrize("lefts", [(1, 2), (1, 2, "x")])
+def test_a_failure_of_accept_does_not_lead_to_older_values(client, root, flaky, lefts):
+    for left in lefts:
+        ConfigPublisher(client, root, dict).publish({"left": left})
+    with subscribed(client, root, accept=flaky) as subscriber:
+        assert subscriber.wait(timeout=LIMIT_S).revision == 2
+    assert [call.args[0].left for call in flaky.call_args_list] == [2] * 4
+
+
+def test_the_copy_is_tried_again_without_a_server(client, root, publisher, flaky, tmp_path):
+    publisher.publish(Settings.pair(1))
+    with subscribed(client, root, file=tmp_path / "copy") as first:
+        current(first, 1)
+    client.stop()
+    with subscribed(client, root, file=tmp_path / "copy", accept=flaky) as second:
+        until(lambda: second.revision == 1)
+    client.start(LIMIT_S)
+
+
+def test_the_pauses_grow_up_to_a_limit(client, root):
+    subscriber = ConfigSubscriber(client, root, dict)
+    assert [subscriber._next_pause() for _ in range(7)] == [1, 2, 4, 8, 16, 30, 30]
+
+
+def test_a_new_subscriber_skips_what_was_rolled_back(client, root):
+    publisher = ConfigPublisher(client, root, dict)
+    for left in (1, "x", 3):
+        publisher.publish({"left": left})
+    publisher.rollback(2, note="3 was harmful")
+    with subscribed(client, root) as subscriber:
+        assert subscriber.wait(timeout=LIMIT_S).revision == 1
 
 
 def test_deleted_and_republished_configuration_is_adopted(client, root, publisher):

@@ -1,7 +1,7 @@
 // A published configuration: its subscribers, and its history with differences and rollbacks.
 
 import { ask } from "./api.js";
-import { editableValues } from "./data.js";
+import { editableValues, isJson } from "./data.js";
 import { askFirst, button, dialog } from "./dialog.js";
 import { ago, count, fill, h, number, shown, sign, table } from "./dom.js";
 import { difference } from "./edit.js";
@@ -36,7 +36,14 @@ export function revisions({ path, stat, configuration: { history } }) {
 function compare(old, fresh) {
   const [before, after] = [old ? editableValues(old)?.text : "{}", editableValues(fresh)?.text];
   if (before === undefined || after === undefined) return h("p", { class: "quiet" }, "These values cannot be compared here: use zkpy config diff.");
-  return before === after ? h("p", { class: "quiet" }, "The values are the same.") : difference(before, after);
+  return before === after ? h("p", { class: "quiet" }, "The values are the same.") : difference(unwrap(before), unwrap(after));
+}
+
+/** A published text file is compared line by line. */
+function unwrap(json) {
+  const values = isJson(json) ? JSON.parse(json) : null;
+  const text = values?.["zkpy:text"];
+  return typeof text === "string" && Object.keys(values).length === 1 ? text : json;
 }
 
 async function showChanges(copy, earlier) {

@@ -325,11 +325,17 @@ class Console:
 
     async def _find_uses(self, reader: Reader, question: Question) -> dict[str, Any]:
         below, zxid = check_path(question.get("below")), reader.tables.zxid
-        found = await reader.find_uses(below)
+        found = await reader.find_uses(below, configurations.warn_of_refusals)
         for use in found["uses"][:WATCHED_USES_MAX]:
             path = use["path"]
             await self._watch(reader, question, SetWatches(zxid, [path], [], [path]))
             await self._watch_use(reader, question, zxid, use, path)
+            if use["kind"] == "Configuration":
+                folder, reports = configurations.list_reports(reader, path)
+                if folder in reader.tables.tree.nodes:
+                    await self._watch(
+                        reader, question, SetWatches(zxid, reports, [], [folder]), path
+                    )
         return found
 
     async def _list_sessions(self, reader: Reader, question: Question) -> dict[str, Any]:
