@@ -107,4 +107,6 @@ def test_publish_deletes_the_oldest_revisions_of_history():
 
 def test_document_has_exactly_the_known_fields():
     plain = json.loads(encode(document(1)))
-    assert list(plain) == ["format", *(each.name for each in attrs.fields(Document))]
+    assert list(plain) == ["format", "revision", "id", "at", "by", "note", "values"]
+    rollback = json.loads(encode(attrs.evolve(document(2), restores=1)))
+    assert list(rollback) == ["format", *(each.name for each in attrs.fields(Document))]
