@@ -19,6 +19,7 @@ from kazoo.security import make_digest_acl
 
 from tests.recipes.conftest import QUICK
 from tests.recipes.faults import until, until_children
+from tests.silence import silent_address
 from zkpy.recipes.aio import AsyncClient, run
 from zkpy.recipes.election import Election, LeaderWatch
 from zkpy.recipes.locks import HoldState, Lock, LockLostError, Semaphore
@@ -100,6 +101,13 @@ async def test_start_without_a_server_stops_the_client_again(proxy):
     proxy.admit()
     async with zk:
         assert await zk.exists("/")
+
+
+async def test_start_gives_a_silent_address_a_share_of_its_own_timeout(server):
+    with silent_address() as silent:
+        hosts = ",".join([silent, *[server.hosts] * 4])
+        async with AsyncClient(KazooClient(hosts, timeout=200, randomize_hosts=False)) as zk:
+            assert await zk.exists("/")
 
 
 async def test_stop_returns_on_a_silent_network(proxy):

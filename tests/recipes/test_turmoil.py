@@ -16,6 +16,7 @@ from tests.recipes.conftest import end
 from tests.recipes.servers import TICK_MS, command_of, make_server
 from tests.recipes.turmoil import SCENARIOS, Arena, Entry, most_held
 from tests.silence import silenced
+from zkpy.recipes.shared.hooks import dialing_of
 from zkpy.testing.proxy import LIMIT_S, FaultProxy
 from zkpy.testing.realserver import RealEnsemble, RealServer, leader_of
 
@@ -31,6 +32,7 @@ class Stage:
     servers: list[RealServer]
     hosts: str
     proxy: FaultProxy | None = None
+    second_proxy: FaultProxy | None = None
 
     def restart_alone(self):
         """Behind a proxy that can keep clients waiting (see `FaultProxy.doors_shut`)."""
@@ -48,7 +50,8 @@ def one(request, tmp_path_factory):
 @pytest.fixture(scope="module")
 def two_addresses(one):
     (server,) = one.servers
-    return Stage(one.servers, f"{one.proxy.hosts},{server.hosts}", one.proxy)
+    with FaultProxy(server.port) as second:
+        yield Stage(one.servers, f"{one.proxy.hosts},{second.hosts}", one.proxy, second)
 
 
 @pytest.fixture(scope="module")
@@ -85,6 +88,9 @@ def restart_all(stage, await_turns):
 
 
 def silence_one_address(stage, await_turns):
+    # These clients move to the last address of their list, so that kazoo will shuffle it anew.
+    stage.second_proxy.cut()
+    await_turns("the cut")
     with silenced(stage.proxy):
         await_turns("the start of the silence")
     await_turns("its end")
@@ -135,6 +141,7 @@ def make(stage, scenario, name, stack):
 
     def start(chroot=root):
         client = KazooClient(stage.hosts + chroot, timeout=TIMEOUT_S, connection_retry=RETRY)
+        dialing_of(client)  # A witness runs no recipe, and must get past a silent address too.
         stack.callback(end, client)
         client.start(LIMIT_S)
         return client
