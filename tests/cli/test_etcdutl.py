@@ -1,6 +1,7 @@
 """`zkpy restore` takes etcdutl's flags, and `zkpy etcd` the directories that etcdutl restores."""
 
 import json
+import re
 import shutil
 import struct
 import subprocess
@@ -123,6 +124,37 @@ def test_a_directory_of_etcdutl_beside_other_data_is_refused(tmp_path):
     imitate_etcdutl(tmp_path / "b.etcd")
     with pytest.raises(ConfigError, match="holds zkpy's data, and a snapshot"):
         find_start(START)
+
+
+def test_the_advice_after_a_copy_over_member_keeps_the_data(tmp_path):
+    home = tmp_path / "b.etcd"
+    restore("--name=b", BOTH)
+    imitate_etcdutl(tmp_path / "restored")
+    ignore = shutil.ignore_patterns("db")  # cp cannot replace the directory with that file.
+    shutil.copytree(tmp_path / "restored", home, ignore=ignore, dirs_exist_ok=True)
+    with pytest.raises(ConfigError, match="move only etcdutl's files away") as refusal:
+        find_start(START)
+    for pattern in re.findall(r"member/\S*\*\.\w+", str(refusal.value)):
+        for path in home.glob(pattern):
+            path.unlink()
+    find_start(START)
+    assert read_backup(str(home)).state.keys.get(ETCD).table.count == 3
+
+
+def test_what_is_copied_into_the_database_is_not_ignored(tmp_path, caplog):
+    database = tmp_path / "b.etcd" / DATABASE
+    restore("--name=b", BOTH)
+    restore("--data-dir=other")
+    find_start(START)
+    assert "does not read" not in caplog.text
+    for name in ("saved", "other"):
+        shutil.move(name, database)
+        with pytest.raises(ConfigError, match=f"db/{name} was copied into"):
+            find_start(START)
+        shutil.move(database / name, name)
+    (database / "notes").write_text("no backup")
+    find_start(START)
+    assert f"does not read {database}/notes" in caplog.text
 
 
 @pytest.mark.parametrize("place", ["member", "member/wal", "member/wal/own", "wal"])

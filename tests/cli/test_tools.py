@@ -113,7 +113,8 @@ def objects(*arguments):
 
 def test_log_shows_one_transaction_on_each_line(data_dir):
     done = run("log", data_dir)
-    assert (done.exit_code, done.stderr) == (0, "")
+    note = "zkpy: the earliest point of an undo is 0x100000002 (2023-11-14T22:13:20.123Z)\n"
+    assert (done.exit_code, done.stderr) == (0, note)
     head = "2023-11-14T22:13:20.123Z  0x100000000000001  cxid 7  "
     assert done.stdout.splitlines() == [
         "0x100000001  epoch 5 bytes",

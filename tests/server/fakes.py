@@ -204,7 +204,10 @@ class FakeDisk:
     def newest_snapshot(self):
         """There is no file."""
 
-    def purge(self, retain):
+    def directories(self):
+        """There is no directory."""
+
+    def purge(self, retain, older):
         self.calls.append(("purge", retain))
 
     def close(self):

@@ -81,7 +81,7 @@ def test_only_a_temporary_refusal_asks_for_another_start(is_temporary, error):
 
 
 @pytest.mark.parametrize(
-    ("zoo_cfg", "advice"), [("one.cfg", "name another dataDir"), ("three.cfg", "keep only myid")]
+    ("zoo_cfg", "advice"), [("one.cfg", "name another dataDir"), ("three.cfg", "all but myid")]
 )
 def test_an_id_that_does_not_fit_the_data_is_blamed_on_myid(zoo_cfg, advice):
     Path(zoo_cfg).write_text(Path(zoo_cfg).read_text().replace("serverId=2", ""))

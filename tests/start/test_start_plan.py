@@ -310,7 +310,7 @@ def test_a_directory_of_etcd_is_never_served_as_an_empty_one():
     assert isinstance(plan(record(ALL), data=EtcdData.USED), Plan)
     assert plan(data=EtcdData.RESTORED) is Prepare.CONVERT
     assert plan(markers={IMPORTING: ""}, data=EtcdData.RESTORED) is Prepare.CONVERT
-    assert says(plan(record(ALL), data=EtcdData.RESTORED), Refusal, "Otherwise remove `member`")
+    assert says(plan(record(ALL), data=EtcdData.RESTORED), Refusal, "move only etcdutl")
 
 
 def test_a_new_cluster_is_forced_only_while_no_other_one_runs():

@@ -41,6 +41,8 @@ def _render(word: str, view: ServerView, allowed: bool) -> Iterator[str]:
     else:
         text = _TEXTS[word](command.run(view))
         yield from (text,) if isinstance(text, str) else text
+        if word == "srvr" and view.earliest_point_ms:  # Some parsers allow only one colon.
+            yield f"Earliest point: {view.earliest_point_ms}\n"
         if word == "srvr" and view.status.unreachable:
             yield f"Cannot reach: {view.status.unreachable}\n"
 

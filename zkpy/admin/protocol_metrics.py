@@ -78,6 +78,13 @@ def protocol_families(view: ServerView) -> Iterator[Family]:
         "time to write and sync a batch of the log",
         [((), view.metrics.sync_buckets)],
     )
+    if view.earliest_point_ms:
+        yield labelled(
+            "zkpy_undo_earliest_timestamp_seconds",
+            GAUGE,
+            "the earliest point to which an undo can go back, since 1970",
+            [((), view.earliest_point_ms / 1000)],
+        )
     ends = [((("file", path),), end.timestamp()) for path, end in view.expiries().items()]
     yield labelled(
         "zkpy_certificate_expiry_seconds",

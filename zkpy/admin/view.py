@@ -86,6 +86,8 @@ class ServerView:
     """TLS handshakes in progress."""
     volume: Callable[[], tuple[int, int]] = lambda: (0, 0)
     """Free bytes and size of the volume with the log; 0, 0 if that is not known."""
+    earliest_point_ms: int = 0
+    """The time of the earliest write that `zkpy restore --before` can name; 0 if there is none."""
     expiries: Callable[[], Mapping[str, datetime]] = dict
     """Key store -> when its certificate expires."""
     count_checks: Callable[[], Mapping[str, int]] = dict

@@ -7,6 +7,7 @@ It writes nothing and takes no lock, so it can run beside a server.  Exit code 0
 import os
 import sys
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from typing import Any, Final
 
 import click
@@ -21,7 +22,9 @@ from zkpy.cli.parameters import LogPoint, ZnodePath
 from zkpy.config.member_directory import find_data
 from zkpy.state.keys.keyspaces import SPACES, request_of
 from zkpy.storage import OsFileSystem
+from zkpy.storage.fs import parent
 from zkpy.storage.inspect import Segment, find_segments, open_segment
+from zkpy.storage.reach import find_first_write, list_starts
 from zkpy.wire import txn as txns
 from zkpy.wire.consul import Verb
 from zkpy.wire.errors import RemoteProtocolError
@@ -81,22 +84,42 @@ def log(
     """Print the transactions in a log.
 
     DIR is a data directory (or dataLogDir, if that is set), FILE is one log file.
-    Session passwords are never shown.
+    Session passwords are never shown. A note at the end names the earliest point of an undo.
 
     Each line begins with a zxid and a time in UTC, which `zkpy restore --before` takes. Write a
     TIME as 2026-03-14T09:30:00Z or 2026-03-14T10:30+01:00.
     """
     show = show_json if as_json else _show_text
     selection = Selection(znodes, tuple(map(os.fsencode, keys)), since, before)
+    is_damaged = False
     has_printed = False
     try:
         for fields in read_fields(path, with_data, batches, selection):
             click.echo(show(fields))
             has_printed = True
     except Damaged:
+        is_damaged = True
+    if not as_json:
+        _note_earliest_point(find_data(path))
+    if is_damaged:
         sys.exit(1)
     if not has_printed and not selection.is_everything:
         _note("no entry of this log matches")
+
+
+def _note_earliest_point(path: str) -> None:
+    fs = OsFileSystem(read_only=True)
+    if not fs.is_dir(path):
+        return
+    logs = parent(find_segments(fs, path)[0])
+    starts = list_starts(fs, logs, logs)
+    if not starts:
+        _note("the snapshots are not here, so ask `zkpy status` for the earliest point of an undo")
+        return
+    with suppress(FileNotFoundError, RemoteProtocolError):  # A purge, or damage that is reported.
+        if entry := find_first_write(fs, logs, starts[0]):
+            time = show_time(txns.decode(entry.data)[0].time_ms)
+            _note(f"the earliest point of an undo is {show_id(entry.zxid)} ({time})")
 
 
 class Damaged(Exception):

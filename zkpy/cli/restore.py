@@ -31,9 +31,15 @@ NEXT: Final = (
     "EMPTY data directories after this one. The ensemble serves once a majority of its voters "
     "runs."
 )
+NEXT_IN_AN_UNDO: Final = (
+    "To bring a subtree back, serve this directory alone on a spare port, and copy the subtree "
+    "with `zkpy dump` and `zkpy load`. Leave the members and their data as they are, because this "
+    "directory lacks all later writes. docs/guides/operations/undo.md has the steps, also those "
+    "that take the whole ensemble back."
+)
 LARGE_INDEXES: Final = (
     "The indexes of services now exceed 2^53. If clients in JavaScript or Lua watch services, "
-    "empty the data directory before you start the server, and restore with --bump-epoch 1000."
+    "do not serve this data to them: restore into a new directory with --bump-epoch 1000."
 )
 
 
@@ -213,6 +219,7 @@ def restore_backup(
     from zkpy.base.zxid import show
     from zkpy.offline.backups.earlier import read_before
     from zkpy.offline.backups.sources import read_backup
+    from zkpy.offline.bootstrap import KEEP_OLD_DATA
     from zkpy.offline.restore import RestoreOptions, restore
     from zkpy.state.keys.keyspaces import ETCD
     from zkpy.state.registration_paths import RECORDS
@@ -231,5 +238,9 @@ def restore_backup(
         click.echo(LARGE_INDEXES)
     click.echo(
         f"Restored into {config.data_dir}. Zxids continue from {show(state.zxid)}, and etcd's "
-        f"revisions from {state.keys.get(ETCD).revision}.\n{NEXT}"
+        f"revisions from {state.keys.get(ETCD).revision}."
     )
+    if before is None:
+        click.echo(f"{NEXT}\n{KEEP_OLD_DATA}")
+    else:
+        click.echo(NEXT_IN_AN_UNDO)

@@ -20,7 +20,7 @@ from kazoo.hosts import collect_hosts
 
 from zkpy.base.errors import ConfigError
 from zkpy.base.hosts import join_address
-from zkpy.base.words import counted, read_version
+from zkpy.base.words import counted, read_version, show_time
 from zkpy.cli.client.link import check_server
 from zkpy.cli.client.security import Tls
 from zkpy.cli.formatting import show_json
@@ -49,6 +49,8 @@ class Found:
     """Why it serves no client, or not fully."""
     version: str = ""
     """Such as "zkpy 0.2.0".  A server that serves no client does not tell it."""
+    earliest_point: str = ""
+    """The time to which an undo can go back."""
 
     @property
     def serves(self) -> bool:
@@ -59,6 +61,8 @@ class Found:
             return f"not serving  {self.why}"
         clients = counted(self.clients, "client")
         facts = ", ".join(filter(None, (f"zxid {self.zxid}", clients, self.version)))
+        if self.earliest_point:
+            facts += f", undo back to {self.earliest_point}"
         return f"{self.mode:11}  {facts}{self.why and f'; {self.why}'}"
 
 
@@ -81,9 +85,9 @@ class Found:
 def status(where: str | None, patience_s: float, as_json: bool, server: str, tls: Tls) -> None:
     """Tell whether one server, several servers, or all servers in a zoo.cfg serve clients.
 
-    It prints each server's role and version. The exit code is 0 if all of them serve, and 1 if one
-    does not. If the zoo.cfg has only a port with TLS, the command uses the server's own
-    certificates, unless you name others.
+    It prints each server's role and version, and how far back an undo can go. The exit code is 0 if
+    all servers serve, and 1 if one does not. If the zoo.cfg has only a port with TLS, the command
+    uses the server's own certificates, unless you name others.
     """
     if where is None:
         where = server
@@ -162,6 +166,10 @@ def read(place: str, lines: Sequence[str]) -> Found:
         if "Cannot reach" in fields:
             reasons.append(f"it cannot reach {fields['Cannot reach']}")
         version = read_version(fields.get("Zookeeper version", ""))
-        return Found(place, mode, fields.get("Zxid", "?"), clients, "; ".join(reasons), version)
+        earliest = ""
+        if "Earliest point" in fields:
+            earliest = show_time(int(fields["Earliest point"]))
+        zxid = fields.get("Zxid", "?")
+        return Found(place, mode, zxid, clients, "; ".join(reasons), version, earliest)
     said = " ".join(filter(None, lines))
     return Found(place, why=said or "it closes new connections; does the port expect TLS (--ca)?")

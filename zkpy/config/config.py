@@ -117,7 +117,8 @@ class Config:
     server keeps all files."""
     snapshots_retained: int = key("autopurge.snapRetainCount", config_values.raised(3), "3")
     """The number of snapshots that the server keeps, together with the log since the oldest of
-    them. The minimum is 3."""
+    them. The minimum is 3. Unless you set this key, the server also keeps the files that an undo
+    needs to go back a day, in at most 5% of the volume. See docs/guides/operations/undo.md."""
     audit: bool = key("audit.enable", config_values.protection, "false")
     """If true, the server logs each change that a client requests, with the client's identity. See
     docs/guides/operations/audit.md."""

@@ -4,6 +4,8 @@
 of an ensemble, which serves, and which the others join.
 """
 
+from typing import Final
+
 import attrs
 
 from zkpy.base.effects import DiskBatch, Identity, Recovered, WriteIdentity
@@ -14,6 +16,10 @@ from zkpy.replica.membership import alone_in
 from zkpy.start import markers
 from zkpy.zab.origin import origin_of
 from zkpy.zab.quorum import VoterSet
+
+KEEP_OLD_DATA: Final = (
+    "Move the old data of the other members away, and keep it: it may have later writes."
+)
 
 
 def allow(config: Config, recovered: Recovered) -> str:
@@ -103,12 +109,13 @@ def tell_next(config: Config) -> str:
         return (
             "Start this server. Add the other members with `etcdctl member add`, unless `etcdctl "
             "member list` shows them.\nStart them with EMPTY data directories: they copy its data."
+            f"\n{KEEP_OLD_DATA}"
         )
     others = " ".join(f"server.{each}" for each in ids)
     how = "get votes by `zkpy reconfig --add`" if config.reconfig_enabled else "then vote, too"
     return (
         f"Start this server, and {others} with EMPTY data directories (only myid), in any order.\n"
-        f"They copy its data, and {how}."
+        f"They copy its data, and {how}.\n{KEEP_OLD_DATA}"
     )
 
 

@@ -56,7 +56,7 @@ class Conversion:
             members = take_initial_cluster(flags, Flag(cluster.name, where)).propose_members()
         kept = os.path.join(data_dir, ETCD_FILES)
         if os.path.lexists(os.path.join(kept, "snap/db")):
-            raise ConfigError(f"{kept} is left from an earlier restore: remove it")
+            raise ConfigError(f"{kept} is left from an earlier restore: move it away")
         backup = read_backup(os.path.join(data_dir, DATABASE), skip_hash_check=True)
         return cls(config, backup, RestoreOptions(members=members, token=cluster.token), now_ms)
 

@@ -233,7 +233,7 @@ def has_data(config: Config) -> bool:
     if there and markers.exists(config.data_dir, markers.MOVED):
         raise ConfigError(
             f"{config.data_dir} has a copy of ZooKeeper's data that was never served, and may be "
-            "outdated: empty the directory (but for myid), and run this again"
+            "outdated: move all but myid out of the directory, and run this again"
         )
     return there
 

@@ -64,6 +64,7 @@ from zkpy.start import markers
 from zkpy.start.data import OpenData, open_storage
 from zkpy.start.facts import EtcdStart
 from zkpy.start.marker_changes import markers_when_serving
+from zkpy.start.moved_ports import with_moved_ports
 from zkpy.storage.uring import KernelSync
 from zkpy.wire.other_protocols import HTTP
 from zkpy.zab.quorum import VoterSet
@@ -112,6 +113,7 @@ def run(
     sys.setswitchinterval(SWITCH_S)
     for warning in config.warnings:
         log.warning("%s", warning)
+    config = with_moved_ports(config)
     signals.install()
     descriptors.raise_limit()
     certificates, members, web, for_metrics = map(
@@ -366,7 +368,7 @@ class Server:
             self._space.start(
                 self._housekeeping.set_low_space,
                 self._disk.has_next_segment,
-                self._housekeeping.usage.take,
+                self._housekeeping.check_files,
             )
         if self._ensemble is not None:
             # At once: health checks (`ruok`, `isro`) are answered without a quorum, too.
@@ -589,6 +591,7 @@ class Server:
             self.secure_port,
             self._count_handshakes(),
             volume=lambda: self._housekeeping.usage.volume,
+            earliest_point_ms=self._housekeeping.usage.earliest_point_ms,
             expiries=self._find_expiries,
         )
 

@@ -21,6 +21,7 @@ markers.py           files that commands leave for the next start
 member_directory.py  what `zkpy etcd` finds in the directory `member`
 flat_layout.py       moves data from beside `member` into it
 memory_limit.py      the memory that the process may use, and the limits that follow from it
+moved_ports.py       keeps the ports that a reconfig has given
 mounts.py            disks that belong below a directory and are not mounted
 startup_checks.py    refuses a disk that is missing, damaged or full
 spoiled_end.py       finds a spoiled end of the log

@@ -84,7 +84,7 @@ def find_server_id(config: Config, recovered: Recovered) -> int:
         raise ConfigError(
             f"{setting.where} makes this server {config.server_id}, but the data in "
             f"{config.data_dir} belongs to server {known}: set the value with which this data was "
-            "made. Empty the directory only if it was copied from another member"
+            "made. If the data was copied from another member, move it away"
         )
     raise ConfigError(
         f"{named_directory(config)}/myid: it says {config.server_id}, but the data belongs to "
@@ -96,7 +96,7 @@ def _advise_on_myid(config: Config, known: int) -> str:
     if not config.is_ensemble:
         return f"write {known} into myid, or name another dataDir"
     return (
-        f"if it was copied from there, empty this directory and keep only myid: the ensemble sends "
+        f"if it was copied from there, move all but myid out of this directory: the ensemble sends "
         f"this server everything. If it is the data of this machine, write {known} into myid"
     )
 

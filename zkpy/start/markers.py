@@ -34,8 +34,21 @@ TOKEN: Final = "cluster-token"
 BEGAN_NEW: Final = "began-new"
 """`zkpy etcd` has started with `new`, and may go on with that founding even with `existing`.  Start
 scripts choose `existing` once `member` exists, and empty servers would then wait for each other."""
-ALL: Final = (INITIALIZE, SEED, RESTORED, UNNUMBERED, FORCED, IMPORTING, MOVED, TOKEN, BEGAN_NEW)
-_WITH_TEXT: Final = (SEED, RESTORED, MOVED, TOKEN)
+OWN_LINE: Final = "own-line"
+"""This server's line in zoo.cfg when the membership last agreed with it; see `moved_ports`."""
+ALL: Final = (
+    INITIALIZE,
+    SEED,
+    RESTORED,
+    UNNUMBERED,
+    FORCED,
+    IMPORTING,
+    MOVED,
+    TOKEN,
+    BEGAN_NEW,
+    OWN_LINE,
+)
+_WITH_TEXT: Final = (SEED, RESTORED, MOVED, TOKEN, OWN_LINE)
 DISK: Final = OsFileSystem()
 READ_ONLY: Final = OsFileSystem(read_only=True)
 

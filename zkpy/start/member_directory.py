@@ -23,7 +23,7 @@ from zkpy.config.member_directory import (
 from zkpy.start import markers
 from zkpy.start.markers import DISK
 from zkpy.storage.datadir import DataDir, list_server_files
-from zkpy.storage.fs import join, make_dirs, parent, write_new
+from zkpy.storage.fs import TEMP_SUFFIX, join, make_dirs, parent, write_new
 from zkpy.storage.identity import IDENTITY_NAME
 
 log = logging.getLogger("zkpy.server")
@@ -66,6 +66,20 @@ def refuse_stray_data(config: Config) -> None:
             f"{config.log_dir} holds the log of a member whose other data is not in {root}. Bring "
             "its directory `member` back, or move that log away too"
         )
+
+
+def list_foreign_files(config: Config) -> list[Path]:
+    """What no server has made in `member/snap/db`.  etcd's runbooks copy a database to that path,
+    and `cp` then puts it inside."""
+    if not is_in_member(config.data_dir):
+        return []
+    known = {*list_server_files(DISK, config.data_dir), *markers.ALL, "myid", "lost+found"}
+    return [
+        path
+        for path in sorted(Path(config.data_dir).glob("*"))
+        if path.name.removesuffix(TEMP_SUFFIX) not in known
+        and not Path(config.log_dir).is_relative_to(path)
+    ]
 
 
 def refuse_lost_database(root: str, place: str) -> None:

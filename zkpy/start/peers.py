@@ -67,8 +67,8 @@ def join_newest(facts: Facts, answers: Iterable[Answer]) -> MemberList | Wait:
 def wait_beside_other_cluster(facts: Facts, address: PeerAddress) -> Wait:
     return Wait(
         f"the data in {facts.directory.path} would begin a new cluster, but the server at "
-        f"{format_urls(facts, [address])} is a member of another one. Keep the data of only one "
-        "cluster, and start the other servers with empty data directories"
+        f"{format_urls(facts, [address])} is a member of another one. Choose one of the two "
+        "clusters, move the data of the other one away, and start its servers again"
     )
 
 

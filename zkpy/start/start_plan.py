@@ -116,7 +116,9 @@ def _check_etcd_data(facts: Facts) -> Outcome | None:
     if facts.etcd.data is EtcdData.RESTORED and not directory.is_empty:
         return Refusal(
             f"{directory.path} holds zkpy's data, and a snapshot that etcdutl has restored into "
-            "`member`. To serve the snapshot, move everything else away. Otherwise remove `member`"
+            "`member`. zkpy's data may be in `member` too. To serve that data, move only etcdutl's "
+            "files away: member/wal/0*.wal, member/snap/*.snap, and member/snap/db if it is a "
+            "file. To serve the snapshot, move the whole directory away, and run etcdutl again"
         )
     if facts.etcd.data is EtcdData.RESTORED:
         return Prepare.CONVERT

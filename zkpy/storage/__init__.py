@@ -10,6 +10,7 @@ segments.py   names and removes the log's files
 record.py     the byte format of the log
 snapshots.py  their files
 inspect.py    reads logs and snapshots for the commands, beside a running server
+reach.py      finds the earliest point that the files can rebuild
 fs.py         the calls of the operating system that the others use
 shrinking.py  frees large removed files in pieces
 uring.py      writes and syncs without a Python thread

@@ -28,7 +28,7 @@ Steps at boot; nothing on the disk changes before the data is found sound:
 
 import errno
 import logging
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from functools import partial
 from typing import Any, Final, Self, TypeVar
@@ -229,6 +229,13 @@ class Storage:
         zxids = self._snapshot_zxids(self._generation) if self._generation else []
         return (zxids[-1], join(directory, snapshot_name(zxids[-1]))) if zxids else None
 
+    def directories(self) -> tuple[str, str] | None:
+        """The directories of the snapshots and of the log, for any thread; None without data."""
+        if self._log is None:
+            return None
+        generation = self._generation
+        return self._dirs.snapshots(generation), self._dirs.logs(generation)
+
     def execute(self, batch: DiskBatch) -> None:
         """Carry out the steps in order; all are durable on return."""
         if self._options.on_trial:
@@ -263,18 +270,21 @@ class Storage:
         """
         return self._guard(self._carry_out_snapshot_step, step)
 
-    def purge(self, retain: int) -> None:
+    def purge(self, retain: int, older: Collection[int] | None = None) -> None:
         """Keep the newest `retain` snapshots that verify and the log from the oldest of them on.
 
         The snapshots are read from the disk, not from the cache: one whose blocks the disk has lost
         looks whole in memory, and the ones before it would be removed.  If the file system does not
         drop files from its cache, one more snapshot is kept.
 
+        `older` has the zxids of further snapshots that stay with their log.  A caller that keeps
+        such snapshots may have many, so only the newest ones are then read.
+
         With fewer than `retain` snapshots, only replaced generations are removed (D9); while the
         member is suspect, nothing is.
         """
         assert retain >= 1, "one snapshot must stay"
-        self._guard(self._purge, retain)
+        self._guard(partial(self._purge, retain), older)
 
     def wants_slice(self) -> bool:
         """Whether it is time for `prepare_slice`."""
@@ -536,37 +546,43 @@ class Storage:
         if self._log is not None:
             self._log.stop_preparing()
 
-    def _purge(self, retain: int) -> None:
+    def _purge(self, retain: int, older: Collection[int] | None) -> None:
         """Remove old files.  A copy-on-write file system may need room for that: then try later."""
         try:
-            self._remove_old(retain)
+            self._remove_old(retain, older)
         except OSError as error:
             if self._options.on_full is None or not is_full(error):
                 raise
             self._tell_full(error)
 
-    def _remove_old(self, retain: int) -> None:
+    def _remove_old(self, retain: int, older: Collection[int] | None) -> None:
         if self._log is None:
             return
         generation = self._generation
         zxids = self._snapshot_zxids(generation)
-        verified = [zxid for zxid in reversed(zxids) if self._verify(generation, zxid)]
+        verified: list[int] = []
+        for zxid in reversed(zxids):
+            if older is not None and len(verified) > retain:
+                break
+            if self._verify(generation, zxid):
+                verified.append(zxid)
         if verified or not zxids:
             self._dirs.drop_generations_before(generation)
         if not all(self._verified[generation, zxid] for zxid in verified[:retain]):
             retain += 1
         if len(verified) >= retain:
-            self._purge_before(generation, verified[retain - 1])
+            self._purge_before(generation, verified[retain - 1], older or ())
 
-    def _purge_before(self, generation: int, oldest: int) -> None:
+    def _purge_before(self, generation: int, oldest: int, older: Collection[int]) -> None:
         fs, directory = self._dirs.fs, self._dirs.snapshots(generation)
-        doomed = [zxid for zxid in self._snapshot_zxids(generation) if zxid < oldest]
+        zxids = self._snapshot_zxids(generation)
+        doomed = [zxid for zxid in zxids if zxid < oldest and zxid not in older]
         for zxid in doomed:
             fs.unlink(join(directory, snapshot_name(zxid)))
             self._verified.pop((generation, zxid), None)
         if doomed:
             fs.sync_dir(directory)
-        purge_segments(fs, self._dirs.logs(generation), oldest)
+        purge_segments(fs, self._dirs.logs(generation), min([oldest, *older]))
 
     def _verify(self, generation: int, zxid: int) -> bool:
         """Whether a snapshot reads back.  Each one is read once per run."""

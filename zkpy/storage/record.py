@@ -173,14 +173,14 @@ def encode_seal(salt: int, last: int, chain: int) -> bytes:
 
 def read_batch(data: bytes, pos: int, salt: int) -> BatchHeader | None:
     """Read the header of the batch or seal at `pos`; None unless all of it is intact."""
-    header = _read_header(data, pos, salt)
+    header = read_header(data, pos, salt)
     if header is None or len(data) - pos < header.total_bytes:
         return None
     payload = memoryview(data)[pos + BATCH_HEADER_BYTES : pos + header.total_bytes]
     return header if header.payload_crc == crc32(payload, salt) else None
 
 
-def _read_header(data: bytes, pos: int, salt: int) -> BatchHeader | None:
+def read_header(data: bytes, pos: int, salt: int) -> BatchHeader | None:
     end = pos + BATCH_HEADER_BYTES
     if data[pos : pos + 4] != BATCH_MAGIC or len(data) < end:
         return None
@@ -195,7 +195,7 @@ def _read_header(data: bytes, pos: int, salt: int) -> BatchHeader | None:
 def find_batch(data: bytes, pos: int, salt: int) -> int | None:
     """Find the first batch with an intact header at or after `pos`; None if there is none."""
     while (pos := data.find(BATCH_MAGIC, pos)) >= 0:
-        if _read_header(data, pos, salt) is not None:
+        if read_header(data, pos, salt) is not None:
             return pos
         pos += 1
     return None
@@ -210,7 +210,7 @@ def find_damage(data: bytes, pos: int, salt: int) -> str | None:
     """
     if (later := find_batch(data, pos + 1, salt)) is not None:
         return f"is damaged, but the one at {later} was written after it"
-    header = _read_header(data, pos, salt)
+    header = read_header(data, pos, salt)
     if header is None:
         is_torn = _is_torn_header(data, pos)
     else:

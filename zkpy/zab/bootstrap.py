@@ -149,7 +149,7 @@ class BootstrapCheck:
                 f"{_named(running)} {run} another ensemble of the servers "
                 "in this server's files, so this one does not serve its own data beside it. If its "
                 "data is not needed, start it with an empty data directory, and it joins them. "
-                "Otherwise stop the others, and start them with empty directories"
+                "Otherwise stop the others, move their data away, and start them again"
             )
         if holders:
             return (

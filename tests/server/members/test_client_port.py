@@ -1,5 +1,7 @@
 """A reconfig gives a running server another client port."""
 
+import re
+import signal
 import socket
 from functools import partial
 
@@ -40,17 +42,31 @@ def test_a_new_client_port_takes_effect_without_a_restart(tmp_path):
         servers.end()
 
 
-def test_a_new_client_port_that_zoo_cfg_does_not_have_brings_a_warning(tmp_path):
+def test_a_restart_keeps_new_ports_until_the_operator_edits_the_line(tmp_path):
     servers = Servers(tmp_path, 1)
-    member, (new,) = servers.all[1], free_ports(1)
+    member = servers.all[1]
+    quorum, election, *moved, edited = free_ports(5)
     old = member.client_port
     member.write_files(f"{CHANGING}{servers.line(1)}\n")
+
+    def restart(port):
+        member.end(signal.SIGTERM)
+        member.hosts = f"127.0.0.1:{port}"
+        member.start()
+        member.until_serving()
+        assert servers.connect(1).exists("/") is not None
+
     try:
         member.start()
         member.until_serving()
-        client = servers.connect(1)
-        member.hosts = f"127.0.0.1:{new}"
-        client.reconfig(servers.line(1), None, None)
-        member.until(partial(is_told, f"still says client port {old}: change it"))
+        for port in moved:
+            line = f"server.1=127.0.0.1:{quorum}:{election};127.0.0.1:{port}"
+            servers.connect(1).reconfig(line, None, None)
+            member.until(partial(is_told, f"listening for clients on 127.0.0.1:{port}"))
+            restart(port)
+            socket.create_connection(("127.0.0.1", quorum)).close()
+        member.config.write_text(re.sub(f"(?m){old}$", str(edited), member.config.read_text()))
+        restart(edited)
+        restart(edited)
     finally:
         servers.end()

@@ -143,7 +143,7 @@ async def test_clients_are_served_where_a_reconfig_says(watching, caplog, lines)
         await it.follow(logged(f"server.1=127.0.0.1:1:2\n{TWO}", 8))
         await it.follow(VoterSet.of([1, 2]).at(9))
         assert it.clients == [("127.0.0.7", 11), ("127.0.0.7", 10)], "no address is opened wider"
-    assert caplog.text.count("still says client port 10") == ("dynamic" not in lines)
+    assert caplog.text.count("changed the client port to 11") == ("dynamic" not in lines)
 
 
 async def test_the_old_client_port_stays_if_the_new_one_is_taken(watching, monkeypatch, caplog):

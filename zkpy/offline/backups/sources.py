@@ -18,7 +18,7 @@ from typing import IO, Final
 import attrs
 
 from zkpy.base.errors import CorruptionError, StorageError
-from zkpy.config.member_directory import find_data
+from zkpy.config.member_directory import find_data, holds_data
 from zkpy.offline import keys_file
 from zkpy.offline.backups import archive, bolt, etcd_snapshot
 from zkpy.offline.zookeeper_files import directory
@@ -90,6 +90,14 @@ def read_backup(
         raise CorruptionError(f"{path}: the archive is cut short or damaged: {why}") from why
     except StorageError as why:
         raise type(why)(f"{path}: {why}") from why
+
+
+def looks_like_backup(path: str) -> bool:
+    if not os.path.isfile(path):
+        return holds_data(find_data(path))
+    with open(path, "rb") as file:
+        head = file.read(_TAR.stop)
+    return head.startswith((archive.FAMILY, _GZIP)) or bolt.is_database(head)
 
 
 def _read_file(data: archive.Contents, with_history: bool, skip_hash_check: bool) -> Backup:

@@ -5,14 +5,18 @@ that neither the log nor the event loop waits for them.
 """
 
 import asyncio
+import enum
 import logging
-from collections.abc import Callable
+import time
+from collections.abc import Callable, Collection
 from typing import Final, Protocol
 
 from zkpy.admin.metrics import Metrics
 from zkpy.base.effects import SnapshotBegin, SnapshotStep
+from zkpy.base.errors import StorageError
 from zkpy.config import Config
 from zkpy.server.clock import monotonic_ns
+from zkpy.server.disk import retention
 from zkpy.server.disk.space import Space
 from zkpy.server.disk.threads import Worker
 from zkpy.server.disk.usage import DiskUsage
@@ -26,6 +30,13 @@ RETAINED_AT_LEAST: Final = 2
 """Snapshots that are kept while the disk is nearly full."""
 
 
+class Purge(enum.Enum):
+    """Which of the files for an undo are to go, without waiting for the next snapshot."""
+
+    SURPLUS = enum.auto()
+    ALL = enum.auto()
+
+
 class Disk(Protocol):
     """The methods of `Storage` that this module uses."""
 
@@ -33,7 +44,8 @@ class Disk(Protocol):
     def newest_snapshot(self) -> tuple[int, str] | None: ...
     def prepare_slice(self) -> object: ...
     def stop_preparing(self) -> object: ...
-    def purge(self, retain: int) -> object: ...
+    def directories(self) -> tuple[str, str] | None: ...
+    def purge(self, retain: int, older: Collection[int]) -> object: ...
 
 
 class Housekeeping:
@@ -57,8 +69,12 @@ class Housekeeping:
         self._loop = asyncio.get_running_loop()
         self._behind = False
         self._begun_ns = 0
+        has_own_count = "autopurge.snapRetainCount" in config.given.lines
+        self._keeps_a_day = config.autopurge and not has_own_count
+        self._surplus: list[int] = []
+        self._directories = disk.directories()
         self._snapshots = Worker(
-            "zkpy-snapshot", self._write_snapshot_step, self._loop, driver.snapshot_saved, failed
+            "zkpy-snapshot", self._work, self._loop, driver.snapshot_saved, failed
         )
         self._segments = Worker(
             "zkpy-segment", self._prepare_slice, self._loop, lambda number: None, failed
@@ -83,25 +99,77 @@ class Housekeeping:
         self._behind = self._snapshots.backlog > 0 and self._behind
         return self._behind
 
+    def _work(self, job: SnapshotStep | Purge) -> int | None:
+        """Runs in the snapshot's thread."""
+        zxid = None
+        if isinstance(job, Purge):
+            self._purge(job)
+        else:
+            zxid = self._write_snapshot_step(job)
+        if self._behind and not self._snapshots.backlog:
+            self._behind = False
+            self._loop.call_soon_threadsafe(self._driver.resume_snapshot)
+        if zxid is not None and self._config.autopurge:
+            self._purge(Purge.SURPLUS)
+        return zxid
+
     def _write_snapshot_step(self, step: SnapshotStep) -> int | None:
-        """Runs in the snapshot's thread.  If the disk is nearly full, most old snapshots go before
-        a new one is written: there may be no room for it."""
+        """If the disk is nearly full, most old snapshots go first, to make room for the new one."""
         config = self._config
         if isinstance(step, SnapshotBegin):
             if self.space is not None and self.space.low and config.autopurge:
                 log.warning("the disk is nearly full: keeping only the last two snapshots")
-                self._disk.purge(RETAINED_AT_LEAST)
+                self._disk.purge(RETAINED_AT_LEAST, older=())
             self._begun_ns = monotonic_ns()
         zxid = self._disk.snapshot_step(step)
         if zxid is not None:
             self._metrics.snapshot.add(monotonic_ns() - self._begun_ns)
             self.usage.take()
-        if self._behind and not self._snapshots.backlog:
-            self._behind = False
-            self._loop.call_soon_threadsafe(self._driver.resume_snapshot)
-        if zxid is not None and config.autopurge:
-            self._disk.purge(config.snapshots_retained)
         return zxid
+
+    # --- the files for an undo ----------------------------------------------------
+
+    def check_files(self) -> None:
+        """Runs in the thread of `Space`.  Old files give way when another program takes space."""
+        self.usage.take()
+        directories = self._disk.directories()
+        if directories is None:
+            return
+        try:
+            _, surplus = self._divide_old_starts()
+            self.usage.find_earliest_point(*directories)
+        except (OSError, StorageError) as why:  # A purge may have removed a file meanwhile.
+            log.debug("cannot measure the files for an undo: %s", why)
+            return
+        # A leader's snapshot makes a day of files useless, and a start would have to remove them.
+        is_replaced = self._keeps_a_day and self._directories not in (None, directories)
+        self._directories = directories
+        # A purge keeps some surplus if a newer snapshot is in doubt, so each one is tried once.
+        if is_replaced or (surplus and surplus != self._surplus):
+            self._snapshots.submit(Purge.SURPLUS)
+        self._surplus = surplus
+
+    def _purge(self, job: Purge) -> None:
+        kept: list[int] = []
+        if job is Purge.SURPLUS:
+            try:
+                kept, _ = self._divide_old_starts()
+            except FileNotFoundError:  # The log's thread has cut the log meanwhile.
+                return
+        self._disk.purge(self._config.snapshots_retained, kept)
+
+    def _divide_old_starts(self) -> tuple[list[int], list[int]]:
+        """Return the zxids to keep and those to remove.  Raises OSError."""
+        directories = self._disk.directories()
+        if directories is None or not self._keeps_a_day:
+            return [], []
+        starts = retention.measure_starts(*directories)
+        retained = self._config.snapshots_retained
+        if len(starts) <= retained:
+            return [], []
+        room = retention.measure_room(self._config, starts)
+        kept = retention.choose(starts, retained, room, time.time())
+        return kept, sorted({start.zxid for start in starts[:-retained]}.difference(kept))
 
     # --- the log's next file ------------------------------------------------------
 
@@ -115,6 +183,8 @@ class Housekeeping:
         another program could take it."""
         if low:
             self._segments.submit(False)
+            if self._keeps_a_day:  # A quota can be exhausted although the volume has room.
+                self._snapshots.submit(Purge.ALL)
         self._driver.set_low_space(low)
 
     def _prepare_slice(self, room: bool) -> None:

@@ -8,6 +8,10 @@ import os
 from collections.abc import Callable
 from typing import Final
 
+from zkpy.start.markers import READ_ONLY
+from zkpy.storage.reach import find_first_write, list_starts
+from zkpy.wire import txn as txns
+
 NO_SNAPSHOT: Final = (-1, -1)
 
 
@@ -23,6 +27,9 @@ class DiskUsage:
         """Free bytes and size of the volume that has dataLogDir; 0, 0 if that is not known."""
         self.snapshot = NO_SNAPSHOT
         """The newest snapshot: its zxid, and when it was written in s of the wall clock."""
+        self.earliest_point_ms = 0
+        """The time of the earliest write that an undo can take back; 0 if there is none."""
+        self._oldest_start: tuple[str, list[int]] | None = None
         self._data_dir = data_dir
         self._log_dir = log_dir
         self._newest_snapshot = newest_snapshot
@@ -33,6 +40,17 @@ class DiskUsage:
         self.sizes = data_bytes, data_bytes if same else measure(self._log_dir)
         self.snapshot = self._find_snapshot()
         self.volume = measure_volume(self._log_dir)
+
+    def find_earliest_point(self, snapshots: str, logs: str) -> None:
+        """Read the log only if the oldest start has changed.  Raises OSError or StorageError."""
+        oldest = list_starts(READ_ONLY, snapshots, logs)[:1]
+        if self._oldest_start == (logs, oldest):
+            return
+        if oldest and (entry := find_first_write(READ_ONLY, logs, oldest[0])):
+            self.earliest_point_ms = txns.decode(entry.data)[0].time_ms
+            self._oldest_start = logs, oldest
+        else:
+            self.earliest_point_ms = 0
 
     def _find_snapshot(self) -> tuple[int, int]:
         try:

@@ -8,6 +8,8 @@ Work on the directory waits until nothing can refuse the start: the next plan is
 directory as that work will leave it.
 """
 
+import logging
+import os
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
@@ -29,6 +31,8 @@ from zkpy.start.facts import Answers, Directory, EtcdData, EtcdStart, stored_mem
 from zkpy.start.outcomes import Ask, Prepare
 from zkpy.start.start_plan import check_removal, plan_start
 from zkpy.storage.disk import describe
+
+log = logging.getLogger("zkpy.server")
 
 Load = Callable[[MemberList | None], Config]
 """Returns the settings with these members, or with those in the flags."""
@@ -67,6 +71,7 @@ def _find_start(
     flat_layout.refuse_parted(root, directory.identity)
     config, etcd = _load(directory, is_forced, load_in_place)
     member_directory.refuse_stray_data(config)
+    _check_foreign_files(config)
     etcd = attrs.evolve(etcd, data=_find_etcd_data(root, config), wants_snapshot=wants_snapshot)
     conversion = None
     while True:
@@ -111,6 +116,19 @@ def _load(directory: Directory, is_forced: bool, load: Load) -> tuple[Config, Et
         raise ConfigError(refusal.why) from None
     is_new = config.ensemble_autocreate
     return config, EtcdStart(config.etcd.name, config.ssl_quorum, is_forced, is_new=is_new)
+
+
+def _check_foreign_files(config: Config) -> None:
+    for path in member_directory.list_foreign_files(config):
+        from zkpy.offline.backups.sources import looks_like_backup
+
+        if os.access(path, os.R_OK) and looks_like_backup(str(path)):
+            raise ConfigError(
+                f"{path} was copied into the directory of zkpy's data, and has not replaced that "
+                "data. Move it out of `member`. To serve it, then move `member` away too, and run "
+                "`zkpy restore`"
+            )
+        log.warning("the server does not read %s; `zkpy restore` loads a backup", path)
 
 
 def _find_etcd_data(root: str, config: Config) -> EtcdData:

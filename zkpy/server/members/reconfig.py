@@ -21,6 +21,7 @@ from zkpy.replica.static_members import describe_members
 from zkpy.server.members import dynamic
 from zkpy.server.members.addresses import Directory
 from zkpy.server.sockets import bind, close_all
+from zkpy.start.moved_ports import record_line
 from zkpy.zab.quorum import VoterSet
 
 log = logging.getLogger("zkpy.server")
@@ -65,6 +66,8 @@ class MembershipWatch:
             self._writer.submit(dynamic.keep, self._config, applied)
             self._follow_client_port(applied, at_start=followed is None)
             own = known_to(applied).servers.get(self._server_id)
+            if own is not None:
+                self._writer.submit(record_line, self._config, own)
             if followed is not None and own is not None:
                 self.move_ports(own)
 
@@ -78,7 +81,7 @@ class MembershipWatch:
         self._directory.update(merge_lines(self._config.servers, *known))
 
     def _follow_client_port(self, voters: VoterSet, at_start: bool) -> None:
-        """A reconfig may give this server another client port; at a start, the files do."""
+        """A reconfig may give this server another client port; at a start, the settings do."""
         own = known_to(voters).servers.get(self._server_id)
         told = own.client if own is not None else None
         if told is None or self._client is None or told.port in (self._told_port, 0):
@@ -96,8 +99,7 @@ class MembershipWatch:
         config = self._config
         if config.dynamic_file is None and config.client and config.client.port != told.port:
             log.warning(
-                "%s still says client port %d: change it, or the next start listens there again",
-                *(config.source, config.client.port),
+                "a reconfig has changed the client port to %d: update %s", told.port, config.source
             )
         host = self._client.host if is_wildcard(told.host) else told.host
         self._client = ClientAddress(host, told.port)
