@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from tests.zab.learners import following, propose
 from tests.zab.scripted import CLUSTER, VOTERS, log_to, log_with
 from tests.zab.voters import (
     BLANK,
@@ -412,6 +413,8 @@ def test_the_reason_for_waiting_ends_with_the_search_that_found_it():
     voter.now += ELECTING.resend_ms
     voter.hear(3, cluster_id=id_with(ORIGIN, b"other"), role=Role.LEADING)
     assert voter.zab.leader == 3 and why_waiting(voter) is None
+    voter.zab.drop_link(3, "a test", voter.now)
+    assert "different backups" not in why_waiting(voter)
 
 
 def test_a_new_reason_for_waiting_is_logged_at_once():
@@ -444,3 +447,41 @@ def test_a_blank_member_does_not_judge_by_its_files_that_no_leader_can_be_electe
 
 def test_an_observer_is_no_candidate_while_a_voter_set_without_it_is_uncommitted():
     assert Voter(entries=log_with(LOG, VOTERS), committed=LOG[-1].zxid, me=4).vote == NO_VOTE
+
+
+def test_a_restored_member_does_not_vote_with_old_data_that_only_its_record_names():
+    voter = restored(replace(ELECTING, voters=VoterSet.of([1, 3, 5])))
+    voter.hear(2, zxid=zxids.make(9, 9))
+    assert voter.vote == 1
+
+
+def test_a_member_of_a_restored_ensemble_is_a_candidate_without_a_snapshot():
+    assert Voter(record_of(RESTORED, VOTERS.at(LOG[1].zxid), 1, founding=False)).vote == 1
+
+
+def test_the_permit_of_a_founder_does_not_spare_a_seed_its_wait():
+    voter = Voter(record_of(CLUSTER, ALONE, 1, founding=False), log_to((1, 1)))
+    repeat(voter, 1000, 2, standing=Standing.FOUNDING, has_permit=True)
+    assert voter.vote == 2 and voter.zab.leader is None
+
+
+def test_a_member_that_becomes_a_seed_after_an_election_asks_the_other_voters():
+    voter = Voter()
+    for sid in (2, 3):
+        voter.hear(sid, leader=2)
+    assert voter.zab.leader == 2
+    entries = log_with(following(voter).zab.log.entries, ALONE)
+    voter.tell(2, propose(entries[-1:], committed=entries[-1].zxid))
+    voter.save()
+    voter.zab.link_down(2, voter.now)
+    assert not leads(voter) and "No answer from server 2 and server 3" in why_waiting(voter)
+
+
+@pytest.mark.parametrize("before", [{"cluster_id": OTHER, "role": Role.LEADING}, BLANK])
+def test_the_time_for_a_greater_seed_begins_when_it_first_looks_for_a_leader(before):
+    voter = seed(Permit.HELD)
+    repeat(voter, WAIT_MS - 500, 2, **before)
+    repeat(voter, WAIT_MS - 500, 2, cluster_id=OTHER, zxid=zxids.make(9, 9))
+    assert voter.zab.role is Role.LOOKING
+    repeat(voter, 1500, 2, cluster_id=OTHER, zxid=zxids.make(9, 9))
+    assert voter.zab.role is Role.LEADING

@@ -401,3 +401,19 @@ def learn_the_truth_from_new_starts(voter):
             voter.hear(3, role=Role.LEADING, leader=3, **new)
         voter.pass_time(500)
     raise AssertionError("it never joined")
+
+
+@pytest.mark.parametrize("role", [Role.LOOKING, Role.FOLLOWING])
+def test_votes_and_answers_of_unconfigured_senders_do_not_fill_the_memory(role):
+    voter = Voter()
+
+    def hear_of(ids):
+        for sid in ids:
+            voter.hear(sid, role=role, leader=1, round=voter.zab.election.round)
+        gc.collect()
+        return sys.getallocatedblocks()
+
+    hear_of(range(500, 500 + JOINERS_MAX))
+    voter.zab.election.begin(voter.now)  # a new search still knows these senders
+    before = hear_of(range(1000, 1000 + 2 * JOINERS_MAX))
+    assert hear_of(range(2000, 2300)) - before < 100

@@ -16,7 +16,7 @@ from tests.zab.leaders import (
     serving,
     told_up_to_date,
 )
-from tests.zab.scripted import CLUSTER, OPTIONS, Driver, log_to, member
+from tests.zab.scripted import CLUSTER, OPTIONS, Driver, log_to, log_with, member
 from zkpy.base import zxid as zxids
 from zkpy.base.effects import EntryKind, Identity
 from zkpy.wire.peer import NO_CLUSTER, Ack, Joined, LeaderInfo, Role, Standing
@@ -244,3 +244,77 @@ def test_a_member_serves_with_the_voters_of_its_log_whatever_its_files_name():
 def test_an_ensemble_from_a_backup_has_its_origin():
     (offer,) = of_kind(LeaderInfo, restorer(2, 3).save(2))
     assert origin_of(offer.cluster_id) == ORIGIN
+
+
+@pytest.mark.parametrize("standing", [Standing.MEMBER, Standing.SUSPECT])
+def test_a_caller_with_data_does_not_complete_the_majority_of_a_restore(standing):
+    driver = restorer()
+    call(driver, 2, standing=standing, cluster=OTHER)
+    driver.pass_time(2 * TOLD.founding_wait_ms)
+    assert driver.zab.epoch == 0
+
+
+def test_a_founder_is_up_to_date_even_if_the_leaders_disk_completes_the_founding():
+    driver = founder(2, 3)
+    driver.save()
+    promise(driver, 2, [])
+    driver.save()
+    driver.tell(2, Ack(OPENING))
+    assert not told_up_to_date(driver.tell(2, Ack(VOTERS_ENTRY)))
+    assert told_up_to_date(driver.save(2))
+
+
+def test_a_caller_without_the_cluster_id_has_not_joined_a_seed():
+    driver = seed(Permit.NONE)
+    call(driver, 2, epoch=1, standing=Standing.MEMBER, cluster=NO_CLUSTER)
+    driver.pass_time(OPTIONS.beat_ms)
+    assert driver.zab.role is Role.LEADING and not driver.zab.serving
+
+
+def lead_again(driver):
+    driver.zab.resign("a test", driver.now)
+    driver.save()
+    driver.pass_time(0)
+    assert gave_up(driver)
+    driver.zab.decide(1, driver.now)
+    driver.save()
+    assert driver.zab.role is Role.LEADING
+
+
+def test_a_seed_needs_the_majority_of_its_files_only_once():
+    driver = seed(Permit.NONE)
+    join(driver, 2, entries=log_to((1, 1)), epoch=1)
+    driver.tell(2, Ack(driver.zab.log.last))
+    lead_again(driver)
+    assert driver.zab.serving
+
+
+def test_leading_among_several_voters_gives_no_permit_to_serve_as_a_seed():
+    driver = serving()
+    joint = driver.zab.propose_voters(VoterSet.of([1]).members)
+    driver.save()
+    driver.tell(2, Ack(joint))
+    driver.save()
+    assert driver.zab.voters.alone(1)
+    lead_again(driver)
+    assert not driver.zab.serving
+
+
+def test_a_damaged_only_voter_neither_opens_an_epoch_nor_serves():
+    alone = VoterSet.of([1])
+    entries = log_with(LOG, alone)
+    last = entries[-1].zxid
+    driver = Driver(member(2), entries, last, suspect=True, options=replace(OPTIONS, voters=alone))
+    driver.zab.member.write_identity()  # an earlier role has left a write
+    driver.zab.decide(1, driver.now)
+    driver.save()
+    driver.pass_time(OPTIONS.beat_ms)
+    assert driver.zab.log.last == last and not driver.zab.serving
+
+
+def test_a_write_of_an_earlier_role_does_not_make_a_leader_offer_an_epoch():
+    driver = Driver(member(2), LOG)
+    driver.zab.member.write_identity()
+    driver.zab.decide(1, driver.now)
+    call(driver, 3, **BLANK)
+    assert driver.save(3) == []

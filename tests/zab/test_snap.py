@@ -136,3 +136,14 @@ def test_entries_that_wait_for_the_disk_are_written_before_a_snapshot_begins():
     zab.link_up(2, driver.now)
     driver.tell(2, LeaderInfo(3, CLUSTER, founding=False), SNAP[0])
     assert [type(step) for step in driver.steps()] == [Append, BeginGeneration]
+
+
+def test_a_snapshot_is_not_in_force_before_the_record_that_adopts_it_is_durable():
+    """A crash would bring the old log back, although the leader has counted the new one."""
+    driver = snap_wanted()
+    driver.tell(2, *SNAP)
+    driver.zab.snap_loaded(driver.now)
+    driver.finish_write()
+    assert driver.zab.log.entries == SHORT
+    assert not any(isinstance(message, Ack) for message in driver.sent(2))
+    assert Ack(SNAPSHOT[-1].zxid) in driver.save(2)

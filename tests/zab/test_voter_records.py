@@ -2,12 +2,12 @@
 
 import pytest
 
-from tests.zab.leaders import with_followers
+from tests.zab.leaders import FIRST, join, with_followers
 from tests.zab.learners import OLD, SNAP, SNAPSHOT, following, promised, propose, snap_wanted
 from tests.zab.scripted import VOTERS, Driver, log_to, log_with, member
 from tests.zab.voters import Voter
 from zkpy.base.effects import Truncate, WriteIdentity
-from zkpy.wire.peer import NO_VOTE, Ack, Commit, Trunc
+from zkpy.wire.peer import NO_VOTE, Ack, Commit, Diff, Trunc
 from zkpy.zab.quorum import VoterSet
 
 FIVE, WITHOUT_1 = VoterSet.of(range(1, 6)), VoterSet.of([2, 3, 4])
@@ -143,3 +143,33 @@ def test_a_cut_behind_the_write_under_way_does_not_make_later_entries_durable():
     assert driver.zab.log.saved == more[4].zxid
     driver.finish_write()
     assert driver.zab.log.saved == more[5].zxid
+
+
+def test_a_record_that_lags_behind_the_old_log_is_not_written_during_a_snapshot():
+    """A record with the old generation would make the disk drop the snapshot."""
+    driver = promised(Driver(member(3), CHANGED, OLD[-1].zxid))
+    driver.tell(2, *SNAP)
+    assert driver.is_writing()
+    assert not any(isinstance(step, WriteIdentity) for step in driver.steps())
+
+
+def test_a_commit_does_not_give_a_damaged_member_a_record():
+    """With a record, the next start would take the damaged directory for a sound one."""
+    driver = promised(Driver(None, OLD, suspect=True))
+    last = OLD[-1]
+    driver.tell(2, Diff(last.zxid, last.chain, last.zxid), Commit(last.zxid, 0, 0))
+    driver.save()
+    assert driver.zab.log.committed == last.zxid and driver.zab.record is None
+
+
+def test_a_leader_that_inherits_a_change_of_voters_serves_when_it_is_complete():
+    entries = log_with(OLD, VOTERS.join(VoterSet.of([1, 2]).members, b""))
+    driver = Driver(member(2), entries, OLD[-1].zxid)
+    driver.zab.decide(1, driver.now)
+    join(driver, 2, entries)
+    driver.save()
+    driver.tell(2, Ack(FIRST))
+    driver.save()
+    assert driver.zab.log.committed == FIRST and not driver.zab.serving
+    driver.tell(2, Ack(FIRST + 1))
+    assert driver.zab.serving
