@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-RELEASES = ("067abe6", "e8a4141", "05ba7302", "c056f484", "2387c44d", "e56bc4b5")
+RELEASES = ("067abe6", "e8a4141", "05ba7302", "c056f484", "2387c44d", "e56bc4b5", "6c4d85ce")
 """The commits or tags of all earlier releases, the oldest first."""
 LAST_RELEASE = RELEASES[-1]
 """Its members and programs must work beside the present ones."""

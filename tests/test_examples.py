@@ -213,7 +213,7 @@ def test_the_nightly_job_saves_protected_data(machine, tmp_path):
     command = unit["ExecStart"].replace("$$", "$").replace("%%", "%")  # as systemd does
     machine("zkpy shell -s zk1:2181 --auth digest:ann:secret create /hidden '' auth::cdrwa")
     machine(f"! ZKPY_AUTH=digest:ann:secret {command}")
-    machine(command)
+    machine(f"ZKPY_AUTH=digest:super:PASSWORD {command}")
     assert len(list(tmp_path.glob("*.backup"))) == 1
 
 
@@ -296,13 +296,14 @@ def machine(tmp_path_factory):
         "-o zkpy -g zkpy": "",
         r"DNS:\$name": f"DNS:$name,IP:{HOST}",
         "super:DIGEST": f"super:{DIGEST}",
+        # Some pages protect data.
+        "zkpy backup (?=zkpy.backup)": "zkpy backup --auth digest:super:PASSWORD ",
         "zkpy backup ": f"zkpy backup -s {HOST}:{ports[8080]} ",
         r" (?=/locks/report|/config/shop)": f" -s {HOST}:{ports[2181]} ",
     }
     environment = {
         "PATH": f"{os.path.dirname(sys.executable)}:{os.environ['PATH']}",
         "CURL_HOME": str(home),
-        "ZKPY_AUTH": "digest:super:PASSWORD",  # Some pages protect data.
         "ETCDCTL_API": "3",
         "ETCDCTL_ENDPOINTS": f"{HOST}:{ports[2379]}",
         **PATIENT_ETCDCTL,

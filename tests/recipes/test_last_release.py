@@ -17,11 +17,13 @@ from zkpy.recipes.registry.payload import form_of
 from zkpy.testing.proxy import LIMIT_S
 
 HERE = Path(__file__).parent
+also_with_0_3_0 = pytest.mark.parametrize("source", ["e56bc4b5", LAST_RELEASE], indirect=True)
+"""For tests of what stays stored after the program has ended."""
 
 
 @pytest.fixture(scope="module")
-def source(tmp_path_factory):
-    return check_out(LAST_RELEASE, tmp_path_factory)
+def source(request, tmp_path_factory):
+    return check_out(getattr(request, "param", LAST_RELEASE), tmp_path_factory)
 
 
 @pytest.fixture
@@ -46,6 +48,7 @@ def old(source, server, root, new):
         program.kill()
 
 
+@also_with_0_3_0
 def test_configuration_and_its_copy_on_disk(old, new, tmp_path):
     file = str(tmp_path / "copy.json")
     old("config.ConfigPublisher(client, '/c', Settings).publish(Settings(1))")
@@ -58,11 +61,15 @@ def test_configuration_and_its_copy_on_disk(old, new, tmp_path):
     old("assert s.value == Settings(2); s.wait(freshness=config.Freshness.CURRENT, timeout=30)")
 
 
-def test_protected_configuration_with_a_named_subscriber(old, new):
+@pytest.mark.parametrize(
+    ("source", "is_admin"), [("e56bc4b5", False), (LAST_RELEASE, True)], indirect=["source"]
+)
+def test_protected_configuration_with_a_named_subscriber(old, new, is_admin):
+    """0.3.0 leaves its copy in the history open.  Later releases need ADMIN to copy the ACL."""
     new.add_auth("digest", "ops:pw")
     acl = [
         make_digest_acl("ops", "pw", all=True),
-        make_digest_acl("ci", "pw", read=True, write=True),
+        make_digest_acl("ci", "pw", read=True, write=True, admin=is_admin),
     ]
     new.create("/c", acl=acl)
     publisher = config.ConfigPublisher(new, "/c", Settings)
@@ -76,6 +83,7 @@ def test_protected_configuration_with_a_named_subscriber(old, new):
     assert new.get_acls("/c/history/0000000002")[0] == acl
 
 
+@also_with_0_3_0
 def test_counters_queues_tasks_and_barriers(old, new, spawn):
     old("counter.Counter(client, '/n').add(1); q = queue.Queue(client, '/q'); q.put(b'old')")
     assert counter.Counter(new, "/n").add(1) == 2

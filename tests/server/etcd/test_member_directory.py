@@ -13,6 +13,7 @@ import pytest
 from tests.faults.cluster import release_command
 from tests.faults.test_update import older
 from tests.pages import example
+from tests.releases import LAST_RELEASE
 from tests.server.etcd.members import Cluster, ask
 from tests.server.etcd.test_member_changes import A, B, has_the_key, wait_for_votes
 from tests.waiting import LIMIT_S, until
@@ -58,11 +59,15 @@ def old_command(older, member):
     return [*release_command(older), "-m", "zkpy", "etcd", *member.flags]
 
 
+def start_older(older, member):
+    member.spawn(old_command(older, member))
+
+
 def take_back(older, member):
     """Start a stopped member with the older release, after the step that the manual gives."""
     step_back = example("docs/guides/operations/update.md", "mv member/snap/db/*")
     subprocess.run(["sh", "-ec", step_back], cwd=member.data, check=True)
-    member.spawn(old_command(older, member))
+    start_older(older, member)
 
 
 @pytest.mark.parametrize("older", ["2387c44d", "e56bc4b5"], ids=["0.2.0", "0.3.0"], indirect=True)
@@ -115,8 +120,13 @@ def keep_writing(member, lease, revisions, over):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("older", ["e56bc4b5"], ids=["0.3.0"], indirect=True)
-def test_no_write_is_lost_in_an_update_under_load_or_on_the_way_back(tmp_path, older):
+@pytest.mark.parametrize(
+    ("older", "go_back"),
+    [("e56bc4b5", take_back), (LAST_RELEASE, start_older)],
+    ids=["0.3.0", "last release"],
+    indirect=["older"],
+)
+def test_no_write_is_lost_in_an_update_under_load_or_on_the_way_back(tmp_path, older, go_back):
     def leader_last():
         """In this order, each release follows a leader of the other one."""
         leader = cluster.find_leader()
@@ -146,7 +156,7 @@ def test_no_write_is_lost_in_an_update_under_load_or_on_the_way_back(tmp_path, o
                 wait_for_writes(member)
             for member in leader_last():
                 member.stop()
-                take_back(older, member)
+                go_back(older, member)
                 wait_for_writes(member)
         finally:
             over.set()
