@@ -48,7 +48,7 @@ def pytest_addoption(parser):
         "--server",
         choices=["zkpy", "zookeeper"],
         default="zkpy",
-        help="what the recipes' tests run against; zookeeper is Apache's, from Debian's package",
+        help="what the recipes' tests run against; zookeeper is Apache's, from Maven",
     )
     group.addoption(
         "--part", action="append", choices=tiers.NAMES, help="run only this part of the suite"

@@ -181,7 +181,7 @@ def test_the_small_package_has_all_recipes_and_no_server(small, tmp_path):
 @pytest.mark.parametrize("name", NAMES)
 def test_the_small_package_runs_the_program_of_the_readme(name, small, tmp_path):
     if command_of(name) is None:
-        pytest.skip("Apache ZooKeeper is missing: apt-get install zookeeper")
+        pytest.skip("Apache ZooKeeper is missing: apt-get install maven")
     program = "\n".join(EXAMPLE.findall((ROOT / "README.md").read_text(encoding="utf-8")))
     assert "zkpy.recipes" in program
     with make_server(name, tmp_path) as server:

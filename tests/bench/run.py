@@ -2,7 +2,7 @@
 
 `scripts/bench` runs this with the Python of an installed zkpy.  Both servers run all the time,
 and one of them is idle while the other one gets a load; the order changes from pair to pair.
-ZooKeeper is Debian's package (`apt-get install zookeeper`), or a directory of jars.  Without
+ZooKeeper comes from Maven (`apt-get install maven`), or from a directory of jars.  Without
 either, it measures zkpy alone.  Tables go to standard output, progress to standard error,
 and every measured figure into a JSON file.
 """
@@ -39,7 +39,6 @@ from tests.bench.loads import (
 )
 from tests.bench.peers import DoesNotServe, Kind, Peer
 from tests.differential import servers
-from tests.differential.run import install
 
 ROOT: Final = Path(__file__).resolve().parents[2]
 SETTLE_S: Final = 3.0
@@ -341,11 +340,11 @@ def find_kinds(options: argparse.Namespace) -> list[Kind]:
     kinds = [] if options.only == ZOOKEEPER else peers.builds(options.before)
     if options.readers or options.only == ZKPY:
         return kinds
-    classes = servers.classpath(options.jars) or install()
+    classes = servers.classpath(options.jars)
     if classes is not None and shutil.which("java"):
         kinds.insert(1, peers.zookeeper(classes, options.heap))  # next to both builds
     else:
-        say("SKIPPED: Apache ZooKeeper; `apt-get install zookeeper`, or use --jars")
+        say("SKIPPED: Apache ZooKeeper; `apt-get install maven`, or use --jars")
     if not kinds:
         raise DoesNotServe("there is no server to measure")
     return kinds

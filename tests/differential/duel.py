@@ -6,7 +6,7 @@ from itertools import zip_longest
 import attrs
 
 from tests.differential.generator import SESSIONS
-from tests.differential.known import UNREAD_EVENT, find
+from tests.differential.known import find
 from tests.differential.player import Line, Names, Player
 from tests.differential.servers import SUPER
 from tests.differential.trace import Ask, Batch, Connect, Drop, How, Step
@@ -15,9 +15,6 @@ from zkpy.wire.codes import ErrorCode, EventType, OpCode
 
 INSPECTOR = SESSIONS
 """The session that walks the tree, as super user."""
-
-
-_SETS_WATCHES = (OpCode.SET_WATCHES, OpCode.SET_WATCHES2)
 
 
 @attrs.frozen
@@ -34,10 +31,9 @@ class Difference:
 
 
 class Duel:
-    def __init__(self, zookeeper, zkpy, *, tells_event_zxids):
-        """The ports of both; `tells_event_zxids` is true from ZooKeeper 3.9 on."""
+    def __init__(self, zookeeper, zkpy):
+        """The ports of both."""
         self._ports = (zookeeper, zkpy)
-        self._tells_event_zxids = tells_event_zxids
         self.known = Counter()
         """How often each known difference appeared."""
         self.met = Counter()
@@ -66,10 +62,7 @@ class Duel:
             ours.close()
 
     def _players(self):
-        theirs, ours = (
-            Player(port, SESSIONS + 1, Names(tells_event_zxids=self._tells_event_zxids))
-            for port in self._ports
-        )
+        theirs, ours = (Player(port, SESSIONS + 1, Names()) for port in self._ports)
         return theirs, ours
 
     def _step(self, players, at, step):
@@ -80,36 +73,16 @@ class Duel:
             player.probe(step)
         more_theirs, more_ours = (player.collect(step) for player in players)
         self.met.update(map(_kind_of, (*theirs, *more_theirs)))
-        theirs = self._without_unread(players, step, theirs, ours)
         for one, other in zip_longest([*theirs, *more_theirs], [*ours, *more_ours]):
-            if one != other and not self._is_known(players, one, other):
+            if one != other and not self._is_known(one, other):
                 return Difference(at, step, one, other)
         return None
 
-    def _without_unread(self, players, step, theirs, ours):
-        """Their answer to setWatches without events for znodes that the session may not read, which
-        zkpy does not send."""
-        if not isinstance(step, Batch) or step.asks[-1].opcode not in _SETS_WATCHES:
-            return theirs
-        kept = []
-        for line in theirs:
-            if line.kind == "event" and line not in ours:
-                ask = Ask(OpCode.GET_DATA, records.GetDataRequest(line.what[3], False))
-                if players[1].mend(line.session, ask) == ErrorCode.NO_AUTH:
-                    self.known[UNREAD_EVENT] += 1
-                    continue
-            kept.append(line)
-        return kept
-
-    def _is_known(self, players, theirs, ours):
+    def _is_known(self, theirs, ours):
         known = find(theirs, ours)
-        if known is None or theirs is None:
+        if known is None:
             return False
         self.known[known.name] += 1
-        mend = known.mend(theirs)
-        if mend is not None:
-            for player in players:
-                player.mend(theirs.session, mend)
         return True
 
     def _inspect(self, players, root, at):
@@ -135,7 +108,7 @@ class Duel:
             player.begin(step)
         theirs, ours = (player.finish(step) for player in players)
         for one, other in zip_longest(theirs, ours):
-            if one != other and not self._is_known(players, one, other):
+            if one != other and not self._is_known(one, other):
                 return Difference(at, step, one, other), []
         last = theirs[-1]
         return None, [] if last.error else last.what[1]

@@ -7,9 +7,7 @@ keep two servers comparable:
   serves ahead of its queue.
 - A session watches one path in one way only: before 3.9 (ZOOKEEPER-4466) a second way replaced the
   first, and zkpy follows 3.9.
-- setWatches, and exists with a watch, end their batch.  Before 3.8.4 and 3.9.2 exists needed no
-  READ permission; where the servers differ in that, the watch is removed from both (known.py).
-  Events of setWatches that only ZooKeeper sends are examined before the next step.
+- setWatches, and exists with a watch, end their batch.
 - setACL ends its batch too: until it is applied, ZooKeeper checks the previous ACL.
 - A trace with a quota sends requests one by one, and no multi: ZooKeeper checks the quota against
   the applied state, so that requests sent together can exceed it.

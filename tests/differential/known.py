@@ -1,7 +1,7 @@
 """Intended differences, each matched as narrowly as possible, with its reason.
 
-`docs/reference/differences.md` describes them for users.  A difference that leaves different state
-on the two servers needs a `mend`; without one, the generator must avoid it (see its rules).
+`docs/reference/differences.md` describes them for users.  The generator must avoid a difference
+that leaves different state on the two servers (see its rules).
 
 zkpy also does what ZooKeeper does where its documentation is silent:
 
@@ -22,10 +22,23 @@ zkpy also does what ZooKeeper does where its documentation is silent:
 
 These differences are too rare for that page († was only read in ZooKeeper's source):
 
-- createTTL with flags without a TTL, or a negative TTL.  ZooKeeper: stops the server, which
-  cannot start again.  zkpy: BadArguments.
-- deleteContainer from a client †.  ZooKeeper: done without a check of session and permission.
-  zkpy: Unimplemented, and the connection is closed.
+- createTTL with flags without a TTL.  ZooKeeper: stops the server.  zkpy: BadArguments.
+- deleteContainer from a client.  ZooKeeper: the connection is closed.  zkpy: Unimplemented, and
+  the connection is closed.
+- the zxid in the reply to a write †.  ZooKeeper: the last one processed, which may be that of a
+  later write.  zkpy: the zxid of that write.
+- the order of children, getEphemerals, whoAmI, the entries that `auth` expands to, and the events
+  of a closing session.  ZooKeeper: that of a hash table.  zkpy: that of creation or arrival, but
+  arbitrary after a restart with more than 5,461 znodes.
+- the number of znodes in `srvr`, `stat` and `mntr`.  ZooKeeper: the root counts twice.  zkpy: once.
+- a write of a local session, if the leader lacks `localSessionsEnabled`.  ZooKeeper:
+  SessionExpired.  zkpy: carried out.
+- a reconfig in the log †.  ZooKeeper: one transaction.  zkpy: two entries; the first names the old
+  and the new voters, and the client is answered when it commits.
+- a reconfig right after a committed one.  ZooKeeper: may fail with ReconfigInProgress.  zkpy:
+  waits until the first is complete.
+- `leaderServes=no` at the only voter.  ZooKeeper: accepts no clients.  zkpy: accepts them.
+- an observer beside a single voter.  ZooKeeper: needs `standaloneEnabled=false`.  zkpy: both serve.
 - requests sent right after a setACL, before its reply.  ZooKeeper: judged by the old ACL.  zkpy:
   judged by the new ACL.
 - digest credentials that are not UTF-8 †.  ZooKeeper: different passwords can be equal.  zkpy:
@@ -40,7 +53,7 @@ These differences are too rare for that page († was only read in ZooKeeper's s
 - certificate names that are not UTF-8.  ZooKeeper: invalid bytes are replaced, so different names
   can be equal.  zkpy: shown in hexadecimal.
 - a read of the empty path.  ZooKeeper: the root.  zkpy: NoNode.
-- a null string in a request †.  ZooKeeper: MarshallingError.  zkpy: the empty string.
+- a null string in a request.  ZooKeeper: MarshallingError.  zkpy: the empty string.
 - sync of a path with characters outside the BMP.  ZooKeeper: the reply has invalid UTF-8.  zkpy:
   the reply has the path as sent.
 - in a multi: a create whose flags contradict its opcode.  ZooKeeper: the flags win.  zkpy: the
@@ -49,8 +62,8 @@ These differences are too rare for that page († was only read in ZooKeeper's s
   whole multi.  zkpy: BadArguments for that operation.
 - createContainer with the flags of an ephemeral.  ZooKeeper: briefly an ephemeral, then a
   container.  zkpy: a container.
-- createSession (-10) from a client.  ZooKeeper: MarshallingError.  zkpy: Unimplemented, and the
-  connection is closed.
+- createSession (-10) from a client.  ZooKeeper: answered like a handshake.  zkpy: Unimplemented,
+  and the connection is closed.
 - a client writes to a quota's `zookeeper_stats` †.  ZooKeeper: counting continues from that
   value.  zkpy: the real usage reappears at once.
 - quota limits set while `zookeeper_stats` exists, or without it †.  ZooKeeper: not enforced,
@@ -80,10 +93,8 @@ from collections.abc import Callable
 import attrs
 
 from tests.differential.player import Line
-from tests.differential.trace import Ask
-from zkpy.wire.codes import CreateMode, ErrorCode, OpCode, WatcherType
+from zkpy.wire.codes import CreateMode, ErrorCode, OpCode
 from zkpy.wire.operations import MultiRequest
-from zkpy.wire.records import ExistsRequest, RemoveWatchesRequest
 
 _CREATE_FLAGS = frozenset(map(int, CreateMode))
 
@@ -94,8 +105,6 @@ class Known:
     reason: str
     matches: Callable[[Line, Line], bool]
     """Whether (ZooKeeper's line, zkpy's) about one request differ in just this."""
-    mend: Callable[[Line], Ask | None] = lambda line: None
-    """A request that makes both servers equal again."""
 
 
 def find(theirs, ours):
@@ -105,37 +114,6 @@ def find(theirs, ours):
     if (theirs.kind, theirs.session, theirs.ask) != (ours.kind, ours.session, ours.ask):
         return None
     return next((known for known in KNOWN if known.matches(theirs, ours)), None)
-
-
-def _exists_unread(theirs, ours):
-    asked = theirs.ask is not None and theirs.ask.opcode == OpCode.EXISTS
-    return asked and (theirs.error, ours.error) == (0, ErrorCode.NO_AUTH)
-
-
-def _without_watch(line):
-    """ZooKeeper's exists may have set a watch, and zkpy's did not."""
-    body = line.ask.body if line.ask is not None else None
-    if not isinstance(body, ExistsRequest) or not body.watch:
-        return None
-    return Ask(OpCode.REMOVE_WATCHES, RemoveWatchesRequest(body.path, WatcherType.DATA))
-
-
-def _typed_create(theirs, ours):
-    body = theirs.ask.body if theirs.ask is not None else None
-    if not isinstance(body, MultiRequest) or theirs.what is None or ours.what is None:
-        return False
-    items = zip(body.ops, theirs.what[1], ours.what[1], strict=True)
-    return all(one == other or _typed_less(op[0], one, other) for op, one, other in items)
-
-
-def _typed_less(opcode, theirs, ours):
-    plain = ("MultiResult", int(OpCode.CREATE), 0, ("CreateResponse", ours[3][1]))
-    return opcode == OpCode.CREATE2 and ours[1] == OpCode.CREATE2 and theirs == plain
-
-
-def _watch_of_another(theirs, ours):
-    asked = theirs.ask is not None and theirs.ask.opcode == OpCode.CHECK_WATCHES
-    return asked and (theirs.error, ours.error) == (0, ErrorCode.NO_WATCHER)
 
 
 def _unknown_flags(theirs, ours):
@@ -151,26 +129,8 @@ def _unknown_flags(theirs, ours):
 
 KNOWN = (
     Known(
-        "exists asks for READ",
-        "so does ZooKeeper since 3.8.4 and 3.9.2",
-        _exists_unread,
-        _without_watch,
-    ),
-    Known(
-        "create2 in a multi is answered as create2, with its Stat",
-        "ZooKeeper 3.8 answers as for create; the client asked for a Stat",
-        _typed_create,
-    ),
-    Known(
-        "checkWatches finds none but the connection's own watches",
-        "ZooKeeper 3.8 can find another's, once there are persistent ones (ZOOKEEPER-4466)",
-        _watch_of_another,
-    ),
-    Known(
         "create with flags that do not exist, in a multi, is that operation's error",
         "ZooKeeper 3.9 cannot read such a multi; 3.8 answers as zkpy does",
         _unknown_flags,
     ),
 )
-UNREAD_EVENT = "setWatches sends no event for a znode that the session may not read"
-"""ZooKeeper reveals to every session what exists and when it changed: see `Duel`."""

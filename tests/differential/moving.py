@@ -9,18 +9,18 @@ from tests.differential.duel import Duel
 MOVE_S = 120
 
 
-def move(scratch, data, classes, recent):
+def move(scratch, data, classes):
     """The first difference, or an empty text.  `data` is the directory of a stopped ZooKeeper."""
     place = scratch / "moving"
     place.mkdir()
     config = place / "import.cfg"
     config.write_text(f"dataDir={place / 'imported'}\nclientPort=0\n")
     _zkpy("import", str(config), "--from", str(data))
-    found = _compare(place, classes, data, place / "imported", recent)
+    found = _compare(place, classes, data, place / "imported")
     if found is not None:
         return f"imported: {found}"
     _zkpy("export", str(config), "--to", str(place / "exported"))
-    found = _compare(place, classes, place / "exported", place / "imported", recent)
+    found = _compare(place, classes, place / "exported", place / "imported")
     return "" if found is None else f"exported: {found}"
 
 
@@ -40,13 +40,13 @@ def _zkpy(*arguments):
         sys.exit(f"zkpy {arguments[0]}: {done.stdout}")
 
 
-def _compare(place, classes, theirs, ours, recent):
+def _compare(place, classes, theirs, ours):
     started = [servers.start_zookeeper(place, classes, theirs)]
     try:
         started.append(servers.start_zkpy(place, ours))
         for server in started:
             server.wait()
-        duel = Duel(started[0].port, started[1].port, tells_event_zxids=recent)
+        duel = Duel(started[0].port, started[1].port)
         return duel.inspect("/")
     finally:
         for server in started:

@@ -61,8 +61,7 @@ class Line:
 class Names:
     """Names in place of zxids, times and session ids."""
 
-    def __init__(self, *, tells_event_zxids):
-        self._tells_event_zxids = tells_event_zxids
+    def __init__(self):
         self._zxids = {}
         self._times = {}
         self.sessions = {}
@@ -71,10 +70,6 @@ class Names:
         if zxid in (0, -1):
             return zxid
         return f"z{self._zxids.setdefault(zxid, len(self._zxids))}"
-
-    def event_zxid(self, zxid):
-        """ZooKeeper sends the zxid of the change in an event's header only from 3.9 on."""
-        return self.zxid(zxid) if self._tells_event_zxids else None
 
     def time(self, ms, zxid):
         """Check that all znodes which one transaction wrote have one time."""
@@ -203,16 +198,6 @@ class Player:
             self._lines.sort(key=str)
         return self._lines
 
-    def mend(self, session, ask):
-        """Send a request that is not compared; its error, or None if the connection is gone."""
-        it = self._sessions[session]
-        if it.link is None:
-            return None
-        self._send(it, (ask,), noted=True)
-        self._lines = []
-        self._receive_replies(it)
-        return next((line.error for line in self._lines if line.kind == "reply"), None)
-
     def close(self):
         """End all sessions, so that none expires while another trace is played."""
         for session in self._sessions:
@@ -330,7 +315,7 @@ class Player:
     def _on_event(self, session, link, event):
         if isinstance(event, WatchEvent):
             what = self._names.shape(event.event)
-            zxid = self._names.event_zxid(event.zxid)
+            zxid = self._names.zxid(event.zxid)
             self._note(Line(session.number, "event", what=what, zxid=zxid))
             return
         assert isinstance(event, Reply)

@@ -8,8 +8,8 @@ with the shortest trace found that shows it.  Half of the requests meet servers 
 types and enforced quotas, whose data zkpy then imports and exports (`zkpy import`, `zkpy export`)
 to compare the trees once more; the other half meet the default configuration.
 
-ZooKeeper comes from Debian's package `zookeeper` (which `scripts/test --install` installs),
-or from a directory of jars; without either, one line says that the test was skipped.
+ZooKeeper comes from Maven (which `scripts/test --install` installs), or from a directory of jars;
+without either, one line says that the test was skipped.
 """
 
 import argparse
@@ -22,7 +22,6 @@ from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[2]))  # behind the installed zkpy
 
-from tests import debian
 from tests.differential import servers
 from tests.differential.duel import Duel, only, units_of
 from tests.differential.generator import generate
@@ -39,9 +38,9 @@ SHRINKING_S = 120
 
 def main():
     options = parse()
-    classes = servers.classpath(options.jars) or install()
+    classes = servers.classpath(options.jars)
     if classes is None or shutil.which("java") is None:
-        print("SKIPPED: the differential test needs `apt-get install zookeeper`, or --jars")
+        print("SKIPPED: the differential test needs `apt-get install maven`, or --jars")
         write_junit(options.out, "skipped", "no Apache ZooKeeper")
         return 0
     with tempfile.TemporaryDirectory(prefix="zkpy-differential-") as scratch:
@@ -57,7 +56,7 @@ def parse():
         "--seed", type=int, default=1, help="seed of the first trace; each further trace adds one"
     )
     parser.add_argument(
-        "--jars", type=Path, help="directory with the jars of another version of ZooKeeper"
+        "--jars", type=Path, help="directory with the jars of a later version of ZooKeeper"
     )
     parser.add_argument("--out", type=Path, help="directory for junit.xml")
     parser.add_argument(
@@ -68,11 +67,6 @@ def parse():
         "--counts", action="store_true", help="print how often each kind of answer was compared"
     )
     return parser.parse_args()
-
-
-def install():
-    """Install Debian's package, if the caller has asked for that."""
-    return debian.install("zookeeper", lambda: servers.classpath(None))
 
 
 @contextmanager
@@ -110,13 +104,12 @@ def run(scratch, classes, options):
 
 def _run_one(scratch, classes, name, options):
     with both(scratch, classes, CONFIGURATIONS[name]) as (zookeeper, zkpy):
-        recent = " 3.8." not in zookeeper.version()
-        duel = Duel(zookeeper.port, zkpy.port, tells_event_zxids=recent)
+        duel = Duel(zookeeper.port, zkpy.port)
         failure = Run(duel).traces(options)
     if failure or name != "extended":
         return failure
     # The traces left znodes of every kind: a good tree to import and export.
-    return _report_move(move(scratch, scratch / zookeeper.name, classes, recent))
+    return _report_move(move(scratch, scratch / zookeeper.name, classes))
 
 
 def _report_move(failure):

@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import shutil
 import socket
 import subprocess
 import sys
@@ -11,10 +12,16 @@ from pathlib import Path
 
 import attrs
 
+from tests import debian, maven
 from zkpy.testing.realserver import HOST, end, free_ports, opens_session
 
-DEBIAN_JAR = Path("/usr/share/java/zookeeper.jar")
-"""Its manifest names the jars that it needs."""
+ARTIFACTS = (
+    "org.apache.zookeeper:zookeeper:3.9.6",
+    "io.dropwizard.metrics:metrics-core:4.1.12.1",
+    "org.xerial.snappy:snappy-java:1.1.10.5",
+    "commons-cli:commons-cli:1.5.0",
+)
+"""ZooKeeper, and the libraries that its server and shell need but its artifact does not bring."""
 MAIN_CLASS = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
 START_S = 60
 SUPER = b"super:secret"
@@ -75,10 +82,12 @@ class Server:
 
 
 def classpath(jars):
-    """The jars in the directory, else those of Debian's package; None without either."""
+    """The jars in the directory, else those that Maven downloads once; None without Maven."""
     if jars is not None:
         return str(jars / "*")
-    return str(DEBIAN_JAR) if DEBIAN_JAR.exists() else None
+    if debian.install("maven", lambda: shutil.which("mvn")) is None:
+        return None
+    return maven.classpath(*ARTIFACTS)
 
 
 def start_zookeeper(directory, classes, data=None, properties=EXTENDED):

@@ -11,7 +11,7 @@ from tests.differential.player import Line, Names
 from tests.differential.run import write_junit
 from tests.differential.trace import Ask, Batch, Connect, How, size_of
 from zkpy.wire import operations, records
-from zkpy.wire.codes import ErrorCode, OpCode, WatcherType
+from zkpy.wire.codes import ErrorCode, OpCode
 
 PING = Ask(OpCode.PING)
 STAT = records.Stat(5, 7, 100, 200, 1, 0, 0, 42, 3, 0, 5)
@@ -57,7 +57,7 @@ def test_any_units_of_a_trace_are_a_trace():
 
 
 def test_zxids_are_named_in_order_of_appearance_and_sessions_by_number():
-    names = Names(tells_event_zxids=True)
+    names = Names()
     names.sessions[42] = "session 0"
     stat = names.stat(STAT)
     assert stat[:3] == ("z0", "z1", "z0")
@@ -67,27 +67,18 @@ def test_zxids_are_named_in_order_of_appearance_and_sessions_by_number():
 
 
 def test_one_transaction_has_one_time():
-    names = Names(tells_event_zxids=True)
+    names = Names()
     names.stat(STAT)
     assert names.time(100, 5) == "its time"
     assert names.time(101, 5) == "101, not 100"
 
 
 def test_only_orders_of_hash_tables_are_not_compared():
-    names = Names(tells_event_zxids=True)
+    names = Names()
     children = records.GetChildrenResponse(["b", "a"])
     assert names.shape(children) == ("GetChildrenResponse", ["a", "b"])
     results = [operations.MultiResult(2, 0, None), operations.MultiResult(1, 0, None)]
     assert [each[1] for each in names.shape(operations.MultiResponse(results))[1]] == [2, 1]
-
-
-@pytest.mark.parametrize("watch", [False, True])
-def test_exists_without_read_is_known_and_its_watch_is_removed(watch):
-    exists = Ask(OpCode.EXISTS, records.ExistsRequest("/a", watch))
-    found = known.find(told(exists, 0, "stat"), told(exists, ErrorCode.NO_AUTH))
-    assert found is not None
-    remove = Ask(OpCode.REMOVE_WATCHES, records.RemoveWatchesRequest("/a", WatcherType.DATA))
-    assert found.mend(told(exists)) == (remove if watch else None)
 
 
 def test_known_differences_match_nothing_else():
@@ -100,22 +91,22 @@ def test_known_differences_match_nothing_else():
         (told(get), told(get, ErrorCode.NO_AUTH)),
         (told(exists), told(get, ErrorCode.NO_AUTH)),
         (told(check, ErrorCode.NO_WATCHER), told(check)),
+        (told(check), told(check, ErrorCode.NO_WATCHER)),
+        (told(exists), told(exists, ErrorCode.NO_AUTH)),
         (None, told(exists)),
         (told(exists), None),
     ):
         assert known.find(theirs, ours) is None, (theirs, ours)
 
 
-def test_create2_in_a_multi_may_differ_only_in_its_type():
-    create = records.CreateRequest("/a", b"", [], 0)
-    multi = Ask(OpCode.MULTI, operations.MultiRequest([(int(OpCode.CREATE2), create)]))
-
-    def answer(opcode, *made):
-        return told(multi, 0, ("MultiResponse", [("MultiResult", opcode, 0, made)]))
-
-    plain = answer(1, "CreateResponse", "/a")
-    assert known.find(plain, answer(15, "Create2Response", "/a", "stat")) is not None
-    assert known.find(plain, answer(15, "Create2Response", "/b", "stat")) is None
+@pytest.mark.parametrize(("flags", "is_known"), [(0, False), (99, True)])
+def test_a_refused_multi_may_differ_only_if_it_has_unknown_flags(flags, is_known):
+    create = records.CreateRequest("/a", b"", [], flags)
+    multi = Ask(OpCode.MULTI, operations.MultiRequest([(int(OpCode.CREATE), create)]))
+    refusal = ("MultiResult", OpCode.ERROR, ErrorCode.BAD_ARGUMENTS, None)
+    theirs = told(multi, ErrorCode.MARSHALLING_ERROR)
+    ours = told(multi, 0, ("MultiResponse", [refusal]))
+    assert (known.find(theirs, ours) is not None) == is_known
 
 
 @pytest.mark.parametrize(

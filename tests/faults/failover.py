@@ -1,6 +1,6 @@
 """Time without service: after the leader is killed, and before the first session.
 
-Servers are real processes of zkpy and, in the same run, of Apache ZooKeeper (Debian's package;
+Servers are real processes of zkpy and, in the same run, of Apache ZooKeeper (from Maven;
 without it a line says so). Both get the simulator's clients: each on one connection, with one write
 in flight, and back on another member some 30 ms after a connection has ended.
 """
@@ -187,7 +187,7 @@ def contenders(options, skipped):
     if options.beside_zookeeper:
         classes = servers.classpath(None)
         if classes is None or shutil.which("java") is None:
-            skipped.append("SKIPPED beside ZooKeeper: it needs Debian's package zookeeper")
+            skipped.append("SKIPPED beside ZooKeeper: it needs Maven")
         else:
             found.append(("zookeeper", type("Theirs", (ZooKeeper,), {"classes": classes})))
     return found

@@ -8,7 +8,6 @@ import time
 
 import pytest
 
-from tests import debian
 from tests.differential import servers
 from tests.kerberos.kdc import LIMIT_S, REALM
 from tests.pages import example
@@ -123,9 +122,9 @@ def test_a_clock_that_is_off_is_named_in_the_log(kdc, serve):
 
 
 def test_zookeepers_client_for_java(kdc, serve, tmp_path):
-    classes = debian.install("zookeeper", lambda: servers.classpath(None))
+    classes = servers.classpath(None)
     if classes is None:
-        pytest.skip("Apache ZooKeeper is missing: apt-get install zookeeper")
+        pytest.skip("Apache ZooKeeper is missing: apt-get install maven")
     server = serve()
     assert run(kdc, server, ANN, "own", ANN) == "read"
     jaas = tmp_path / "client.conf"

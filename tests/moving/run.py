@@ -20,10 +20,11 @@ import attrs
 sys.path.append(str(Path(__file__).resolve().parents[2]))  # behind the installed zkpy
 
 from tests.differential import servers
-from tests.differential.run import install, write_junit
+from tests.differential.run import write_junit
+from tests.maven import classpath
 from tests.moving.holders import BACK_S, Curators, Holder
 from tests.pages import commands
-from tests.recipes.beside.programs import LOGGING, classpath
+from tests.recipes.beside.programs import LOGGING
 from tests.waiting import until
 from zkpy.offline.zookeeper_files.records import StoredStat
 from zkpy.offline.zookeeper_files.snapshot import write_snapshot
@@ -40,9 +41,9 @@ BELOW = 1000
 
 def main():
     options = parse()
-    classes = servers.classpath(options.jars) or install()
+    classes = servers.classpath(options.jars)
     if classes is None or shutil.which("java") is None:
-        print("SKIPPED: this test needs `apt-get install zookeeper`, or --jars")
+        print("SKIPPED: this test needs `apt-get install maven`, or --jars")
         write_junit(options.out, "skipped", "no Apache ZooKeeper", "moving", "there_and_back")
         return 0
     with tempfile.TemporaryDirectory(prefix="zkpy-moving-") as scratch:

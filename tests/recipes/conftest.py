@@ -1,6 +1,6 @@
 """Fixtures of the recipes' tests: one server for the whole run, clients, proxies, own paths.
 
-`--server zookeeper` runs the same tests against Apache ZooKeeper. Without Debian's package they are
+`--server zookeeper` runs the same tests against Apache ZooKeeper. Without Maven they are
 skipped, with one line in the report.
 """
 
@@ -32,7 +32,7 @@ def server(request, tmp_path_factory):
     """One server for all tests; each test leaves it running."""
     name = request.config.getoption("server")
     if command_of(name) is None:
-        pytest.skip("Apache ZooKeeper is missing: apt-get install zookeeper")
+        pytest.skip("Apache ZooKeeper is missing: apt-get install maven")
     with make_server(name, tmp_path_factory.mktemp(name)) as running:
         yield running
 

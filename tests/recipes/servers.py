@@ -1,4 +1,4 @@
-"""The server for the recipes' tests: zkpy, or Apache ZooKeeper (Debian's package)."""
+"""The server for the recipes' tests: zkpy, or Apache ZooKeeper (from Maven)."""
 
 import contextlib
 import logging
@@ -8,7 +8,6 @@ from pathlib import Path
 
 from kazoo.client import KazooClient
 
-from tests import debian
 from tests.differential.servers import MAIN_CLASS, classpath
 from zkpy.testing.realserver import ZKPY, RealServer
 
@@ -27,7 +26,7 @@ def command_of(name):
     """The command that starts it, without the path of zoo.cfg; None if it is not installed."""
     if name == "zkpy":
         return ZKPY
-    classes = debian.install("zookeeper", lambda: classpath(None))
+    classes = classpath(None)
     if classes is None or shutil.which("java") is None:
         return None
     return [*_JAVA, "-cp", classes, MAIN_CLASS]

@@ -113,7 +113,7 @@ def played(request):
     """All finished scenarios, with their clients still connected."""
     name = request.config.getoption("server")
     if command_of(name) is None:
-        pytest.skip("Apache ZooKeeper is missing: apt-get install zookeeper")
+        pytest.skip("Apache ZooKeeper is missing: apt-get install maven")
     fixture, turmoil = TURMOILS[request.param]
     stage = request.getfixturevalue(fixture)
     with contextlib.ExitStack() as stack:

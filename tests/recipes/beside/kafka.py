@@ -5,7 +5,8 @@ import contextlib
 
 import pytest
 
-from tests.recipes.beside.programs import LOGGING, START_S, Java, classpath
+from tests.maven import classpath
+from tests.recipes.beside.programs import LOGGING, START_S, Java
 from tests.recipes.faults import until
 from zkpy.recipes.kafka import (
     Broker,

@@ -13,8 +13,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.maven import classpath
 from tests.recipes.beside.dubbo_server import answering
-from tests.recipes.beside.programs import START_S, Java, classpath, until_printed
+from tests.recipes.beside.programs import START_S, Java, until_printed
 from tests.recipes.faults import until
 from zkpy.recipes.registry import (
     RoundRobin,

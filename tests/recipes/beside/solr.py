@@ -9,7 +9,8 @@ from urllib.parse import urlencode
 import pytest
 from kazoo.client import KazooClient
 
-from tests.recipes.beside.programs import START_S, Java, classpath
+from tests.maven import classpath
+from tests.recipes.beside.programs import START_S, Java
 from tests.recipes.faults import until
 from zkpy.testing.realserver import HOST, RealEnsemble, free_ports
 
