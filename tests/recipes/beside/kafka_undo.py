@@ -5,8 +5,9 @@ import subprocess
 import sys
 from contextlib import ExitStack
 
+from tests.maven import classpath
 from tests.recipes.beside.kafka import NEW, PROPERTIES
-from tests.recipes.beside.programs import LOGGING, START_S, Java, classpath
+from tests.recipes.beside.programs import LOGGING, START_S, Java
 from tests.recipes.faults import until
 from tests.recipes.servers import started
 from zkpy.recipes.kafka import Znodes, create_topic
