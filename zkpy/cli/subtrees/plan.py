@@ -282,8 +282,12 @@ class Plan:
 
     def operations(self, client: Client, request_bytes: int) -> Iterator[Operation]:
         for step in pipeline.with_progress(self.steps, f"of {len(self.steps):,} znodes loaded"):
-            if step.is_missing or step.data_writes or step.skipped_numbers:
+            if step.data_writes or step.skipped_numbers:
                 yield from _operations(client, step, self._data(step), request_bytes)
+            elif step.is_missing:
+                path = rooted(client, step.path)
+                create = Create(path, self._data(step), step.first_acl, flags=0)
+                yield Operation(step.path, [create], len(create.serialize()))
 
 
 def _create_bytes(client: Client, step: Step) -> int:
