@@ -40,7 +40,7 @@ from kazoo.security import ACL, ANYONE_ID_UNSAFE, Permissions
 from zkpy.recipes.locks.hold import Hold, HoldState, OnChange
 from zkpy.recipes.locks.lock import Lock
 from zkpy.recipes.shared.acls import fill_in_digests
-from zkpy.recipes.shared.aio import awaitable
+from zkpy.recipes.shared.aio import awaitable, nothing
 from zkpy.recipes.shared.backlog import Backlog, free_entries, priority_of
 from zkpy.recipes.shared.backlog import place_of as place_of
 from zkpy.recipes.shared.callbacks import awaited, scheduled
@@ -77,10 +77,6 @@ def check_put(values: Sequence[bytes], priority: int, path: str) -> None:
         raise ValueError(f"the values are too large for one request of {MOST_BYTES} bytes")
 
 
-def nothing(*ignored: object) -> None:
-    """Do nothing."""
-
-
 class Queue:
     """A queue at one path.  All threads and tasks of a process may share one object.
 
@@ -94,12 +90,14 @@ class Queue:
             raise ValueError(f"attempts must be at least 1, or None, not {attempts}")
         self.client, self.path = client, path.rstrip("/")
         self._attempts = attempts
-        self._once = Once(client, f"{self.path}/notes")
+        self._directories = f"{self.path}/entries", f"{self.path}/taken"
+        # A put that had a note, but found no directory, would lose its place among the others.
+        self._once = Once(client, f"{self.path}/notes", after=self._directories)
         self._order = SendOrder(client)
         self._waits: dict[Wait, None] = {}
         self._gate = ThreadGate(reentrant=False)
         """Only one taker of this object stands in the server's line, which each newcomer lists."""
-        self._backlog = Backlog(client, f"{self.path}/entries", f"{self.path}/taken")
+        self._backlog = Backlog(client, *self._directories)
 
     # --- put ----------------------------------------------------------------------------------
 
@@ -146,8 +144,8 @@ class Queue:
             return self._once.commit(wait, fill_in_turn)
 
     def _prepare(self, wait: Wait) -> None:
-        for each in ("entries", "taken"):
-            wait.ensure(f"{self.path}/{each}")
+        for directory in self._directories:
+            wait.ensure(directory)
 
     # --- take ---------------------------------------------------------------------------------
 
@@ -355,8 +353,8 @@ class Item(Running):
         The call waits for a connection.  Raises ItemLostError if this taker has lost the item.
         Raises UnknownOutcomeError if the session ended during the call, and the item is gone, so
         that either this taker or another one has completed it.  Raises kazoo's error if a write of
-        `also` fails, and ValueError if the writes are too large for one request.  In these two
-        cases nothing was written, and the item is still held."""
+        `also` fails or the server is full, and ValueError if the writes are too large for one
+        request.  In these cases nothing was written, and the item is still held."""
         if self.state in (HoldState.LOST, HoldState.RELEASED):
             raise ItemLostError(f"{self.claim.entry} is {self.state.value}: it cannot be done here")
         self._ending = True
@@ -404,8 +402,8 @@ class Item(Running):
     def release(self) -> None:
         """Free the item for other takers, if this taker still holds it.
 
-        The call waits until the item is free.  Without a connection this returns at once, and the
-        item is free with the next connection, or when the session ends."""
+        The call waits until the item is free.  Without a connection, or if the server refuses, it
+        returns at once, and the item is freed in the background."""
         giving = self._give_back()
         with Wait(self._client) as wait:
             wait.done(giving)

@@ -47,6 +47,7 @@ from zkpy.recipes.shared.once import Once
 from zkpy.recipes.shared.running import Running
 from zkpy.recipes.shared.session import State
 from zkpy.recipes.shared.wait import (
+    NO_ROOM,
     CheckedWait,
     TimeUp,
     UnknownOutcomeError,
@@ -232,7 +233,7 @@ class TaskBoard:
             # not wait for the deletion.
             is_deleted = False
             if not in_task():
-                with contextlib.suppress(TimeUp):
+                with contextlib.suppress(TimeUp, *NO_ROOM):
                     wait.persist(lambda: wait.delete(path))
                     is_deleted = True
         if not is_deleted:

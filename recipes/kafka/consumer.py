@@ -41,7 +41,7 @@ from zkpy.recipes.kafka.assign import STRATEGIES, Owners
 from zkpy.recipes.kafka.claim_watch import ClaimWatch
 from zkpy.recipes.kafka.fields import dump_number
 from zkpy.recipes.kafka.formats import Subscription, ThreadId, decode_offset, encode_subscription
-from zkpy.recipes.kafka.group import GroupReader, plan_change, wanted_by
+from zkpy.recipes.kafka.group import GroupReader, explain_idleness, plan_change, wanted_by
 from zkpy.recipes.kafka.paths import TopicPartition
 from zkpy.recipes.kafka.worker import LOSSES, Worker
 from zkpy.recipes.kafka.znodes import MOST_OPERATIONS, UNKNOWN_OUTCOME, Znodes, chunks
@@ -141,6 +141,8 @@ class Consumer(Worker):
         """The topics whose owner znodes an ACL protects, each with whether this step met it."""
         self._version: int = 0
         """The version of our own ids znode."""
+        self._idleness = ""
+        """Why the last step assigned nothing, if it did so."""
 
     def _begin(self) -> None:
         """Several forked processes may start their copies of this object, so each gets an id."""
@@ -342,7 +344,13 @@ class Consumer(Worker):
         self._version = found.version
         view = self._reader.read(self.zk)
         self._denied = dict.fromkeys(self._denied, False)
-        self._rebalance(wanted_by(self.consumer_id, view, self._strategy))
+        wanted = wanted_by(self.consumer_id, view, self._strategy)
+        self._rebalance(wanted)
+        if wanted or self._owned:
+            self._idleness = ""
+        elif (reason := explain_idleness(self.subscription, view)) != self._idleness:
+            self._idleness = reason
+            log.info("%s: is assigned nothing, because %s", self.name, reason)
         self._denied = {name: True for name, is_met in self._denied.items() if is_met}
         # No watch reports a changed ACL.
         return self.PAUSE_S if self._denied or self._reader.has_skipped else None

@@ -44,6 +44,15 @@ def wanted_by(consumer: str, view: GroupView, strategy: Strategy) -> Owners | No
     return strategy(members, view.partitions, consumer)
 
 
+def explain_idleness(subscription: Subscription, view: GroupView) -> str:
+    """Why a consumer with this subscription gets no partition."""
+    if not view.brokers:
+        return "no broker is registered"
+    if view.partitions.keys().isdisjoint(subscription.topics(list(view.partitions))):
+        return f"it finds no topic for its subscription to {', '.join(subscription.streams)}"
+    return "other members of its group get all partitions of its topics"
+
+
 @attrs.frozen
 class Change:
     """The steps from the owned to the wanted partitions: first release, then claim."""

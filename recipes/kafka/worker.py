@@ -16,12 +16,12 @@ from contextlib import suppress
 from typing import Final, Self, TypeVar
 
 from kazoo.client import KazooClient
-from kazoo.exceptions import CancelledError, ConnectionClosedError, KazooException
+from kazoo.exceptions import CancelledError, ConnectionClosedError, NoAuthError, ZookeeperError
 
 from zkpy.recipes.kafka.znodes import Znodes
 from zkpy.recipes.shared.aio import awaitable, start
 from zkpy.recipes.shared.callbacks import POLL_S, waits_for_caller
-from zkpy.recipes.shared.hooks import is_forked
+from zkpy.recipes.shared.hooks import is_closed, is_forked
 from zkpy.recipes.shared.listeners import tell
 from zkpy.recipes.shared.loop import END_S, RETRY_S, Loop
 from zkpy.recipes.shared.running import LEAVE_S, Running, patience
@@ -163,7 +163,7 @@ class Worker(Running):
         worker, and its ephemeral znodes with it.
 
         This takes at most `timeout_s` seconds, whatever the connection does.  Znodes that remain
-        after that, or after a cancellation, are deleted in the background.
+        after that, a refusal or a cancellation are deleted in the background.
 
         `give_back` runs in its own thread, since it may call a callback that blocks.  It sends no
         request after the timeout."""
@@ -195,35 +195,45 @@ class Worker(Running):
                     given.result()
         except ConnectionClosedError as why:
             log.info("%s: its znodes end with its session: %r", self.name, why)
-        except (TimeUp, asyncio.CancelledError) as why:
+        except NoAuthError:
+            raise
+        except (TimeUp, ZookeeperError, asyncio.CancelledError) as why:
             log.info("%s: its znodes are deleted in the background: %r", self.name, why)
             zk.close()
             its_wait.cancel()
             self._disown()
             self._start_sweep()
-            if not isinstance(why, TimeUp):
+            if isinstance(why, asyncio.CancelledError):
                 raise
         finally:
             self._disown()
             self._loop.session.remove_listener(self._listen)
 
     def _start_sweep(self) -> None:
-        """Delete the znodes with the next connection.  The sweep first waits for all other threads
+        """Delete the znodes as soon as possible.  The sweep first waits for all other threads
         that write them: the later of two deletes could hit a znode of the next owner."""
         sweeps, stepping = _SWEEPS.setdefault(self.client, {}), self._stepping
         earlier = [each for each in (self._leaving, sweeps.get(self.name)) if each is not None]
 
         def run() -> None:
             wait_for_futures(earlier)
-            try:
-                with stepping, Wait(self.client) as wait:
-                    wait.persist(lambda: self._sweep(Znodes(self.client)))
-            except ConnectionClosedError as why:
-                log.debug("%s: its znodes end with its session: %r", self.name, why)
-            except KazooException as why:
-                log.warning("%s: cannot delete its znodes: %r", self.name, why)
+            with stepping, Wait(self.client) as wait:
+                while not self._try_sweep(wait):
+                    wait.pause()
 
         sweeps[self.name] = start(run)
+
+    def _try_sweep(self, wait: Wait) -> bool:
+        """False if the sweep has to be repeated."""
+        try:
+            wait.connection()
+            self._sweep(Znodes(self.client))
+        except NoAuthError as why:
+            log.warning("%s: cannot delete its znodes: %r", self.name, why)
+        except ZookeeperError as why:
+            log.debug("%s: cannot delete its znodes now: %r", self.name, why)
+            return is_closed(self.client)
+        return True
 
     def _find_sweep(self) -> Future[None] | None:
         """The sweep of this worker's znodes that has not ended yet, if any."""

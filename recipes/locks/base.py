@@ -169,8 +169,8 @@ class BaseLock:
         """Release the lock, and wait until its znode is deleted.  Raises NotHeldError if the lock
         is not held, or if it is reentrant and another thread holds it.
 
-        Without a connection this returns at once.  The znode is then deleted with the next
-        connection, or when the session ends."""
+        Without a connection, or if the server refuses, this returns at once.  The znode is then
+        deleted in the background, or when the session ends."""
         self._release(waits=True)
 
     def _release(self, *, waits: bool) -> None:

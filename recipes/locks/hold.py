@@ -27,7 +27,7 @@ from kazoo.exceptions import NoNodeError, SessionExpiredError
 from kazoo.protocol.states import EventType, WatchedEvent
 
 from zkpy.recipes.shared.aio import Signal, nothing
-from zkpy.recipes.shared.hooks import is_stopping
+from zkpy.recipes.shared.hooks import is_closed, is_stopping
 from zkpy.recipes.shared.session import Session, State
 from zkpy.recipes.shared.wait import session_of
 
@@ -191,7 +191,9 @@ class Hold:
         if isinstance(why, NoNodeError):
             self.handle(Event.NODE_GONE)
         elif isinstance(why, SessionExpiredError):
-            self.lose(REASONS[State.ENDED])
+            # A subclass of the client may raise this error while it is only reconnecting.
+            if is_closed(self.client) or self._session.state_by_clock() is State.ENDED:
+                self.lose(REASONS[State.ENDED])
         elif why is None:
             self._on_stat(answer.value[1], breaks)
         # Otherwise the connection broke again: the next one confirms.

@@ -11,6 +11,7 @@ in each round, while all others tried again.
     PATH/leaving~<incarnation>  ephemeral, until that member has left
 """
 
+import logging
 from collections.abc import Iterable
 from contextlib import suppress
 from typing import Final
@@ -20,7 +21,9 @@ from kazoo.exceptions import BadVersionError, NoAuthError, NodeExistsError
 
 from zkpy.formats.departures import decode_departed, encode_departed
 from zkpy.recipes.shared.nodes import Removal
-from zkpy.recipes.shared.wait import Wait, raise_first
+from zkpy.recipes.shared.wait import NO_ROOM, Wait, raise_first
+
+log = logging.getLogger(__name__)
 
 LEAVING: Final = "leaving~"
 
@@ -37,14 +40,21 @@ class Departures:
         return frozenset(decode_departed(found[0]) if found else ())
 
     def leave(self, wait: Wait, node: str, incarnation: str, version: int = -1) -> None:
-        """Delete the znode and record the departure. Raises kazoo's errors: BadVersionError if the
-        znode has another version, NoNodeError if it has gone."""
+        """Delete the znode, and record the departure if the server accepts that.  Raises kazoo's
+        errors: BadVersionError if the znode has another version, NoNodeError if it has gone."""
+        try:
+            self._delete_and_record(wait, node, incarnation, version)
+        except (NoAuthError, *NO_ROOM) as why:
+            log.info("%s: cannot record the departure: %r", node, why)
+            wait.result(self.client.delete_async(node, version))
+
+    def _delete_and_record(self, wait: Wait, node: str, incarnation: str, version: int) -> None:
         if self._try(wait, node, version, incarnation, ()):
             return
         name = f"{LEAVING}{incarnation}"
         try:
-            # A member that the ACL does not let announce itself can still win a round.
-            with suppress(NodeExistsError, NoAuthError):
+            # A member that cannot announce itself can still win a round.
+            with suppress(NodeExistsError, NoAuthError, *NO_ROOM):
                 wait.result(self.client.create_async(f"{self.path}/{name}", ephemeral=True))
             while not self._try(wait, node, version, incarnation, self._announced(wait)):
                 continue

@@ -10,7 +10,7 @@ from contextlib import suppress
 from typing import Any, Self
 
 from kazoo.client import KazooClient
-from kazoo.exceptions import ConnectionClosedError, NoAuthError, NoNodeError
+from kazoo.exceptions import NoAuthError, NoNodeError, ZookeeperError
 
 from zkpy.recipes.membership.departures import Departures
 from zkpy.recipes.membership.node import (
@@ -86,7 +86,7 @@ class ClusterMember(Running):
             self._loop.stop()
             with Wait(self.client, no_try(timeout)) as wait:
                 wait.persist(lambda: self._say_goodbye(wait))
-        except (TimeUp, ConnectionClosedError, NoAuthError) as why:
+        except (TimeUp, ZookeeperError) as why:
             log.info("%s: cannot record the departure of %s: %r", self.path, self.name, why)
         finally:
             self._there, self._has_left = None, True

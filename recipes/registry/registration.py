@@ -15,7 +15,7 @@ import logging
 import os
 import time
 from collections.abc import Callable
-from typing import Any, Final, Self
+from typing import Final, Self
 
 import attrs
 from kazoo.client import KazooClient, TransactionRequest
@@ -23,7 +23,6 @@ from kazoo.exceptions import (
     BadVersionError,
     CancelledError,
     ConnectionLoss,
-    NoAuthError,
     NodeExistsError,
     NoNodeError,
 )
@@ -402,7 +401,7 @@ class ServiceRegistration(Running):
         self._session()
         if found is not None and self._is_mine(int(found[1].ephemeralOwner)):
             try:
-                self._leave(wait, found[1])
+                self._departures.leave(wait, self.path, str(found[1].czxid), found[1].version)
             except MOVED as why:
                 log.debug("%s: read again after %r", self.path, why)
                 self._loop.wake()
@@ -410,14 +409,6 @@ class ServiceRegistration(Running):
         self._forms.resign(wait)
         self._sessions.clear()
         self._end()
-
-    def _leave(self, wait: Wait, stat: Any) -> None:
-        """Delete the znode and record the departure, if the ACL allows that."""
-        try:
-            self._departures.leave(wait, self.path, str(stat.czxid), stat.version)
-        except NoAuthError as why:
-            log.info("%s: cannot record the departure: %r", self.path, why)
-            wait.result(self.client.delete_async(self.path, stat.version))
 
     def _set_rival(self, session: int | None) -> None:
         if session is not None and session != self.rival:

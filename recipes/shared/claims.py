@@ -199,7 +199,7 @@ class GiveBack(Cleanup):
             self.end()
             return
         request = TransactionRequest(self.client)
-        request.delete(self._claim.path, OURS)
+        request.delete(self._claim.path, found[1].version)
         if self._version is not None:
             request.check(self._claim.entry, self._version)
         self.then(request.commit_async(), self._on_deleted)

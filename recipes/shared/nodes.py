@@ -1,30 +1,30 @@
 """Ephemeral nodes whose create may lose its answer, and their removal.
 
 `SequentialNode` is found again by its unique name.  `SessionNode` exists once in each session.
-`Removal` deletes a node in the background, however often the connection breaks meanwhile.
+`Removal` deletes a node in the background, however often its requests fail.
 """
 
 import contextlib
 import logging
+import os
 import uuid
 from abc import ABC, abstractmethod
-from collections.abc import Callable
-from typing import Any
+from collections.abc import Callable, Sequence
+from typing import Any, Final
 
 from kazoo.client import KazooClient
-from kazoo.exceptions import (
-    ConnectionLoss,
-    NodeExistsError,
-    NoNodeError,
-    NotReadOnlyCallError,
-    OperationTimeoutError,
-)
+from kazoo.exceptions import ConnectionLoss, NoAuthError, NodeExistsError, NoNodeError
 
 from zkpy.formats.contenders import NUMBER
-from zkpy.recipes.shared.session import Session, State
+from zkpy.recipes.shared.hooks import halt_if_forked, is_closed, module_lock
+from zkpy.recipes.shared.session import Session
 from zkpy.recipes.shared.wait import UNKNOWN_OUTCOME, Wait, check_size, session_of
 
 log = logging.getLogger(__name__)
+
+_PAUSED: Final[dict[tuple[int, KazooClient], list["Cleanup"]]] = {}
+"""The cleanups that wait for another try, by process and client.  Each list has one thread."""
+_MUTEX: Final = module_lock()
 
 
 class SequentialNode:
@@ -121,8 +121,9 @@ class SessionNode:
     def path(self) -> str:
         return f"{self.parent}/{self.name}"
 
-    def create(self, wait: Wait) -> bool:
-        """Create the node, unless this session has it.  True if it is new."""
+    def create(self, wait: Wait, directories: Sequence[str] = ()) -> bool:
+        """Create the node, unless this session has it.  True if it is new.  If the parent is
+        missing, `directories` are created before it."""
         session = session_of(self.client)
         if session is None:
             # kazoo would queue the requests, and send them in the next session.
@@ -140,7 +141,8 @@ class SessionNode:
             except NoNodeError as missing:
                 # kazoo's result keeps the error in a cycle, which must not keep the node's owner.
                 missing.__traceback__ = None
-                wait.ensure(self.parent)
+                for directory in (*directories, self.parent):
+                    wait.ensure(directory)
         return True
 
     def forget(self) -> None:
@@ -166,7 +168,7 @@ def find_own(children: list[str], prefix: str) -> str:
 
 
 class Cleanup(ABC):
-    """Deletes something in kazoo's threads, until it is done or its session has ended.
+    """Deletes a znode in the background, until it is gone, an ACL forbids it, or the client stops.
 
     kazoo queues requests while there is no connection, so each one may be sent at once."""
 
@@ -174,16 +176,18 @@ class Cleanup(ABC):
         self.client, self.is_done = client, False
         self._what, self._links = what, list[Callable[[], None]]()
         self._session = Session.of(client)
+        self._changes = self._session.changes
+        self.has_failed = False
 
     def link(self, told: Callable[[], None]) -> None:
-        """Call `told` when it is done."""
+        """Call `told` when it is done, or has failed."""
         self._links.append(told)
         if self.is_done:
             told()
 
     @abstractmethod
     def start(self) -> None:
-        """Send the first request.  Called again after a lost answer."""
+        """Send the first request.  Called again after an error."""
 
     def then(
         self, asked: Any, step: Callable[[Any], None], if_missing: Callable[[], None] | None = None
@@ -202,29 +206,48 @@ class Cleanup(ABC):
         asked.rawlink(go_on)
 
     def fail(self, why: Exception) -> None:
-        """Start again after a lost answer; end after any other error."""
+        """End, or start again.  SessionExpiredError proves no end: a subclass of the client, such
+        as Patroni's, raises it while it reconnects.  After a real one, the znode is missing."""
+        if isinstance(why, NoAuthError):
+            log.warning("could not delete %s: %r", self._what, why)
         # While a client stops, kazoo calls this from the loop that fails all queued requests: to
         # send another one would never end.  The node is deleted with the session.
-        if isinstance(why, ConnectionLoss | OperationTimeoutError) and self.client.handler.running:
+        has_stopped = is_closed(self.client) or not self.client.handler.running
+        if has_stopped or isinstance(why, NoAuthError | NoNodeError):
+            self.end()
+        elif self._changes != self._session.changes:  # The error came from an earlier connection.
+            self._changes = self._session.changes
             self.start()
-            return
-        if isinstance(why, NotReadOnlyCallError):
-            self._session.add_listener(self._resume)
-            if self._session.state is State.CONFIRMED:
-                self._resume(State.CONFIRMED)
-            return
-        if not isinstance(why, (*UNKNOWN_OUTCOME, NoNodeError)):
-            log.warning("could not delete %s: %r", self._what, why)
-        self.end()
+        else:
+            self._start_later(why)
 
-    def _resume(self, state: State) -> None:
-        if state in (State.CONFIRMED, State.ENDED) and self._session.remove_listener(self._resume):
-            self.start()
+    def _start_later(self, why: Exception) -> None:
+        if not self.has_failed and not isinstance(why, UNKNOWN_OUTCOME):
+            log.warning("cannot delete %s yet, and will try again: %r", self._what, why)
+        self.has_failed = True
+        for told in self._links:
+            told()
+        with _MUTEX:
+            paused = _PAUSED.setdefault((os.getpid(), self.client), [])
+            paused.append(self)
+            is_first = len(paused) == 1
+        if is_first:
+            self.client.handler.spawn(_start_paused, self.client)
 
     def end(self, *ignored: object) -> None:
         self.is_done = True
         for told in self._links:
             told()
+
+
+def _start_paused(client: KazooClient) -> None:
+    with Wait(client) as wait:
+        wait.pause()
+    halt_if_forked(client)
+    with _MUTEX:
+        paused = _PAUSED.pop((os.getpid(), client), [])
+    for cleanup in paused:
+        cleanup.start()
 
 
 class Removal(Cleanup):

@@ -22,7 +22,7 @@ import collections
 import contextlib
 import threading
 import weakref
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 import attrs
@@ -41,7 +41,7 @@ from zkpy.recipes.shared.gate import ThreadGate
 from zkpy.recipes.shared.hooks import module_lock
 from zkpy.recipes.shared.nodes import Removal, SessionNode
 from zkpy.recipes.shared.wait import LARGEST as LARGEST
-from zkpy.recipes.shared.wait import UnknownOutcomeError, Wait, check_size, session_of
+from zkpy.recipes.shared.wait import NO_ROOM, UnknownOutcomeError, Wait, check_size, session_of
 from zkpy.recipes.shared.wait import is_too_large as is_too_large
 
 Fill = Callable[[TransactionRequest], object]
@@ -71,10 +71,19 @@ _MUTEX: Final = module_lock()
 class Once:
     """Sends the multis of one object.  Threads and tasks may share it."""
 
-    def __init__(self, client: KazooClient, parent: str, *, needs_note: bool = True) -> None:
+    def __init__(
+        self,
+        client: KazooClient,
+        parent: str,
+        *,
+        needs_note: bool = True,
+        after: Sequence[str] = (),
+    ) -> None:
         """Without `needs_note`, a client that may not create a note sends each multi only once, so
-        that any lost answer raises UnknownOutcomeError."""
+        that any lost answer raises UnknownOutcomeError.  A missing `parent` is created `after`
+        these directories."""
         self.client, self.parent, self._needs_note = client, parent, needs_note
+        self._after = after
         self._lanes: list[Lane] = []
         self._mutex = threading.Lock()
 
@@ -90,7 +99,7 @@ class Once:
         self._refuse_nesting()
         with self._mutex:
             if len(self._lanes) < MOST_NOTES and all(lane.callers for lane in self._lanes):
-                self._lanes.append(Lane(self.client, self.parent, needs_note=self._needs_note))
+                self._lanes.append(Lane(self))
             lane = min(self._lanes, key=lambda lane: len(lane.callers))
             lane.callers.add(wait)
         try:
@@ -112,15 +121,16 @@ class Once:
 class Lane:
     """One note.  Its callers send their multis in turn, within their own timeouts."""
 
-    def __init__(self, client: KazooClient, parent: str, *, needs_note: bool) -> None:
-        self.client, self.parent, self._needs_note = client, parent, needs_note
+    def __init__(self, once: Once) -> None:
+        self.client, self.parent = once.client, once.parent
+        self._needs_note, self._after = once._needs_note, once._after
         self.callers: set[Wait] = set()
-        self._note, self._version = SessionNode(client, parent), 0
+        self._note, self._version = SessionNode(self.client, self.parent), 0
         self._sent = False
         """Whether the present multi may have been carried out."""
         self.gate = ThreadGate(reentrant=False)
         with _MUTEX:
-            self._spares = _SPARES.setdefault(client, collections.deque())
+            self._spares = _SPARES.setdefault(self.client, collections.deque())
 
     def __del__(self) -> None:
         # The garbage collector calls this between any two lines, so it takes no lock.
@@ -176,7 +186,7 @@ class Lane:
         if self._sent and session_of(self.client) not in (None, self._note.session):
             raise UnknownOutcomeError(self.parent)
         try:
-            if self._note.create(wait):
+            if self._note.create(wait, self._after):
                 self._version = 0
         except NoAuthError:
             if self._needs_note:
@@ -192,8 +202,8 @@ class Lane:
         again, self._sent = self._sent, True
         try:
             noted, *results = wait.result(request.commit_async())
-        except SessionExpiredError:
-            # Not sent: a request in progress at the end of a session fails with ConnectionLoss.
+        except (SessionExpiredError, *NO_ROOM):
+            # Not carried out: a request in progress at a session's end fails with ConnectionLoss.
             self._sent = again
             raise
         self._sent = False

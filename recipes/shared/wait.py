@@ -7,7 +7,7 @@ ConnectionLoss means that a request may have been carried out or not.  It says n
 session, whose state `session.py` knows.
 
 A timeout of 0 makes the call a *try*: it waits for the server, but never for other clients.  A wait
-for other clients is a wait for a watch, so it goes through `until_change` or `Change.has_come`.
+for other clients is a wait for a watch, so it goes through `Change.has_come`.
 
 Do not wait in kazoo's own threads (watches, listeners): such a thread would wait for itself. `Wait`
 raises an error where it would wait for ever: in such a thread, and in a process that was forked
@@ -30,9 +30,12 @@ from kazoo.exceptions import (
     NoNodeError,
     NotReadOnlyCallError,
     OperationTimeoutError,
+    QuotaExceededError,
     RolledBackError,
     RuntimeInconsistency,
     SessionExpiredError,
+    SystemZookeeperError,
+    ThrottledOpError,
 )
 from kazoo.protocol.serialization import Transaction
 
@@ -55,6 +58,10 @@ log = logging.getLogger(__name__)
 
 UNKNOWN_OUTCOME: Final = (ConnectionLoss, OperationTimeoutError, SessionExpiredError)
 """After these errors, the request may have been carried out or not."""
+NO_ROOM: Final = (QuotaExceededError, SystemZookeeperError, ThrottledOpError)
+"""A server that is full refuses a write with these errors."""
+PAUSE_S: Final = 0.5
+"""The pause before a cleanup that has failed is repeated."""
 TRY_S: Final = 1.0
 """How long a call that only tries waits for a connection."""
 ANSWER_S: Final = 2.0
@@ -82,9 +89,10 @@ class Background(Protocol):
     """Work that continues in kazoo's threads."""
 
     is_done: bool
+    has_failed: bool
 
     def link(self, told: Callable[[], None]) -> None:
-        """Call `told` when it is done."""
+        """Call `told` when it is done, or has failed."""
 
 
 class Wait:
@@ -170,17 +178,6 @@ class Wait:
             limits = (each for each in (left, poll, patience) if each is not None)
             self._event.wait(min(limits, default=None))
 
-    def until_change(self, condition: Callable[[], object]) -> None:
-        """Like `until`, for a condition that only a watch can make true."""
-
-        def holds() -> bool:
-            if condition():
-                return True
-            self.expect_watch()
-            return False
-
-        self.until(holds)
-
     def expect_watch(self) -> None:
         """Call this before a wait for other clients.  Raises TimeUp in a try, and RuntimeError in
         the thread of the watches."""
@@ -192,9 +189,15 @@ class Wait:
         return is_connected(self.client) and not self.session.is_read_only
 
     def done(self, work: Background) -> None:
-        """Wait until `work` is done, while there is a connection."""
+        """Wait until `work` is done, unless it has to wait for a connection or for another try."""
         work.link(self.wake)
-        self.until(lambda: work.is_done or not self._can_write())
+        self.until(lambda: work.is_done or work.has_failed or not self._can_write())
+
+    def pause(self) -> None:
+        """Wait until a write that has failed is worth another try, or the client is closed."""
+        end = time.monotonic() + PAUSE_S
+        self.until(lambda: time.monotonic() >= end or not self._can_write(), PAUSE_S)
+        self.until(lambda: self._can_write() or is_closed(self.client))
 
     def connection(self) -> None:
         """Wait for a connection.  Raises ConnectionClosedError if there will be none."""

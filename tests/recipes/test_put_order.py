@@ -95,7 +95,17 @@ async def test_a_cancelled_put_holds_up_no_other(queue, proxy, client, root):
 
 async def test_many_puts_create_a_queue(client, root):
     await asyncio.gather(*begin_puts(Queue(client, root), NUMBERS))
-    assert sorted(read_numbers(client, root)) == NUMBERS
+    assert read_numbers(client, root) == NUMBERS
+
+
+async def test_puts_that_begin_while_the_queue_is_created_do_not_overtake(client, root):
+    queue, puts = Queue(client, root), []
+    for number in range(30):
+        puts += begin_puts(queue, [number])
+        await asyncio.sleep(0)
+        client.sync("/")  # Each earlier put gets about one request further.
+    await asyncio.gather(*puts)
+    assert read_numbers(client, root) == list(range(30))
 
 
 async def test_done_does_not_overtake_an_earlier_put(queue, proxy, client, root):

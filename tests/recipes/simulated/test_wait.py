@@ -21,6 +21,8 @@ from zkpy.recipes.shared.transaction import Transaction
 from zkpy.recipes.shared.wait import (
     ANSWER_S,
     LARGEST,
+    NO_ROOM,
+    PAUSE_S,
     TRY_S,
     CheckedWait,
     TimeUp,
@@ -163,21 +165,13 @@ def test_watch_reports_each_change_until_it_is_closed(client):
     assert told == [1, 1]
 
 
-def test_call_waits_for_the_change_of_another_client(clock, client):
-    with Wait(client) as wait:
-        clock.at(2, wait.wake)
-        wait.until_change(lambda: clock.time)
-    assert clock.time == 2
-
-
 def test_try_does_not_wait_for_other_clients(clock, client):
     with Wait(client, 0) as wait:
         change = Change(wait)
         change.fire()
-        wait.until_change(change.has_come)
-        for call in (lambda: wait.until_change(bool), Change(wait).has_come):
-            with pytest.raises(TimeUp, match="does not wait for other clients"):
-                call()
+        wait.until(change.has_come)
+        with pytest.raises(TimeUp, match="does not wait for other clients"):
+            Change(wait).has_come()
     assert clock.time == 0
 
 
@@ -295,19 +289,31 @@ def test_removal_that_a_read_only_server_refused_is_sent_once_to_a_better_one(cl
     assert (removal.is_done, deletes(net)) == (True, 2)
 
 
-@pytest.mark.parametrize("is_told", [False, True])
-def test_removal_whose_refusal_is_outdated_is_sent_again_once(is_told, clock, net, client):
-    """The client has found a better server, before or just while the removal begins to listen."""
-    session = Session.of(client)
-    add = session.add_listener
-    if is_told:
-        session.add_listener = lambda told: (add(told), told(State.CONFIRMED))
-    net.errors[OpCode.DELETE] = NotReadOnlyCallError
-    removal = Removal(client, "/parent", "node")
-    clock.until(lambda: deletes(net))
-    net.errors.clear()
+@pytest.mark.parametrize("error", [*NO_ROOM, OperationTimeoutError, SessionExpiredError])
+def test_refused_removals_are_repeated_after_a_pause_by_one_thread(error, clock, net, client):
+    threads = len(clock.blocked)
+    net.errors[OpCode.DELETE] = error
+    removals = [Removal(client, "", client.create(f"/{name}")[1:]) for name in "ab"]
+    with Wait(client) as wait:
+        wait.done(removals[-1])
     clock.sleep()
-    assert (removal.is_done, deletes(net)) == (True, 2)
+    assert (clock.time, len(clock.blocked)) == (0, threads + 1)
+    clock.sleep_until(1.5 * PAUSE_S)
+    net.errors.clear()
+    clock.sleep_until(10)
+    assert net.times_of(OpCode.DELETE) == sorted([0, PAUSE_S, 2 * PAUSE_S] * 2)
+    assert all(removal.is_done for removal in removals) and not client.exists("/a")
+    assert len(clock.blocked) == threads
+
+
+def test_refused_removal_is_logged_once_and_ends_with_the_client(clock, net, client, caplog):
+    net.errors[OpCode.DELETE] = NO_ROOM[0]
+    removal = Removal(client, "/parent", "node")
+    clock.sleep_until(3.2)
+    client.stop()
+    clock.sleep()
+    assert removal.is_done and clock.time == 3.2
+    assert caplog.text.count("cannot delete /parent/node yet") == 1
 
 
 def test_removal_at_a_read_only_server_ends_with_the_client(clock, net, client):
@@ -316,6 +322,7 @@ def test_removal_at_a_read_only_server_ends_with_the_client(clock, net, client):
     removal = Removal(client, "/parent", "node")
     clock.sleep()
     client.stop()
+    clock.sleep()
     assert removal.is_done
 
 
