@@ -12,7 +12,7 @@ in each round, while all others tried again.
 """
 
 import logging
-from collections.abc import Iterable
+from collections.abc import Collection
 from contextlib import suppress
 from typing import Final
 
@@ -31,6 +31,8 @@ LEAVING: Final = "leaving~"
 class Departures:
     def __init__(self, client: KazooClient, path: str) -> None:
         self.client, self.path = client, path
+        self._announcement = ""
+        """The name of this member's announcement, while it may exist."""
 
     def read(self, wait: Wait) -> frozenset[str]:
         """The last incarnations that have left; none if an ACL hides the list."""
@@ -51,7 +53,7 @@ class Departures:
     def _delete_and_record(self, wait: Wait, node: str, incarnation: str, version: int) -> None:
         if self._try(wait, node, version, incarnation, ()):
             return
-        name = f"{LEAVING}{incarnation}"
+        name = self._announcement = f"{LEAVING}{incarnation}"
         try:
             # A member that cannot announce itself can still win a round.
             with suppress(NodeExistsError, NoAuthError, *NO_ROOM):
@@ -59,13 +61,13 @@ class Departures:
             while not self._try(wait, node, version, incarnation, self._announced(wait)):
                 continue
         finally:
-            Removal(self.client, self.path, name)
+            Removal(self.client, self.path, self._announcement)
 
     def _announced(self, wait: Wait) -> list[str]:
         names = wait.children(self.path) or []
         return [each.removeprefix(LEAVING) for each in names if each.startswith(LEAVING)]
 
-    def _try(self, wait: Wait, node: str, version: int, own: str, others: Iterable[str]) -> bool:
+    def _try(self, wait: Wait, node: str, version: int, own: str, others: Collection[str]) -> bool:
         """Whether the znode is deleted; False if another member has just written the list."""
         while (found := wait.read(self.path)) is None:
             with suppress(NodeExistsError):
@@ -77,8 +79,13 @@ class Departures:
             # The list keeps its end, so our own departure comes last.
             new = sorted({*others} - {*departed, own})
             request.set_data(self.path, encode_departed([*departed, *new, own]), found[1].version)
+        ends_announcement = own in departed and own in others
+        if ends_announcement:
+            request.delete(f"{self.path}/{self._announcement}")
         results = wait.result(request.commit_async())
         if any(isinstance(each, BadVersionError) for each in results[1:]):
             return False
         raise_first(results)
+        if ends_announcement:
+            self._announcement = ""
         return True

@@ -61,7 +61,7 @@ class Forms:
         while True:
             try:
                 found = self._look(wait) if self._is_alone else self._share(wait)
-            except (NodeExistsError, NoNodeError) as why:
+            except NoNodeError as why:
                 log.debug("%s: read again after %r", self._path, why)
                 self._notes.forget()
             except (NoAuthError, NoChildrenForEphemeralsError) as why:
@@ -76,9 +76,11 @@ class Forms:
 
     def resign(self, wait: Wait) -> None:
         """Delete the note, if it is ours."""
+        if not self._may_be_scout:
+            return
         with suppress(NoAuthError):
-            found = wait.read(self._path) if self._may_be_scout else None
-            if found is not None and self._id.encode() in found[0]:
+            note = self._notes.read(wait, [self._path]).get(self._path)
+            if note is not None and note.scout == self._id:
                 wait.delete(self._path)
 
     def close(self) -> None:
@@ -88,9 +90,7 @@ class Forms:
 
     def _share(self, wait: Wait) -> set[str]:
         while not (found := self._notes.read(wait, [self._path])):
-            self._may_be_scout = True
-            data = self._encode(None)
-            wait.result(self._client.create_async(self._path, data, ephemeral=True, makepath=True))
+            self._create_note(wait)
         note = found[self._path]
         if note is None:
             return self._look(wait)
@@ -103,6 +103,19 @@ class Forms:
             return self._look(wait)
         self._instances.close()
         return set(note.forms or ())
+
+    def _create_note(self, wait: Wait) -> None:
+        forms = None
+        if self._seen is None:  # Not when a scout has left, since all would read all then.
+            forms = sorted(self._look(wait))
+        self._may_be_scout = True
+        creating = self._client.create_async(self._path, self._encode(forms), ephemeral=True)
+        self._notes.read(wait, [self._path])
+        try:
+            with suppress(NodeExistsError):
+                wait.result(creating)
+        except NoNodeError:
+            wait.create_missing(self._path.rpartition("/")[0])
 
     def _look(self, wait: Wait) -> set[str]:
         return {each for each in self._instances.read(wait).values() if each is not None}

@@ -15,7 +15,7 @@ import logging
 import os
 import time
 from collections.abc import Callable
-from typing import Final, Self
+from typing import Any, Final, Self
 
 import attrs
 from kazoo.client import KazooClient, TransactionRequest
@@ -45,7 +45,7 @@ from zkpy.recipes.shared.errors import describe_owner
 from zkpy.recipes.shared.hooks import is_forked
 from zkpy.recipes.shared.loop import END_S, Loop
 from zkpy.recipes.shared.running import LEAVE_S, Running, patience
-from zkpy.recipes.shared.wait import Found, TimeUp, Wait, is_closed, no_try, session_of
+from zkpy.recipes.shared.wait import NO_ROOM, Found, TimeUp, Wait, is_closed, no_try, session_of
 from zkpy.recipes.shared.watches import Watch
 
 log = logging.getLogger(__name__)
@@ -98,6 +98,8 @@ class ServiceRegistration(Running):
         """The session in which our znode was last seen, for the log."""
         self._is_outdated = True
         """Whether the znode has to be read again."""
+        self._reading: Any = None
+        """A read of the znode that has shared the round trip of another request."""
         self._breaks = -1
         self._sessions: dict[int, None] = {}
         """The sessions in which a create was sent."""
@@ -185,8 +187,9 @@ class ServiceRegistration(Running):
             return True
         if is_forked(self.client):
             return False  # The instance is the parent's.
-        self._leaving = True
-        self._loop.wake()
+        if not self._leaving:
+            self._leaving = True
+            self._loop.interrupt()  # A scout may be reading thousands of instances.
         if is_closed(self.client):
             self._end(timeout)
         try:
@@ -258,11 +261,11 @@ class ServiceRegistration(Running):
         self._loop.wake()
 
     def _step(self, wait: Wait) -> float | None:
-        self._loop.sync(wait, self.path)
         if self._leaving:
             self._withdraw(wait)
             return None
         self._check_health()
+        self._loop.sync(wait, self.path, lambda: self._read_ahead(wait))
         self._match_others(wait)
         wanted, breaks = self._wanted, self._loop.breaks
         try:
@@ -278,6 +281,15 @@ class ServiceRegistration(Running):
         if wanted is not self._wanted:
             self._loop.wake()
         return None if self._health is None else self._every
+
+    def _read_ahead(self, wait: Wait) -> None:
+        self._reading = self._send_read()
+        self._match_others(wait)
+
+    def _send_read(self) -> Any:
+        # Reset before the read: the watch fires for changes after it.
+        self._is_outdated, self._there = False, None
+        return self.client.get_async(self.path, self._watch.of(self.path))
 
     def _check_health(self) -> None:
         if self._health is None:
@@ -300,10 +312,11 @@ class ServiceRegistration(Running):
         """Whether the znode is ours and has these data. Raises the errors in MOVED."""
         if self._there == wanted and not self._is_outdated:
             return True
-        # Reset before the read: the watch fires for changes after it.
-        self._is_outdated, self._there = False, None
         session = self._session()
-        found = wait.read(self.path, self._watch.of(self.path))
+        reading, self._reading = self._reading, None
+        if reading is None or self._is_outdated:
+            reading = self._send_read()
+        found = wait.found(reading)
         owner = None if found is None else int(found[1].ephemeralOwner)
         if self._present_in not in (None, owner):
             reason = "its znode was deleted"
@@ -325,16 +338,17 @@ class ServiceRegistration(Running):
                 log.info("%s is registered", self.path)
             self._there, self._present_in = wanted, session
             return True
+        if found is None:
+            self._create(wait, session, wanted)
+            return self._hold(wait, wanted)
         self._put(wait, session, wanted, found)
         # The next step reads the result.
         self._is_outdated = True
         self._loop.wake()
         return False
 
-    def _put(self, wait: Wait, session: int, wanted: bytes, found: Found | None) -> None:
-        if found is None:
-            self._create(wait, session, wanted)
-        elif found[1].ephemeralOwner == session:
+    def _put(self, wait: Wait, session: int, wanted: bytes, found: Found) -> None:
+        if found[1].ephemeralOwner == session:
             wait.result(self.client.set_async(self.path, wanted, found[1].version))
         else:
             # Replace an old znode in one multi, so that it is never missing, provided that it still
@@ -379,19 +393,24 @@ class ServiceRegistration(Running):
             )
 
     def _create(self, wait: Wait, session: int, wanted: bytes) -> None:
-        wait.ensure(self.path.rpartition("/")[0])
         is_new = session not in self._sessions
         self._sessions[session] = None
         # The create may be sent in a session that begins just now.
         self._unsure = True
+        # Not with `makepath`: kazoo could then create the znode after an interrupted step.
+        creating = self.client.create_async(self.path, wanted, ephemeral=True)
+        reading = self._send_read()
         try:
-            wait.result(self.client.create_async(self.path, wanted, ephemeral=True))
-        except NodeExistsError:
+            wait.result(creating)
+        except (NodeExistsError, NoNodeError, *NO_ROOM) as why:
             if is_new:
-                # The server answered the first create: another client was faster.
+                # The server has refused the first create, so a znode at this path is another's.
                 del self._sessions[session]
                 self._unsure = False
+            if isinstance(why, NoNodeError):
+                wait.create_missing(self.path.rpartition("/")[0])
             raise
+        self._reading = reading
         self._unsure = session_of(self.client) != session
 
     def _withdraw(self, wait: Wait) -> None:

@@ -141,10 +141,7 @@ class Loop:
             return True
         self.callbacks.stop()
         self.session.remove_listener(self._on_session)
-        wait = self._wait
-        if wait is not None:
-            wait.cancel()
-        self._event.set()
+        self.interrupt()
         self._notify()
         return self._await_end(timeout)
 
@@ -279,6 +276,13 @@ class Loop:
         """Ask for another step.  As a watch, kazoo keeps it only once, however often it is set."""
         self._event.set()
 
+    def interrupt(self) -> None:
+        """Like `wake`, but the present step ends at its next wait, as after a lost answer."""
+        wait = self._wait
+        if wait is not None:
+            wait.cancel()
+        self._event.set()
+
     @property
     def is_woken(self) -> bool:
         """Whether another step follows the present one at once."""
@@ -348,13 +352,14 @@ class Loop:
         self.failure = None
         return pause
 
-    def sync(self, wait: Wait, path: str) -> None:
-        """Sync if this client needs it.  A step calls this before it reads."""
+    def sync(self, wait: Wait, path: str, along: Callable[[], object] = nothing) -> None:
+        """Sync if this client needs it.  A step calls this before it reads.  The reads of `along`
+        share the round trip, and are left out with the sync."""
         if self.needs_sync:
             # Cleared before the request: a session that ends meanwhile needs another sync.
             self.needs_sync = False
             try:
-                wait.sync(path)
+                wait.after_sync(path, along)
             except BaseException:
                 self.needs_sync = True
                 raise

@@ -24,7 +24,7 @@ from tests.recipes.conftest import QUICK, TIMEOUT_S, end
 from tests.recipes.life_cycle import RECIPES
 from tests.recipes.test_life_cycle import KINDS, name_of
 from tests.waiting import LIMIT_S, until
-from zkpy.recipes import membership, registry
+from zkpy.recipes import election, kafka, membership, registry
 from zkpy.recipes.queue import Queue
 
 WRITES = (Create, Create2, Delete, SetData, Transaction)
@@ -100,25 +100,39 @@ def check_progress(kind, witness):
         life.check(1000)
 
 
-WRITERS = [kind for kind in KINDS if kind is not membership.ClusterObserver]
-"""An observer writes nothing, and its row abandons a member on purpose."""
+READERS = (
+    membership.ClusterObserver,
+    registry.ServiceView,
+    registry.ServiceConsumer,
+    election.LeaderWatch,
+    kafka.ClusterView,
+)
+"""Only the other recipes in the rows of these classes write."""
+WRITERS = [kind for kind in KINDS if kind not in READERS]
 
 
-@pytest.mark.parametrize("kind", WRITERS, ids=name_of)
-def test_nothing_stays_claimed_whichever_write_is_refused(kind, victim, witness):
+def refuse_each_write(kind, victim, witness, turns):
     for first in itertools.count(1):
         numbers, refused = itertools.count(1), range(first, first + REFUSALS)
         victim.refused.clear()
         victim.refuses = lambda request: next(numbers) in refused  # noqa: B023
         life = make_life(kind, victim)
         with contextlib.suppress(SystemZookeeperError), life.running():
-            life.check(first)
+            life.check(next(turns))
         until(lambda: not find_claims(witness))
         with contextlib.suppress(TimeoutError):
             Queue(witness, "/queue").take(0).done()  # An item may have been given back.
         if not victim.refused:
             break
     assert first > 1
+
+
+@pytest.mark.parametrize("kind", WRITERS, ids=name_of)
+def test_nothing_stays_claimed_whichever_write_is_refused(kind, victim, witness):
+    turns = itertools.count(100)
+    refuse_each_write(kind, victim, witness, turns)
+    # The first round misses some writes, because their numbers fall once the directories exist.
+    refuse_each_write(kind, victim, witness, turns)
     check_progress(kind, witness)
 
 

@@ -251,6 +251,7 @@ def test_instance_is_deregistered_in_a_session_that_began_with_its_create(
     """The process paused; then the answer was lost, and it has to deregister."""
     client = connect()
     registration = ServiceRegistration(client, root, ORDERS)
+    client.ensure_path(f"{root}/orders")
     create_async = client.create_async
 
     def create(path, *args, **how):

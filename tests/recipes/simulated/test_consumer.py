@@ -47,6 +47,25 @@ def test_a_stop_commits_old_and_new_offsets_in_one_transaction(start, other, cap
     assert "is assigned t-0, t-1, u-0, u-1" in caplog.text and "releases t-0" in caplog.text
 
 
+@pytest.mark.parametrize(
+    ("deleted", "consumers", "reason"),
+    [
+        ("/brokers/ids", 1, "no broker is registered"),
+        ("/brokers/topics", 1, "it finds no topic for its subscription to t, u"),
+        ("/nothing", 3, "other members of its group get all partitions"),
+    ],
+)
+def test_an_idle_consumer_logs_the_reason_once(
+    deleted, consumers, reason, start, other, clock, caplog
+):
+    caplog.set_level(logging.INFO)
+    other.delete(deleted, recursive=True)
+    for consumer in [start() for _ in range(consumers)]:
+        consumer.wake()
+    clock.sleep()
+    assert caplog.text.count("is assigned nothing") == caplog.text.count(reason) == 1
+
+
 def test_a_stop_that_cuts_on_revoked_short_warns(start, clock, caplog):
     start(on_revoked=lambda revoked: clock.sleep(2)).stop(1)
     assert "lost t-0, t-1, u-0, u-1: the stop could not wait" in caplog.text

@@ -691,6 +691,13 @@ def commit_after(guard, fault):
     writes.commit()
 
 
+def test_hold_survives_a_read_that_says_expired_in_a_live_session(client, clock, net):
+    net.errors[OpCode.GET_DATA] = SessionExpiredError
+    with Lock(client, PATH) as guard:
+        clock.sleep()
+        guard.check()
+
+
 def test_write_that_just_misses_its_connection_ends_with_the_timeout(guard, clock, net):
     with pytest.raises(ConnectionLoss):
         commit_after(guard, lambda: (net.cut(refuses=True), clock.sleep()))
