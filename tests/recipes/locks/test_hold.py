@@ -47,6 +47,9 @@ class FakeClient:
 
     state: State = State.CONFIRMED
 
+    def state_by_clock(self):
+        return self.state
+
     def add_listener(self, told):
         self.listeners.append(told)
 
@@ -74,6 +77,7 @@ class FakeClient:
 def client(monkeypatch):
     monkeypatch.setattr("zkpy.recipes.locks.hold.Session.of", lambda client: client)
     monkeypatch.setattr("zkpy.recipes.locks.hold.is_stopping", lambda client: False)
+    monkeypatch.setattr("zkpy.recipes.locks.hold.is_closed", lambda client: False)
     return FakeClient()
 
 
@@ -113,8 +117,11 @@ def test_znode_of_an_ended_session_is_lost(client, hold):
     assert state_of(hold) is HoldState.LOST
 
 
-@pytest.mark.parametrize("failure", [NoNodeError(), SessionExpiredError()], ids=repr)
-def test_missing_znode_is_lost(client, hold, failure):
+@pytest.mark.parametrize(
+    ("failure", "state"), [(NoNodeError(), State.CONFIRMED), (SessionExpiredError(), State.ENDED)]
+)
+def test_missing_znode_is_lost(client, hold, failure, state):
+    client.state = state
     client.asked[0].come(failure=failure)
     assert state_of(hold) is HoldState.LOST
     assert client.listeners == []
