@@ -38,7 +38,7 @@ COMPILED = """
     zkpy/wire/broadcast.py zkpy/wire/buffers.py zkpy/wire/client.py zkpy/wire/forwarding.py
     zkpy/wire/hot_records.py zkpy/wire/hpack.py zkpy/wire/http2.py zkpy/wire/jute.py
     zkpy/wire/link.py zkpy/wire/operations.py zkpy/wire/protobuf.py zkpy/wire/reader.py
-    zkpy/wire/roles.py zkpy/wire/txn.py
+    zkpy/wire/request_numbers.py zkpy/wire/roles.py zkpy/wire/txn.py
 """
 NOT_COMPILED = """
     zkpy/**/__init__.py zkpy/replica/status.py zkpy/replica/ttl_clock.py

@@ -52,7 +52,8 @@ QUICK = {
     # A job -> its paths.  The long jobs come first, so that none runs alone at the end.
     "simulator": below_tests(
         "simulator/test_seeds.py simulator/test_scripts.py simulator/test_failover.py "
-        "simulator/test_kept_clients.py simulator/test_kept_clients_in_trouble.py"
+        "simulator/test_kept_clients.py simulator/test_kept_clients_in_trouble.py "
+        "simulator/test_holders.py simulator/test_sessions.py"
     ),
     "replica": below_tests("replica zab"),
     "recipes": below_tests(

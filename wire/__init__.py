@@ -12,6 +12,7 @@ broadcast.py         the messages among them that each batch of writes needs
 roles.py             the role and the standing of a member
 votes.py             the bytes of a vote
 forwarding.py        messages between members about their clients
+request_numbers.py   the numbers by which answers and log entries find their requests
 link.py              a connection between members
 reader.py            messages between a server and its reader processes
 buffers.py           bytes in, whole frames out

@@ -5,18 +5,18 @@ packed by hand, since it carries every write:
 
     [kind, field, field ...]
 
-      Forward   learner -> leader   writes of the learner's clients, in order
-    2 Claim     learner -> leader   a client came back with this session: is it still valid?
-    3 Claimed   leader -> learner   its timeout, 0 if it has expired
-    4 Sync      learner -> leader   a client waits for sync
-    5 Synced    leader -> learner   answer that client once you have applied this zxid
-    6 Refused   leader -> learner   this write is refused: its error code
-    7 Room      learner -> leader   the learner's disk is nearly full, or has room again
-    8 KeysWrite   learner -> leader   a write to a keyspace
-    9 Leases      learner -> leader   renew these leases, or say how much time they have left
-    10 LeaseTimes leader -> learner   their times
-    11 Listed   learner -> leader   the members that its files name, once the leader has asked
-    12 Kept     learner -> leader   these sessions have stayed connected through the election
+       Forward      learner -> leader   writes of the learner's clients, in order
+     2 Revalidate   learner -> leader   a client came back with this session: is it still valid?
+     3 Revalidated  leader -> learner   its timeout, 0 if it has expired
+     4 Sync         learner -> leader   a client waits for sync
+     5 Synced       leader -> learner   answer that client once you have applied this zxid
+     6 Refused      leader -> learner   this write is refused: its error code
+     7 Room         learner -> leader   the learner's disk is nearly full, or has room again
+     8 KeysWrite    learner -> leader   a write to a keyspace
+     9 Leases       learner -> leader   renew these leases, or say how much time they have left
+    10 LeaseTimes   leader -> learner   their times
+    11 Listed       learner -> leader   the members that its files name, once the leader has asked
+    12 Kept         learner -> leader   these sessions have stayed connected through the election
 
     Forward = byte 0 (no array begins so), uint64 incarnation of its server, int32 count of lists,
               lists of identities, writes up to the end
@@ -28,9 +28,10 @@ packed by hand, since it carries every write:
 For zab they are opaque bytes.  They are lost when the leadership ends.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from operator import attrgetter
+from struct import Struct
 from typing import Any, Final, TypeAlias
 
 import cbor2
@@ -62,6 +63,9 @@ _FORWARD: Final = b"\0"
 _LISTS_AT: Final = 13
 _HEAD_BYTES: Final = 32
 """Size of a write without its body."""
+_SESSION: Final = Struct(">q")
+EXPIRED: Final = 0
+"""The timeout in `Revalidated` if the session cannot be resumed."""
 
 Identities: TypeAlias = tuple[tuple[str, str], ...]
 
@@ -109,7 +113,7 @@ class Forward:
 
 
 @dataclass(slots=True)
-class Claim:
+class Revalidate:
     """`link` is the learner's name for the client's connection."""
 
     link: int
@@ -118,7 +122,7 @@ class Claim:
 
 
 @dataclass(slots=True)
-class Claimed:
+class Revalidated:
     link: int
     session: int
     timeout_ms: int
@@ -192,8 +196,8 @@ class Kept:
 
 Message: TypeAlias = (
     Forward
-    | Claim
-    | Claimed
+    | Revalidate
+    | Revalidated
     | Sync
     | Synced
     | Refused
@@ -204,6 +208,16 @@ Message: TypeAlias = (
     | Listed
     | Kept
 )
+
+
+def pack_sessions(sessions: Iterable[int]) -> bytes:
+    return b"".join(map(_SESSION.pack, sessions))
+
+
+def unpack_sessions(data: bytes) -> list[int]:
+    """Bytes behind the last whole id are ignored."""
+    whole = data[: len(data) // _SESSION.size * _SESSION.size]
+    return [session for (session,) in _SESSION.iter_unpack(whole)]
 
 
 def encode(message: Message) -> bytes:
@@ -322,8 +336,8 @@ def _read_count(data: bytes, pos: int) -> int:
 
 
 _ENCODERS: Final[dict[type, tuple[int, Callable[[Any], tuple[object, ...]]]]] = {
-    Claim: (2, attrgetter("link", "session", "password")),
-    Claimed: (3, attrgetter("link", "session", "timeout_ms")),
+    Revalidate: (2, attrgetter("link", "session", "password")),
+    Revalidated: (3, attrgetter("link", "session", "timeout_ms")),
     Sync: (4, lambda message: (message.number,)),
     Synced: (5, attrgetter("number", "zxid")),
     Refused: (6, attrgetter("number", "code")),
@@ -339,8 +353,8 @@ _INT64: Final = range(-(1 << 63), 1 << 63)
 _UINT64: Final = range(1 << 64)
 _SPACE: Final = range(1 << 8)
 _DECODERS: Final[dict[int, tuple[Callable[..., Message], tuple[type | range, ...]]]] = {
-    2: (Claim, (_INT64, _INT64, bytes)),
-    3: (Claimed, (_INT64, _INT64, _INT32)),
+    2: (Revalidate, (_INT64, _INT64, bytes)),
+    3: (Revalidated, (_INT64, _INT64, _INT32)),
     4: (Sync, (_INT64,)),
     5: (Synced, (_INT64, _INT64)),
     6: (Refused, (_INT64, _INT32)),

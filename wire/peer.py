@@ -229,7 +229,7 @@ class Terms:
     failover_ms: int
     """After this much silence a learner doubts its leader; 0: only syncLimit counts."""
     keeps_clients: bool
-    """The sender takes part in keeping clients connected (`replica.zookeeper.keeping`)."""
+    """The sender takes part in keeping clients connected (`replica.sessions.failover`)."""
     is_cut_off: bool
     """The leader has not heard a quorum for `failover_ms`."""
 

@@ -8,9 +8,9 @@ these kinds; those marked * go to every reader, in the same order:
     ENTRIES *  >Q digest of the tree after them; applied entries as in Propose (`wire.peer`)
     ROLE *     >?? all clients are served; only those that accept a read-only server
                >qqQ for those of etcd: leader or -1, epoch, id of the ensemble
-               >B what becomes of the connections (`replica.zookeeper.keeping.Passage`)
-    ANSWER     Claimed, Synced, LeaseTimes or Refused (`wire.forwarding`); code 0: a local session
-               is closed
+               >B what becomes of the connections (`replica.sessions.failover.Transition`)
+    ANSWER     Revalidated, Synced, LeaseTimes or Refused (`wire.forwarding`); code 0: a local
+               session is closed
     OPENED     >qq number of a createSession that needed no transaction, timeout; password
     LEAVE      >q a session whose client has connected elsewhere
     TEXT       >q link, a piece of the answer to its four-letter word; none: close the link
@@ -27,7 +27,7 @@ These are for the template alone, the process that readers are forked from:
 
 A reader sends these:
 
-    REQUEST    Forward, Claim, Sync, KeysWrite or Leases (`wire.forwarding`)
+    REQUEST    Forward, Revalidate, Sync, KeysWrite or Leases (`wire.forwarding`)
     HEARD      >q for each session heard from since the last one
     ENTERED    >q how many ROLEs it has had
     WORD       >q link, four-letter word

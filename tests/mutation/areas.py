@@ -48,6 +48,15 @@ AREAS = (
         tests/replica/test_new_roles.py tests/replica/test_snapshots.py
         tests/simulator/test_slow_links.py tests/base/test_flow.py""",
     ),
+    Area(
+        "sessions",
+        "zkpy/replica/sessions",
+        """tests/replica/sessions tests/simulator/test_holders.py tests/simulator/test_sessions.py
+        tests/simulator/test_kept_clients.py tests/simulator/test_kept_clients_in_trouble.py
+        tests/simulator/test_failover.py tests/simulator/test_local_sessions.py
+        tests/replica/test_standalone.py tests/replica/test_steps.py tests/replica/test_new_roles.py
+        tests/replica/test_readers.py tests/replica/zookeeper/test_local_sessions.py""",
+    ),
     Area("shared", "zkpy/recipes/shared", RECIPES),
     Area(
         "locks",

@@ -6,9 +6,10 @@ from collections import deque
 import attrs
 
 from zkpy.base import zxid as zxids
-from zkpy.replica.leader.expiry import SessionExpiry
 from zkpy.replica.leader.pending_changes import PendingChanges
 from zkpy.replica.leader.prepare import Preparer, Rules
+from zkpy.replica.operator_log import OperatorLog
+from zkpy.replica.sessions.expiry_queue import ExpiryQueue
 from zkpy.state.apply import ReplicatedState
 from zkpy.wire import operations, records
 from zkpy.wire import txn as txns
@@ -45,13 +46,15 @@ class Preparing:
     def __init__(self, rules=None):
         self.state = ReplicatedState.founded()
         self.pending = PendingChanges(self.state.tree, self.state.quota)
-        self.expiry = SessionExpiry(1000)
+        self.expiry = ExpiryQueue(1000)
+        self.operator_log = OperatorLog()
         self.preparer = Preparer(
             self.state,
             self.pending,
             rules or Rules(extended_types=True),
             random.Random(1),
             self.expiry,
+            self.operator_log,
         )
         self.log = deque()
         self._proposed = 0
@@ -59,6 +62,9 @@ class Preparing:
             self.expiry.track(session, 9000, SERVER, 0)
             header = TxnHeader(session, 0, LEADER, 0, NO_NUMBER, 0)
             self.state.apply(self._draw_zxid(), header, CreateSessionTxn(9000, bytes(16)))
+
+    def take_notices(self):
+        return [record.text for record in self.operator_log.take()]
 
     def _draw_zxid(self):
         self._proposed += 1

@@ -178,7 +178,7 @@ def test_a_session_expires_if_its_client_does_not_read():
         client.connection.send(Request(100 + n, OpCode.GET_DATA, body)) for n in range(100)
     )
     assert world.replica.receive_client(client.link, data, world.now)
-    world.replica.choke_client(client.link, True, world.now)
+    world.replica.set_send_buffer_full(client.link, True, world.now)
     for _ in range(20):
         world.replica.overloaded(client.link)
         world.advance(1_000)
@@ -334,7 +334,7 @@ def test_the_refusal_goes_to_the_member_that_forwarded_the_write():
     set_low(world, True)
     sent = []
     backend = world.replica.backend
-    backend._zab = SimpleNamespace(
+    backend._answers._zab = SimpleNamespace(
         serving=True, send=lambda sid, data: sent.append((sid, forwarding.decode(data)))
     )
     body = records.SetDataRequest("/zookeeper", b"", -1)
@@ -437,7 +437,7 @@ def test_a_client_that_does_not_read_gets_no_more_replies():
         for n in range(100)
     )
     world.replica.receive_client(client.link, data, world.now)
-    world.replica.choke_client(client.link, True, world.now)
+    world.replica.set_send_buffer_full(client.link, True, world.now)
     world.run()
     answered = len(client.replies)
     assert answered < 10
@@ -445,7 +445,7 @@ def test_a_client_that_does_not_read_gets_no_more_replies():
     assert deadline is not None and deadline > world.now, "the core asks for endless passes"
     world.advance(2_000)
     assert len(client.replies) == answered
-    world.replica.choke_client(client.link, False, world.now)
+    world.replica.set_send_buffer_full(client.link, False, world.now)
     world.run()
     assert [reply.xid for reply in client.replies[1:]] == list(range(100, 200))
 

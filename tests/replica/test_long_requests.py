@@ -4,7 +4,7 @@ import pytest
 
 from tests.replica.test_long_txns import wait
 from tests.replica.test_readers import Crew
-from zkpy.replica.zookeeper.local import LocalSessionRules
+from zkpy.replica.sessions.local import LocalSessionRules
 from zkpy.wire import forwarding
 from zkpy.wire.client import Request
 from zkpy.wire.codes import CreateMode, OpCode

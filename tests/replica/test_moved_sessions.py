@@ -3,7 +3,7 @@
 from tests.simulator.single_server import Solo
 from zkpy.base.effects import Recovered
 from zkpy.replica.leader.prepare import Rules
-from zkpy.replica.zookeeper.local import LocalSessionRules
+from zkpy.replica.sessions.local import LocalSessionRules
 from zkpy.state.sessions import password_of
 
 TIMEOUT_MS = 4_000

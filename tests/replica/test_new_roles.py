@@ -13,9 +13,9 @@ from tests.simulator.single_server import Solo
 from zkpy.base.limits import Limits
 from zkpy.base.membership import parse_configuration
 from zkpy.base.steps import batched
-from zkpy.replica.leader.expiry import INHERITED_AT_ONCE
+from zkpy.replica.sessions.expiry_queue import INHERITED_AT_ONCE
+from zkpy.replica.sessions.local import LocalSessionRules
 from zkpy.replica.status import status_of
-from zkpy.replica.zookeeper.local import LocalSessionRules
 from zkpy.wire import forwarding
 from zkpy.wire import txn as txns
 from zkpy.wire.codes import ErrorCode, OpCode
@@ -115,9 +115,9 @@ def test_the_log_says_that_it_serves_only_when_it_does():
         writer.send(*each)
     world.advance(100)
     give_up(world)
-    replica.take_notices()
+    world.take_notices()
     world.disk_works = True
-    *waiting, serving = until_serving(world, lambda: str(replica.take_notices()))
+    *waiting, serving = until_serving(world, lambda: str(world.take_notices()))
     assert ": serving" in serving and ": serving" not in "".join(waiting)
 
 

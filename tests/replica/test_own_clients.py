@@ -4,8 +4,8 @@ import pytest
 
 from tests.simulator.single_server import Solo
 from zkpy.base.data_limits import DataLimits
+from zkpy.replica.sessions.local import LocalSessionRules
 from zkpy.replica.zookeeper.identities import Authenticator
-from zkpy.replica.zookeeper.local import LocalSessionRules
 from zkpy.wire.client import ClientConnection, Request, Role
 from zkpy.wire.codes import ErrorCode, OpCode
 from zkpy.wire.records import OPEN_ACL, ConnectRequest, ConnectResponse, CreateRequest

@@ -8,21 +8,20 @@ from tests.replica.keys.test_requests import KeysClient
 from tests.simulator.single_server import Client, Raw, Solo
 from zkpy.base.effects import EntryKind
 from zkpy.base.limits import Limits
-from zkpy.replica.backend import SESSION
 from zkpy.replica.keys.roles import LearnerKeys
 from zkpy.replica.read_only import ReadOnlyBackend
 from zkpy.replica.readers.client_migration import pack_client, unpack_client
-from zkpy.replica.readers.reader import ALIVE, PAGE_SIZE, READER_BITS, READY, SENT, Reader
+from zkpy.replica.readers.reader import ALIVE, PAGE_SIZE, READY, SENT, Reader
 from zkpy.replica.readers.relay import EVERY, open_relay
+from zkpy.replica.sessions.local import LocalSessionRules
 from zkpy.replica.zookeeper.digest_md5 import RANDOM_BYTES, Exchange
-from zkpy.replica.zookeeper.local import LocalSessionRules
 from zkpy.simulator.readers import fork
-from zkpy.wire import forwarding
+from zkpy.wire import forwarding, request_numbers
 from zkpy.wire import txn as txns
 from zkpy.wire.client import Request
 from zkpy.wire.codes import XID_PING, CreateMode, ErrorCode, EventType, OpCode
 from zkpy.wire.etcd import PutRequest, RangeRequest
-from zkpy.wire.forwarding import Refused
+from zkpy.wire.forwarding import Refused, pack_sessions
 from zkpy.wire.operations import MultiRequest
 from zkpy.wire.reader import Frames, Kind, pack, pack_entries
 from zkpy.wire.records import (
@@ -80,7 +79,7 @@ class Seat:
     def __init__(self, crew, number):
         self.crew = crew
         self.number = number
-        self.first_link = number << READER_BITS
+        self.first_link = request_numbers.first_of(number)
         self.stream = deque()
         self.clients = {}
         self.replica = self.start()
@@ -325,7 +324,7 @@ def test_the_last_words_of_a_client_that_has_left_are_told(crew):
     core.client_down(client.link, seat.now)
     core.report_touched_sessions()
     told = Frames().receive(b"".join(core.outbox.frames))
-    assert told == [(Kind.HEARD, SESSION.pack(client.granted.session_id))]
+    assert told == [(Kind.HEARD, pack_sessions([client.granted.session_id]))]
 
 
 def test_a_client_moves_before_it_has_a_session(crew):
@@ -412,7 +411,7 @@ def test_a_local_session_goes_on_without_a_quorum():
     old = first.connect().granted
     clients = replica.clients
     clients.enter(
-        ReadOnlyBackend(replica.state, clients.requests, clients.links, crew.main.now), False, True
+        ReadOnlyBackend(replica.state, clients, crew.main.now), serving=False, read_only=True
     )
     crew.run()
     back = second.connect(session_id=old.session_id, password=old.password, read_only=True)

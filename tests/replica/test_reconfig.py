@@ -5,8 +5,8 @@ import pytest
 from tests.simulator.single_server import Solo
 from zkpy.base.membership import parse_configuration
 from zkpy.replica.keys.authorization import STAMP
-from zkpy.replica.leader.backend import CONNECTING_MS
 from zkpy.replica.leader.prepare import Rules
+from zkpy.replica.leader.reconfigs import CONNECTING_MS
 from zkpy.replica.status import status_of
 from zkpy.state.keys.keyspaces import ETCD_AUTH
 from zkpy.wire import records

@@ -48,7 +48,7 @@ def act(world, client, sent, rng):
         world.replica.client_down(client.link, world.now)
         client.closed = True
     elif chance < 0.13:
-        world.replica.choke_client(client.link, rng.random() < 0.5, world.now)
+        world.replica.set_send_buffer_full(client.link, rng.random() < 0.5, world.now)
     else:
         request = draw_request(rng)
         sent[client.send(*request)] = request
@@ -112,7 +112,7 @@ def test_replies_keep_their_order_and_state_and_no_event_is_lost(seed, number):
         world.replica.handle_timer(world.now)
         world.step()
     for client in clients:
-        world.replica.choke_client(client.link, False, world.now)
+        world.replica.set_send_buffer_full(client.link, False, world.now)
     world.run()
     world.advance(2000)
 
@@ -141,7 +141,7 @@ def test_reader_processes_do_the_same_and_show_what_was_sent_to_them(seed, numbe
         crew.run_main()
         rng.choice(crew.readers).step()
     for client in clients:
-        client.world.replica.choke_client(client.link, False, crew.main.now)
+        client.world.replica.set_send_buffer_full(client.link, False, crew.main.now)
     for _ in range(4 * PASSES):
         crew.advance(1)
 

@@ -5,7 +5,7 @@ import pytest
 from tests.simulator.single_server import Solo
 from zkpy.base.effects import Ready
 from zkpy.replica.leader.prepare import Rules
-from zkpy.replica.serving import READ_ONLY_AFTER_MS
+from zkpy.replica.role import READ_ONLY_AFTER_MS
 from zkpy.replica.status import status_of
 from zkpy.replica.zookeeper.identities import Authenticator, digest_id
 from zkpy.replica.zookeeper.requests import REQUESTS_AT_ONCE
@@ -678,7 +678,7 @@ def test_a_thousand_reads_behind_a_write_leave_the_queue_together(world, client)
         client.send(OpCode.GET_DATA, records.GetDataRequest("/a", False))
     world.run()
     link = world.replica.clients.links.by_id[client.link]
-    assert (len(link.queue), len(link.held)) == (REQUESTS_AT_ONCE, 1001 - REQUESTS_AT_ONCE)
+    assert (len(link.queue), len(link.deferred)) == (REQUESTS_AT_ONCE, 1001 - REQUESTS_AT_ONCE)
     link.queue = queue = Counting(link.queue)
     world.save()
     world.run()

@@ -4,8 +4,8 @@ from itertools import pairwise
 
 from tests.simulator.single_server import Solo
 from zkpy.base.limits import Limits
-from zkpy.replica.leader.backend import SCAN_NODES
-from zkpy.replica.leader.expiry import DUE_AT_ONCE
+from zkpy.replica.leader.containers import SCAN_NODES
+from zkpy.replica.sessions.expiry_queue import DUE_AT_ONCE
 from zkpy.replica.zookeeper.links import LINKS_PER_PASS
 from zkpy.replica.zookeeper.requests import REQUESTS_AT_ONCE
 from zkpy.replica.zookeeper.watch_events import WATCHES_AT_ONCE

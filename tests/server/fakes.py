@@ -31,7 +31,7 @@ class FakeCore:
     def __init__(self):
         self.is_overloaded = False
         self.snapshots = FakeSnapshots()
-        self.notices = []
+        self.records = []
         self.next = Ready()
         self.due = None
         self.calls = []
@@ -70,7 +70,7 @@ class FakeCore:
     def client_up(self, link, address, now, subject=None):
         self._note("up", link, address, *([] if subject is None else [subject]))
 
-    def choke_client(self, link, choked, now):
+    def set_send_buffer_full(self, link, choked, now):
         self._note("choke", link, choked)
 
     def client_down(self, link, now):
@@ -138,9 +138,9 @@ class FakeCore:
     def take_audit(self, ending=False):
         return []
 
-    def take_notices(self):
-        notices, self.notices = self.notices, []
-        return notices
+    def take_log(self):
+        records, self.records = self.records, []
+        return records
 
     def ready(self):
         self.passes += 1

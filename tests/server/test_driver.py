@@ -16,6 +16,7 @@ from tests.server.fakes import LIMIT_S, Bench
 from zkpy.base.effects import Ready, SnapshotBegin, SnapshotChunk, SnapshotEnd
 from zkpy.base.errors import StorageError
 from zkpy.base.limits import Limits
+from zkpy.replica.operator_log import Level, LogRecord
 from zkpy.server.app import EXIT_HALTED, EXIT_STOPPED
 from zkpy.server.clock import monotonic_ms, monotonic_ns
 from zkpy.server.disk.housekeeping import SNAPSHOT_BACKLOG_MAX
@@ -411,23 +412,15 @@ async def test_a_reset_clears_all_figures():
         assert metrics.bytes_received == metrics.bytes_sent == 0
 
 
-async def test_notices_of_the_core_are_logged(caplog):
+@pytest.mark.parametrize("level", Level)
+async def test_the_log_of_the_core_keeps_its_levels(level, caplog):
     async with Bench() as bench:
         with caplog.at_level("INFO", "zkpy"):
-            bench.core.notices += (False, "something of interest"), (True, "a lost role")
+            bench.core.records.append(LogRecord(level, "something of interest"))
             bench.server.driver.request_pass()
-            await bench.core.until(lambda: not bench.core.notices)
-    levels = {record.getMessage(): record.levelname for record in caplog.records}
-    assert (levels["something of interest"], levels["a lost role"]) == ("INFO", "WARNING")
-
-
-async def test_an_alarm_of_the_core_is_logged_as_an_error(caplog):
-    async with Bench() as bench:
-        bench.core.next = Ready(alarm="no leader can be elected")
-        bench.server.driver.request_pass()
-        await bench.core.until(lambda: bench.core.next.alarm is None)
-    levels = [each.levelname for each in caplog.records if "no leader" in each.message]
-    assert levels == ["ERROR"]
+            await bench.core.until(lambda: not bench.core.records)
+    levels = [record.levelname for record in caplog.records if "of interest" in record.message]
+    assert levels == ["WARNING" if level is Level.FAILURE else level.name]
 
 
 # --- snapshots ---------------------------------------------------------------------------
@@ -436,9 +429,9 @@ async def test_an_alarm_of_the_core_is_logged_as_an_error(caplog):
 async def test_failures_to_authenticate_are_limited_warnings(caplog):
     """A client that guesses passwords must not fill the disk with log lines."""
     async with Bench() as bench:
-        bench.core.next = Ready(failures=["failed"] * (LOG_BURST + 90))
+        bench.core.records += [LogRecord(Level.FAILURE, "failed")] * (LOG_BURST + 90)
         bench.server.driver.request_pass()
-        await bench.core.until(lambda: not bench.core.next.failures)
+        await bench.core.until(lambda: not bench.core.records)
     said = [each.levelname for each in caplog.records if each.message.startswith("failed")]
     assert said == ["WARNING"] * LOG_BURST
 

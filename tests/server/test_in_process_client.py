@@ -174,7 +174,7 @@ async def test_it_connects_again_with_its_session(tmp_path):
         await client.request(OpCode.CREATE, mine)
         assert seen.events == [KeeperState.SYNC_CONNECTED]
         replica = server.core
-        replica.clients.enter(replica.backend, True)  # as after an election
+        replica.clients.enter(replica.backend, serving=True)  # as after an election
         server.driver.request_pass()
         outstanding = client.request(OpCode.EXISTS, ExistsRequest("/mine", False))
         assert await refusal(outstanding) is ErrorCode.CONNECTION_LOSS
@@ -190,7 +190,7 @@ async def test_it_says_that_its_session_expired_and_opens_another(tmp_path):
         await client.request(OpCode.CREATE, create("/mine", mode=CreateMode.EPHEMERAL))
         seen = Seen(client)
         client._ping.cancel()  # as if the event loop did not get to it
-        expiry = server.core.backend._expiry
+        expiry = server.core.backend.sessions.expiry
         expiry.track(client.session, 0, expiry.owner_of(client.session), 0)  # its time is over
         server.driver.request_pass()
         await seen.until(KeeperState.EXPIRED)
@@ -234,13 +234,13 @@ async def test_requests_fail_soon_while_no_client_is_served(tmp_path, monkeypatc
         # Only now, because the first connection has waited for the disk.
         monkeypatch.setattr(in_process_client, "PATIENCE_S", 0.1)
         replica = server.core
-        replica.clients.enter(replica.backend, False)
+        replica.clients.enter(replica.backend, serving=False)
         server.driver.request_pass()
         await until(lambda: not client.connected)
         waiting = client.request(OpCode.EXISTS, ExistsRequest("/", False))
         assert await refusal(waiting) is ErrorCode.CONNECTION_LOSS
         assert await refusal(client.request(OpCode.SYNC)) is ErrorCode.CONNECTION_LOSS
-        replica.clients.enter(replica.backend, True)
+        replica.clients.enter(replica.backend, serving=True)
         seen = Seen(client)
         await seen.until(KeeperState.SYNC_CONNECTED)
         await client.request(OpCode.EXISTS, ExistsRequest("/", False))

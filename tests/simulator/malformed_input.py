@@ -392,7 +392,7 @@ class Arena(Solo):
     def _forget(self) -> None:
         """Keep nothing of a case, because what is left of one counts as growth."""
         self.replica.take_admin()
-        self.replica.take_notices()
+        self.take_notices()
         self.clients = {self.bystander.link: self.bystander}
         for told in self.batches, self.closed, self.snapshot_steps, self.failures:
             told.clear()

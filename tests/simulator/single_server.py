@@ -15,9 +15,10 @@ from zkpy.base.steps import standing_clock
 from zkpy.replica.core import Replica
 from zkpy.replica.leader.prepare import Rules
 from zkpy.replica.membership import MembershipRules, founding_set
+from zkpy.replica.operator_log import Level
 from zkpy.replica.options import ReplicaOptions
+from zkpy.replica.sessions.local import LocalSessionRules
 from zkpy.replica.zookeeper.identities import Authenticator, digest_id
-from zkpy.replica.zookeeper.local import LocalSessionRules
 from zkpy.wire.client import ClientConnection, Event, Reply, Request, Role, WatchEvent
 from zkpy.wire.codes import OpCode
 from zkpy.wire.jute import Record
@@ -70,6 +71,7 @@ class Solo:
         self.closed: list[int] = []
         self.snapshot_steps: list[object] = []
         self.failures: list[str] = []
+        self._notices: list[tuple[bool, str]] = []
         founders = founding_set(membership, 5) if membership else VoterSet.of(voters)
         bounds = Limits(**limits)
         self.replica = Replica(
@@ -103,7 +105,7 @@ class Solo:
     def step(self) -> bool:
         ready = self.replica.ready()
         self.replica.deadline()
-        self.failures += ready.failures
+        self._read_log()
         if ready.halt is not None:
             self.halted = ready.halt
             return False
@@ -120,6 +122,19 @@ class Solo:
         self.snapshot_steps += ready.snapshot
         saved = self.save() if self.disk_works else False
         return bool(saved or ready.clients or ready.closes or ready.snapshot)
+
+    def _read_log(self) -> None:
+        for record in self.replica.take_log():
+            if record.level is Level.FAILURE:
+                self.failures.append(record.text)
+            else:
+                self._notices.append((record.level is not Level.INFO, record.text))
+
+    def take_notices(self) -> list[tuple[bool, str]]:
+        """(whether it is a warning, text) for each new line of the log that is no failure."""
+        self._read_log()
+        notices, self._notices = self._notices, []
+        return notices
 
     def save(self) -> bool:
         """Complete the oldest disk batch."""

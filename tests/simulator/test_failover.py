@@ -104,7 +104,7 @@ def test_a_minority_stops_answering_when_the_majority_may_elect():
     leader, (loyal, *others) = leader_of(stage).sid, followers_of(stage)
     minority = [stage.ensemble.members[sid].replica for sid in (leader, loyal)]
     play(stage, block([leader, loyal], others), block(others, [leader, loyal]), "run 1250ms")
-    assert all(replica.role.withheld for replica in minority)
+    assert all(replica.clients.gate.is_shut for replica in minority)
 
 
 @pytest.mark.parametrize("opted_out", [1, 2, 3, 4])

@@ -3,11 +3,14 @@
 Sessions have 4 s, and syncLimit is 10 s.
 """
 
+from functools import partial
+
 import pytest
 
 from tests.simulator.stages import begin, followers_of, leader_of, play, run
-from zkpy.replica.leader.expiry import SessionExpiry
-from zkpy.replica.zookeeper.contact import NEVER, Contact
+from zkpy.replica.sessions.expiry_queue import ExpiryQueue
+from zkpy.replica.sessions.member_reports import MemberReports
+from zkpy.replica.sessions.probes import NEVER, Probes
 from zkpy.simulator.world import MS, SECOND, Violation
 
 LIMITS = {"tick_ms": 200, "sync_ticks": 50, "init_ticks": 50}
@@ -66,7 +69,7 @@ def test_the_holder_is_disconnected_a_third_of_its_timeout_before_the_expiry(fau
 
 @pytest.mark.patches
 def test_the_checker_notices_a_member_that_answers_without_contact(monkeypatch):
-    monkeypatch.setattr(Contact, "lost_at", NEVER)
+    monkeypatch.setattr(Probes, "overdue_at", NEVER)
     with pytest.raises(Violation, match="C15"):
         find_margin(cut_off_follower, SETTINGS[0])
 
@@ -150,51 +153,70 @@ def test_each_client_is_disconnected_by_its_own_timeout(settings):
     [(1000, 1000, 4100), (1900, 1900, 5000), (2000, 2000, 3100), (1900, 2500, 5600)],
 )
 def test_the_leader_waits_for_a_member_that_may_have_heard_the_client(asked, heard, expires):
-    expiry = SessionExpiry(100)
+    expiry = ExpiryQueue(100)
+    reports = MemberReports(expiry)
     expiry.track(7, 3000, 2, 0)
-    expiry.hear_member(2, 0)
-    expiry.begin_round(1, asked)
-    expiry.begin_round(2, heard)
-    expiry.hear_member(2, heard)
-    expiry.take_report(2, 1)
-    assert next(now for now in range(0, 9000, 100) if expiry.due(now, lambda _: 0)) == expires
+    reports.on_message(2, 0)
+    reports.begin_round(1, asked)
+    reports.begin_round(2, heard)
+    reports.on_message(2, heard)
+    reports.on_report(2, 1)
+    assert (
+        next(
+            now
+            for now in range(0, 9000, 100)
+            if expiry.take_due(now, partial(reports.find_unreported, now=now))
+        )
+        == expires
+    )
 
 
 @pytest.mark.parametrize("is_back", [False, True])
 def test_a_pause_of_the_leader_extends_the_wait_for_a_member(is_back):
-    expiry = SessionExpiry(100)
+    expiry = ExpiryQueue(100)
+    reports = MemberReports(expiry)
     expiry.track(7, 3000, 2, 0)
-    expiry.hear_member(2, 1000)
+    reports.on_message(2, 1000)
     if is_back:
-        expiry.lose_member(2)
+        reports.on_member_lost(2)
     expiry.extend(500, lambda _: 0)
+    reports.extend(500)
     if is_back:
-        expiry.begin_round(1, 3000)
-        expiry.hear_member(2, 3000)
-        expiry.take_report(2, 1)
-    assert next(now for now in range(0, 9000, 100) if expiry.due(now, lambda _: 0)) == 4600
+        reports.begin_round(1, 3000)
+        reports.on_message(2, 3000)
+        reports.on_report(2, 1)
+    assert (
+        next(
+            now
+            for now in range(0, 9000, 100)
+            if expiry.take_due(now, partial(reports.find_unreported, now=now))
+        )
+        == 4600
+    )
 
 
 def test_a_ping_that_repeats_a_round_makes_no_report_newer():
-    expiry = SessionExpiry(100)
+    expiry = ExpiryQueue(100)
+    reports = MemberReports(expiry)
     expiry.track(7, 3000, 2, 0)
-    expiry.hear_member(2, 0)
+    reports.on_message(2, 0)
     for now in (1000, 2500):
-        expiry.begin_round(1, now)
-        expiry.hear_member(2, now)
-        expiry.take_report(2, 1)
-    assert expiry.due(5400, lambda _: 0) == []
-    assert expiry.due(5600, lambda _: 0) == [7]
+        reports.begin_round(1, now)
+        reports.on_message(2, now)
+        reports.on_report(2, 1)
+    assert expiry.take_due(5400, partial(reports.find_unreported, now=5400)) == []
+    assert expiry.take_due(5600, partial(reports.find_unreported, now=5600)) == [7]
 
 
 @pytest.mark.parametrize(("lag", "expires"), [(0, 3100), (400, 3100), (1500, 6200)])
 def test_a_session_expires_even_if_all_reports_of_its_member_are_late(lag, expires):
-    expiry = SessionExpiry(100)
+    expiry = ExpiryQueue(100)
+    reports = MemberReports(expiry)
     expiry.track(7, 3000, 2, 0)
     for now in range(0, 9000, 100):
-        expiry.hear_member(2, now)
-        expiry.begin_round(now, now)
-        expiry.take_report(2, now - lag)
-        if expiry.due(now, lambda _: 0):
+        reports.on_message(2, now)
+        reports.begin_round(now, now)
+        reports.on_report(2, now - lag)
+        if expiry.take_due(now, partial(reports.find_unreported, now=now)):
             break
     assert now == expires

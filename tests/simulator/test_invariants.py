@@ -157,7 +157,7 @@ def answer_of_a_leader_that_is_cut_off(scene):
 
 def session_that_expires_too_early(scene):
     session = scene.stage.clients["a"].session
-    scene.leader.replica.backend._expiry._tracked[session].heard_ms = -100_000
+    scene.leader.replica.backend.sessions.expiry._tracked[session].heard_ms = -100_000
     scene.leader.replica.clients.links.by_session.clear()
     scene.stage.world.run_until(scene.stage.world.now + 5_000_000)
 
@@ -185,7 +185,7 @@ def answer_of_one_that_does_not_serve(scene):
 
 
 def session_that_expires_by_a_pause_of_the_leader(scene):
-    scene.leader.replica.backend._expiry.extend = lambda _pause_ms, _heard: None
+    scene.leader.replica.backend.sessions.expiry.extend = lambda _pause_ms, _heard: None
     scene.stage.play("ask a get /x")
     scene.stage.clients["a"].connects = False
     scene.stage.clients["a"].drop()

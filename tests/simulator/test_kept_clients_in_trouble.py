@@ -98,7 +98,9 @@ def test_a_write_that_no_leader_can_have_got_keeps_its_connection():
     member = server_of(stage, "a")
     play(stage, f"isolate {member.sid}")
     cut_link_to_leader(stage, member.sid)
-    stage.world.run_until(stage.world.now + SECOND, stop=lambda: member.replica.role.withheld)
+    stage.world.run_until(
+        stage.world.now + SECOND, stop=lambda: member.replica.clients.gate.is_shut
+    )
     play(stage, "send a set /x 1", "run 100ms", "heal", "run 2s")
     assert value_at(stage, "b") == "1 version 1"
     assert len(connections_of(stage, "a")) == 1
@@ -207,8 +209,10 @@ def test_a_reader_reports_the_sessions_that_it_has_heard_from_while_they_were_he
     leader, member, client = leader_of(stage), server_of(stage, "a"), stage.clients["a"]
     play(stage, "run 1s", f"isolate {member.sid}")
     cut_link_to_leader(stage, member.sid)
-    stage.world.run_until(stage.world.now + SECOND, stop=lambda: member.replica.role.withheld)
+    stage.world.run_until(
+        stage.world.now + SECOND, stop=lambda: member.replica.clients.gate.is_shut
+    )
     asked_ms = leader.clock.now_ms()
     play(stage, "send a get /x", "run 600ms", "heal", "until serving", "run 1s")
     assert len(connections_of(stage, "a")) == 1
-    assert leader.replica.backend._expiry.time_left(client.session, asked_ms) >= 40_000
+    assert leader.replica.backend.sessions.expiry.time_left(client.session, asked_ms) >= 40_000

@@ -44,7 +44,7 @@ def test_only_its_server_knows_a_local_session(server):
     raw = opened(stage, server)
     member = stage.ensemble.members[server]
     assert local(stage) == [int(each == server) for each in stage.ensemble.members]
-    assert member.replica.backend.take_heard() == b""
+    assert member.replica.backend.take_touched_sessions() == b""
     run(stage, SECOND)
     assert leader_of(stage).replica.state.zxid == last
     raw.ask(1, *create("/x"))
@@ -53,7 +53,7 @@ def test_only_its_server_knows_a_local_session(server):
     run(stage, 10 * MS)  # before the next ping
     assert errors(raw) == [0, 0]
     del raw.record.stream[-1], raw.record.ops[-1]  # the checkers look for each write in the log
-    assert member.replica.backend.take_heard() == b""
+    assert member.replica.backend.take_touched_sessions() == b""
     assert_all_is_gone(stage)
     settle(stage)
 

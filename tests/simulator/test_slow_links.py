@@ -148,8 +148,8 @@ def begin_snapshot(round_trip_ms, bandwidth):
     return stage, replica
 
 
-def lines_about_snapshots(replica):
-    return [line for _, line in replica.take_notices() if "snapshot" in line]
+def lines_about_snapshots(stage, replica):
+    return [line for line in stage.ensemble.members[replica.zab.me].log if "snapshot" in line]
 
 
 def test_a_snapshot_fills_a_long_link():
@@ -166,7 +166,7 @@ def test_both_sides_report_a_snapshot():
     assert status_of(replica).why_idle is None
     titles = {replica: fetching, leader_of(stage).replica: "sending a snapshot to server 1"}
     for side, title in titles.items():
-        begun, progress, end = lines_about_snapshots(side)
+        begun, progress, end = lines_about_snapshots(stage, side)
         assert begun == title
         assert progress.startswith(f"{title}: 1.") and progress.endswith("so far")
         assert end.startswith(f"finished {title}: 2.0 MB in 8.")
@@ -176,7 +176,7 @@ def test_both_sides_report_a_snapshot_that_breaks_off():
     stage, replica = begin_snapshot(2, 2 * MBIT)
     play(stage, f"isolate {FOLLOWER}", "run 12s")
     for side in (replica, leader_of(stage).replica):
-        assert lines_about_snapshots(side)[-1].startswith("gave up")
+        assert lines_about_snapshots(stage, side)[-1].startswith("gave up")
 
 
 def test_a_member_serves_only_when_it_has_the_writes_made_during_its_snapshot():

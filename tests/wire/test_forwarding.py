@@ -14,8 +14,8 @@ from zkpy.wire.records import DeleteRequest, OpenSession
 WRITE = ForwardedWrite(3, OpCode.DELETE, -5, 7, DeleteRequest("/a", 1), (("ip", "10.0.0.1"),))
 MESSAGES = (
     Forward(1 << 62, [WRITE]),
-    forwarding.Claim(4, -5, bytes(16)),
-    forwarding.Claimed(4, -5, 10_000),
+    forwarding.Revalidate(4, -5, bytes(16)),
+    forwarding.Revalidated(4, -5, 10_000),
     forwarding.Sync(9),
     forwarding.Synced(9, 1 << 33),
     forwarding.Refused(9, -127),

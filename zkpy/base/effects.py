@@ -36,7 +36,7 @@ class EntryKind(IntEnum):
 
     A member that lost its data does not know its promises.  It counts again once an entry proposed
     after its return is committed without it; where no client writes, the leader proposes this.
-    With data, it records moves of sessions (`replica.leader.moves`)."""
+    With data, it records moves of sessions (`replica.sessions.moves`)."""
 
 
 @mypyc_attr(acyclic=True)  # see compiled-core.md
@@ -241,10 +241,6 @@ class Ready:
     snapshot: Sequence[SnapshotStep]
     halt: str | None
     """Why the server must stop now.  Nothing else in this record may be sent then."""
-    alarm: str | None
-    """An error for the operator; the server goes on."""
-    failures: Sequence[str]
-    """Errors of clients.  Clients can cause any number, so the log limits them."""
     regroups: bool
     """The voters, or the leader to connect to, are not those of the last pass."""
 
@@ -260,8 +256,6 @@ class Ready:
         peer_closes: Sequence[int] = (),
         snapshot: Sequence[SnapshotStep] = (),
         halt: str | None = None,
-        alarm: str | None = None,
-        failures: Sequence[str] = (),
         regroups: bool = False,
     ) -> None:
         self.disk = disk
@@ -273,8 +267,6 @@ class Ready:
         self.peer_closes = peer_closes
         self.snapshot = snapshot
         self.halt = halt
-        self.alarm = alarm
-        self.failures = failures
         self.regroups = regroups
 
 

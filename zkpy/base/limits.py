@@ -152,7 +152,8 @@ class Limits:
     A member does nothing else during a request, so if you raise this limit, raise `failoverTimeout`
     in proportion."""
     ephemerals_at_once: int = 500
-    """A session with more of them ends in several transactions (`replica.leader.session_ends`)."""
+    """A session with more of them ends in several transactions
+    (`replica.sessions.stepwise_close`)."""
     changes_per_pass: int = 2000
     """After this many changes and events, a pass applies no further entry.  Long reads pause after
     as much work."""

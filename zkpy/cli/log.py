@@ -25,6 +25,7 @@ from zkpy.storage import OsFileSystem
 from zkpy.storage.fs import parent
 from zkpy.storage.inspect import Segment, find_segments, open_segment
 from zkpy.storage.reach import find_first_write, list_starts
+from zkpy.wire import request_numbers
 from zkpy.wire import txn as txns
 from zkpy.wire.consul import Verb
 from zkpy.wire.errors import RemoteProtocolError
@@ -193,7 +194,7 @@ def describe(entry: Entry, with_data: bool) -> Fields:
         "time": header.time_ms,
         "session": header.session,
         "cxid": header.cxid,
-        **({"local": True} if header.number < 0 else {}),
+        **({"local": True} if request_numbers.is_of_local_session(header.number) else {}),
         **describe_txn(txn, with_data),
     }
 

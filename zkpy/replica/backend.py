@@ -2,19 +2,18 @@
 
 A backend is created when zab's role, leader or epoch changes, and dropped at the next change with
 everything that was outstanding in it, so that no field can be forgotten in a reset.
-`replica.serving` chooses the backend for each role.
+`replica.role` chooses the backend for each role.
 
 `ReaderProcesses` is what the core knows of readers.
 """
 
-import struct
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
-from typing import Any, Final
+from typing import Any
 
 from zkpy.base.effects import Entry, SnapEvent
 from zkpy.replica.keys.roles import KeysRole
-from zkpy.replica.zookeeper.keeping import Passage
+from zkpy.replica.sessions.failover import Transition
 from zkpy.replica.zookeeper.links import ClientLink, ReaderLinks
 from zkpy.state.apply import ReplicatedState
 from zkpy.state.digest import Change
@@ -23,23 +22,20 @@ from zkpy.wire.forwarding import Identities
 from zkpy.wire.peer import Ping
 from zkpy.wire.txn import Txn, TxnHeader
 
-SESSION: Final = struct.Struct(">q")
-"""The format of a session's id in messages between members."""
-
 
 class Upstream(ABC):
-    """The way of clients' writes, syncs and sessions: a backend, or local sessions before it."""
+    """Takes the writes, syncs and sessions of clients: a backend, or `LocalSessions` before it."""
 
-    def open(self, link: ClientLink, timeout_ms: int) -> bytes | None:
+    def open_local_session(self, link: ClientLink, timeout_ms: int) -> bytes | None:
         """Open the link's new session without a transaction, if that is possible here; returns its
         password, or None."""
         return None
 
     @abstractmethod
-    def claim(self, link: ClientLink, session: int) -> int | None:
-        """Whether a client may resume a session by the link's password: its timeout, or 0.
+    def revalidate_session(self, link: ClientLink, session: int) -> None:
+        """Find out whether a client may resume a session by the link's password.
 
-        With None, the answer follows (`Handshakes.claimed`), or the connection is closed."""
+        The answer goes to `Handshakes.revalidated`, now or later, or the connection is closed."""
 
     @abstractmethod
     def submit(self, header: TxnHeader, opcode: int, body: object, identities: Identities) -> None:
@@ -50,7 +46,7 @@ class Upstream(ABC):
         """Handle a client's sync."""
 
     @abstractmethod
-    def left(self, link: ClientLink) -> None:
+    def on_connection_closed(self, link: ClientLink) -> None:
         """Note that a session's connection is closed, and when it was last heard from."""
 
 
@@ -67,29 +63,26 @@ class Backend(Upstream):
     def receive(self, sid: int, message: Any) -> None:
         """Handle a message of another replica."""
 
-    def keep(self, sessions: list[int]) -> None:
+    def keep_sessions(self, sessions: list[int]) -> None:
         """Note the sessions that have kept their connections to this server since an earlier
         role."""
 
-    def gone(self, sid: int) -> None:
+    def on_member_lost(self, sid: int) -> None:
         """Drop the requests of a server whose link is down.  Its next process may use the same
         numbers for other requests."""
 
-    def hear(self, sid: int, ping: Ping) -> None:
+    def on_ping(self, sid: int, ping: Ping) -> None:
         """Handle another replica's ping."""
 
-    def take_heard(self) -> bytes:
+    def take_touched_sessions(self) -> bytes:
         """The sessions for a learner's next ping."""
         return b""
 
-    def begin_round(self, number: int) -> None:
-        """A leader sends the pings of that round."""
+    def begin_round(self, number: int) -> Ping:
+        """The ping with which a leader begins that round."""
+        return Ping(number)
 
-    def wants_lines(self) -> bool:
-        """Whether a leader's pings ask for the server lines in the files."""
-        return False
-
-    def left(self, link: ClientLink) -> None:
+    def on_connection_closed(self, link: ClientLink) -> None:
         """Nothing to do: the leader expires sessions."""
 
     def decoded(self, entry: Entry) -> tuple[TxnHeader, Txn]:
@@ -105,7 +98,7 @@ class Backend(Upstream):
     def handle_timer(self) -> None:
         """Do what is due at `deadline`."""
 
-    def paused(self, pause_ms: int) -> None:
+    def on_pause(self, pause_ms: int) -> None:
         """Note that this process stood still."""
 
     def deadline(self) -> int | None:
@@ -114,7 +107,7 @@ class Backend(Upstream):
     def set_low_space(self, low: bool) -> None:
         """Set whether this member's disk is nearly full."""
 
-    def with_room(self) -> int | None:
+    def find_successor_with_space(self) -> int | None:
         """Another voter that could lead and has disk space."""
         return None
 
@@ -150,12 +143,8 @@ class ReaderProcesses(ReaderLinks):
         """Begin a role, as `Clients` does."""
 
     @abstractmethod
-    def change_role(self, backend: Backend, upstream: Upstream, passage: Passage) -> None:
+    def change_role(self, backend: Backend, upstream: Upstream, transition: Transition) -> None:
         """Begin a role that keeps the connections."""
-
-    @abstractmethod
-    def has(self, session: int) -> bool:
-        """Whether a reader may have a connection of the session."""
 
     @property
     @abstractmethod
@@ -182,12 +171,12 @@ class ReaderProcesses(ReaderLinks):
     def session_closed(self, session: int) -> None: ...
 
 
-class HoldingBackend(Backend):
-    """The backend between two leaders while clients are held.  Their requests stay outstanding, and
-    go to the next leader: see `zkpy.replica.zookeeper.keeping`."""
+class SuspendedBackend(Backend):
+    """The backend between two leaders while clients are suspended.  Their requests stay
+    outstanding, and go to the next leader: see `zkpy.replica.sessions.failover`."""
 
-    def claim(self, link: ClientLink, session: int) -> int | None:
-        return None
+    def revalidate_session(self, link: ClientLink, session: int) -> None:
+        """Nothing to do: `Handshakes` asks the next leader."""
 
     def submit(self, header: TxnHeader, opcode: int, body: object, identities: Identities) -> None:
         """Nothing to do: the write is outstanding."""

@@ -2,6 +2,7 @@
 
 from abc import ABC, abstractmethod
 
+from zkpy.replica.operator_log import LogRecord
 from zkpy.replica.zookeeper.connections import Clients
 from zkpy.wire.forwarding import Identities
 
@@ -38,10 +39,10 @@ class ClientServer(ABC):
         self._advance(now)
         return self.clients.receive(link, data, now)
 
-    def choke_client(self, link: int, choked: bool, now: int) -> None:
+    def set_send_buffer_full(self, link: int, is_full: bool, now: int) -> None:
         """A client stopped reading its replies, or reads them again."""
         self._advance(now)
-        self.clients.links.choke(link, choked)
+        self.clients.links.set_send_buffer_full(link, is_full)
 
     def client_down(self, link: int, now: int) -> None:
         """The connection is closed; not needed for links that were in `closes`."""
@@ -55,11 +56,13 @@ class ClientServer(ABC):
     def weigh_client(self, link: int) -> int:
         """The memory that a client holds here: its requests, its replies and its watches."""
         found = self.clients.links.by_id.get(link)
-        return 0 if found is None else found.weigh() + self.clients.watches.weigh(link)
+        if found is None:
+            return 0
+        return found.weigh() + self.clients.watches.weigh(link)
 
-    def take_notices(self) -> list[tuple[bool, str]]:
-        """(whether it is a warning, line) for the operator's log since the last call."""
-        return self.clients.take_notices()
+    def take_log(self) -> list[LogRecord]:
+        """The lines for the operator's log since the last call."""
+        return self.clients.log.take()
 
     def take_audit(self, ending: bool = False) -> list[str]:
         """Lines of the audit log since the last call; none unless `audited` is set.
@@ -70,5 +73,6 @@ class ClientServer(ABC):
             return []
         if ending:
             audit.log_all_as_unknown()
-        taken, audit.lines = audit.lines, []
-        return taken
+        lines = audit.lines
+        audit.lines = []
+        return lines

@@ -8,11 +8,11 @@ from zkpy.base.limits import Limits
 from zkpy.base.steps import standing_clock
 from zkpy.replica.leader.prepare import Rules
 from zkpy.replica.membership import MembershipRules
+from zkpy.replica.sessions.local import LocalSessionRules
 from zkpy.replica.zookeeper.identities import Authenticator
-from zkpy.replica.zookeeper.local import LocalSessionRules
 from zkpy.zab.member import ZabOptions
 
-HOLD_TIMES: Final = 3
+SUSPEND_TIMES: Final = 3
 """Clients wait for a new leader this many times the failover time at most."""
 
 
@@ -42,8 +42,8 @@ class ReplicaOptions:
     """`TimeSlice` reads this clock during a step, only to decide where work pauses."""
 
     @property
-    def hold_ms(self) -> int:
+    def suspend_ms(self) -> int:
         """How long clients may wait for a new leader; 0 if they are disconnected at once."""
         if self.zab.keeps_clients:
-            return HOLD_TIMES * self.zab.hand_over_ms
+            return SUSPEND_TIMES * self.zab.hand_over_ms
         return 0

@@ -8,11 +8,11 @@ from hmac import compare_digest
 from typing import Final
 
 from zkpy.replica.backend import Backend
-from zkpy.replica.zookeeper.links import ClientLink, LinkTable
-from zkpy.replica.zookeeper.requests import Requests
+from zkpy.replica.zookeeper.connections import Clients
+from zkpy.replica.zookeeper.links import ClientLink
 from zkpy.state.apply import ReplicatedState
 from zkpy.wire.codes import ErrorCode, OpCode
-from zkpy.wire.forwarding import Identities
+from zkpy.wire.forwarding import EXPIRED, Identities
 from zkpy.wire.txn import TxnHeader
 
 _PASSWORD: Final = bytes(16)
@@ -22,30 +22,29 @@ _PASSWORD: Final = bytes(16)
 class ReadOnlyBackend(Backend):
     """Serves reads that may be outdated."""
 
-    def __init__(
-        self, state: ReplicatedState, requests: Requests, links: LinkTable, now: int
-    ) -> None:
+    def __init__(self, state: ReplicatedState, clients: Clients, now: int) -> None:
         super().__init__(now)
         self._state = state
-        self._requests = requests
-        self._links = links
+        self._requests = clients.requests
+        self._handshakes = clients.handshakes
+        self._links = clients.links
 
-    def open(self, link: ClientLink, timeout_ms: int) -> bytes:
+    def open_local_session(self, link: ClientLink, timeout_ms: int) -> bytes:
         return _PASSWORD
 
-    def claim(self, link: ClientLink, session: int) -> int | None:
+    def revalidate_session(self, link: ClientLink, session: int) -> None:
         """Let the client of a global session read, if its password is right.
 
         An unknown session may be too new for this member, and only a leader may declare it expired
         (C11).  So the connection is closed without a reply, and the client asks another server.
         """
-        held = self._state.sessions.get(session)
-        if held is not None:
-            return held.timeout_ms if compare_digest(held.password, link.password) else 0
-        if link.password == _PASSWORD:  # it was opened without a quorum
-            return 0
-        self._links.close(link)
-        return None
+        known = self._state.sessions.get(session)
+        if known is None and link.password != _PASSWORD:
+            self._links.close(link)
+        elif known is not None and compare_digest(known.password, link.password):
+            self._handshakes.revalidated(link.id, session, known.timeout_ms)
+        else:  # The password is wrong, or the session was opened without a quorum.
+            self._handshakes.revalidated(link.id, session, EXPIRED)
 
     def submit(self, header: TxnHeader, opcode: int, body: object, identities: Identities) -> None:
         """Close sessions without a transaction; refuse everything else."""

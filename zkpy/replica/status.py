@@ -193,22 +193,31 @@ class Tables:
     def watched_by(self, link: int) -> tuple[int, Iterator[str]]:
         """The link's session and each path that it watches; session 0 if the link is closed."""
         known = self._links.get(link)
-        return known.session if known is not None else 0, self._watches.paths_of(link)
+        session = 0
+        if known is not None:
+            session = known.session
+        return session, self._watches.paths_of(link)
 
     def watches_of(self, session: int) -> int | None:
         """How many paths the session's client watches; None if it is not connected here."""
         link = self._replica.clients.links.by_session.get(session)
-        return None if link is None else self._watches.count_paths(link.id)
+        if link is None:
+            return None
+        return self._watches.count_paths(link.id)
 
     def address_of(self, session: int) -> str:
         """Where the session's client is; empty if it is not connected here."""
         link = self._replica.clients.links.by_session.get(session)
-        return "" if link is None else link.address
+        if link is None:
+            return ""
+        return link.address
 
     def identities_of(self, session: int) -> Identities:
         """Who the session's client is; empty if it is not connected here."""
         link = self._replica.clients.links.by_session.get(session)
-        return () if link is None else link.identities
+        if link is None:
+            return ()
+        return link.identities
 
     @property
     def state(self) -> ReplicatedState:
@@ -246,7 +255,9 @@ class Tables:
         """The names below a znode, which may change during the iteration.  The caller checks
         whether they may be read."""
         names = self._replica.state.tree.children_of(path)
-        return names if isinstance(names, Listing) else list(names)
+        if isinstance(names, Listing):
+            return names
+        return list(names)
 
     def count_children(self, path: str) -> int:
         return len(self._replica.state.tree.children_of(path))
@@ -254,7 +265,9 @@ class Tables:
     def owner_of(self, path: str) -> int:
         """What limits the life of a znode, see `zkpy.state.lifetimes`; 0 if nothing does."""
         tree = self._replica.state.tree
-        return tree.owner_of(path) if path in tree.nodes else 0
+        if path in tree.nodes:
+            return tree.owner_of(path)
+        return 0
 
     def reached_quotas(self) -> list[Excess]:
         """The limits that one more znode or byte would exceed."""
@@ -269,7 +282,9 @@ class Tables:
         """The session's ephemerals, which may change during the iteration.  The result is false if
         there are none."""
         owned = self._replica.state.lifetimes.ephemerals.get(session) or {}
-        return owned if isinstance(owned, Listing) else list(owned)
+        if isinstance(owned, Listing):
+            return owned
+        return list(owned)
 
     def deadlines(self) -> dict[int, list[int]] | None:
         """Monotonic ms -> sessions that expire then unless heard from; None if another member,
@@ -280,7 +295,9 @@ class Tables:
         """Like `deadlines`, for sessions that only this member knows; None if local sessions are
         off."""
         local = self._replica.clients.local
-        return None if local is None else local.deadlines()
+        if local is None:
+            return None
+        return local.deadlines()
 
     def timeouts(self) -> Iterator[tuple[int, int]]:
         """(session, timeout in ms) of sessions that all members know, in order."""
@@ -311,7 +328,8 @@ def status_of(replica: Replica) -> Status:
     state = replica.state
     table = replica.clients.links
     links = list(table.by_id.values())
-    zab, backend = replica.zab, replica.backend
+    zab = replica.zab
+    backend = replica.backend
     facts = zab.status(backend.now)
     learners = zab.learners
     observers = [sid for sid in learners if not zab.voters.is_voter(sid)]
@@ -324,7 +342,7 @@ def status_of(replica: Replica) -> Status:
         znodes=len(state.tree.nodes),
         data_bytes=state.data_bytes,
         stored_bytes=stored_bytes(state),
-        stored_bytes_max=leading.bound_in_force
+        stored_bytes_max=leading.bound.bytes_max
         if leading
         else max(replica.options.limits.data.bytes_max, 0),
         ephemerals=state.lifetimes.ephemeral_count,
@@ -342,7 +360,7 @@ def status_of(replica: Replica) -> Status:
         synced_followers=sum(map(zab.voters.is_voter, learners)),
         synced_observers=len(observers),
         leading_since_ms=leading.since if leading else None,
-        pending_syncs=leading.pending_syncs if leading else 0,
+        pending_syncs=len(leading.syncs) if leading else 0,
         epoch=zab.epoch,
         lag=facts.lag,
         votes=zab.voters.is_voter(zab.me),
@@ -364,7 +382,7 @@ def status_of(replica: Replica) -> Status:
         observers=tuple(observers),
         lags=zab.lags,
         lost=zab.lost,
-        plan_delay=leading.plan_delay if leading else "",
+        plan_delay=leading.reconfigs.automatic.explain() if leading else "",
     )
 
 
@@ -373,7 +391,9 @@ def _phase_of(zab: Zab) -> str:
         return "election"
     if zab.serving:
         return "broadcast"
-    return "synchronization" if zab.epoch else "discovery"
+    if zab.epoch:
+        return "synchronization"
+    return "discovery"
 
 
 def _membership_of(replica: Replica) -> str:
@@ -383,19 +403,26 @@ def _membership_of(replica: Replica) -> str:
         return ""
     static = replica.options.membership.static
     text = text_of(configured) or str(configuration_of(configured, static))
-    return show(text, version_of(configured)) if text else ""
+    if text:
+        return show(text, version_of(configured))
+    return ""
 
 
 def _mode_of(replica: Replica, facts: ZabStatus) -> str:
     if not replica.serving:
-        return "read-only" if replica.clients.handshakes.read_only else ""
+        if replica.clients.handshakes.read_only:
+            return "read-only"
+        return ""
     if not facts.is_in_touch:
         return ""
-    return "standalone" if replica.options.standalone else _MODES[replica.zab.role]
+    if replica.options.standalone:
+        return "standalone"
+    return _MODES[replica.zab.role]
 
 
 def _describe_fetching(replica: Replica) -> str | None:
-    zab, snapshot = replica.zab, replica.transfers.incoming
+    zab = replica.zab
+    snapshot = replica.transfers.incoming
     if snapshot is not None:
         return f"this server is {snapshot.describe(replica.backend.now)} so far"
     if zab.dial is not None and zab.epoch and not replica.serving:
@@ -408,7 +435,11 @@ def _describe_fetching(replica: Replica) -> str | None:
 def _why_idle(zab: Zab, facts: ZabStatus) -> str | None:
     """Why no clients are served, if that may last."""
     waits = zab.role is Role.LOOKING and facts.is_blank and not zab.options.autocreate
-    return facts.why_waiting or (WAITS_FOR_DATA if waits else None)
+    if facts.why_waiting:
+        return facts.why_waiting
+    if waits:
+        return WAITS_FOR_DATA
+    return None
 
 
 def _link_statuses(replica: Replica) -> Iterator[LinkStatus]:
@@ -420,7 +451,7 @@ def status_of_link(link: ClientLink) -> LinkStatus:
         link.id,
         link.session,
         link.timeout_ms,
-        len(link.queue) + len(link.held),
+        len(link.queue) + len(link.deferred),
         link.received,
         link.sent,
         link.opened_ms,

@@ -1,7 +1,7 @@
 """Paces what a learner's replica sends to its leader.
 
 On a slow link, a burst of forwarded writes would hold up the member's ACKs and probes, and its
-clients would be disconnected (`zookeeper.contact`).  So messages wait here, in order, until the
+clients would be disconnected (`sessions.reply_gate`).  So messages wait here, in order, until the
 link has room (`zkpy.base.flow`).  Only probes pass them.  The answer to a probe also shows that the
 messages sent before it have arrived.
 """
@@ -10,7 +10,7 @@ from collections import deque
 from typing import Final
 
 from zkpy.base.flow import Flow
-from zkpy.wire import forwarding
+from zkpy.wire import forwarding, request_numbers
 from zkpy.zab.zab import Zab
 
 PROBES_PER_LIMIT: Final = 4
@@ -34,20 +34,20 @@ class Uplink:
         return True
 
     def flush(self, now: int) -> None:
-        flow, waiting = self._flow, self._waiting
+        flow = self._flow
+        waiting = self._waiting
         while waiting and flow.admits(len(waiting[0])):
             data = waiting.popleft()
             self._zab.send(self._leader, data)
             flow.add(now, len(data), now)
             self._unprobed_bytes += len(data)
         if self._unprobed_bytes * PROBES_PER_LIMIT >= flow.limit:
-            self.probe(~now)
+            self.probe(request_numbers.for_probe(now))
 
     def probe(self, number: int) -> None:
-        """`number` holds the time, as in `Contact.probe`."""
         self._unprobed_bytes = 0
         self._zab.send(self._leader, forwarding.encode(forwarding.Sync(number)))
 
     def confirm(self, number: int, now: int) -> None:
         """The leader has answered that probe."""
-        self._flow.acknowledge(~number, now)
+        self._flow.acknowledge(request_numbers.time_of_probe(number), now)

@@ -29,9 +29,9 @@ from zkpy.replica.core import Replica
 from zkpy.replica.leader.prepare import Rules
 from zkpy.replica.membership import VOTERS_MIN_STANDALONE, MembershipRules
 from zkpy.replica.options import ReplicaOptions
+from zkpy.replica.sessions.local import LocalSessionRules
 from zkpy.replica.zookeeper.digest_md5 import SaslExchange, SaslUsers, secret_of
 from zkpy.replica.zookeeper.identities import Authenticator
-from zkpy.replica.zookeeper.local import LocalSessionRules
 from zkpy.server.clock import monotonic_ms, monotonic_ns, wall_ms
 from zkpy.server.sockets import bind, refusal_of, wait_to_bind
 from zkpy.start.data import find_server_id, fit_volume, propose_voters

@@ -23,9 +23,10 @@ from zkpy.base.errors import CorruptionError, StorageError
 from zkpy.replica.core import Replica
 from zkpy.replica.leader.prepare import Rules
 from zkpy.replica.membership import MembershipRules
+from zkpy.replica.operator_log import Level
 from zkpy.replica.options import ReplicaOptions
+from zkpy.replica.sessions.local import LocalSessionRules
 from zkpy.replica.zookeeper.identities import Authenticator, digest_id
-from zkpy.replica.zookeeper.local import LocalSessionRules
 from zkpy.simulator.memfs import MemFileSystem, PowerCut
 from zkpy.simulator.network import CLIENT, PEER, Conditions, Network, Socket
 from zkpy.simulator.setup import SUPERUSER, WALL_START_MS, Setup
@@ -123,6 +124,8 @@ class Member:
         self.pauses: list[tuple[int, int]] = []
         """Pauses of this process that are over: local ms from, to."""
         self._paused_at = 0
+        self.log: list[str] = []
+        """The lines that its processes have written for the operator."""
         self.after_pass: Callable[[], None] | None = None
         """Called after each pass, if set."""
 
@@ -363,8 +366,10 @@ class Member:
         ready = self.replica.ready()
         if ready.halt is not None:
             self._halt(ready.halt)
-        if ready.alarm is not None:
-            self.note("alarm", ready.alarm)
+        for record in self.replica.take_log():
+            self.log.append(record.text)
+            if record.level is Level.ERROR:
+                self.note("alarm", record.text)
         self.watcher.asked(self, ready)
         self.watcher.stepped(self)
         steps = self._steps_of(ready)

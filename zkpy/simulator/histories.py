@@ -28,7 +28,7 @@ import attrs
 from zkpy.base.zxid import show
 from zkpy.simulator.model import CONFIG, Happening, Model, Outcome, normalized
 from zkpy.simulator.world import Violation
-from zkpy.wire import operations, records
+from zkpy.wire import operations, records, request_numbers
 from zkpy.wire.codes import CreateMode, ErrorCode, EventType, OpCode, WatchMode
 from zkpy.wire.operations import MultiRequest
 from zkpy.wire.txn import (
@@ -210,7 +210,7 @@ class _Replay:
             raise Violation("C4", f"{_name(ops[0])} shows {show(zxid)}, which was never committed")
 
     def _commit(self, commit: Commit, header: TxnHeader, txn: Txn | None) -> None:
-        if header.number < 0:
+        if request_numbers.is_of_local_session(header.number):
             self._commit_of_a_local_session(header.session)
         if isinstance(txn, CreateSessionTxn):
             self._open(header.session, txn.timeout_ms)
@@ -437,7 +437,7 @@ def _check_numbers(history: History) -> None:
     for commit in history.commits:
         header = commit.header
         if header is not None and header.number:
-            number = header.origin, header.incarnation, abs(header.number)
+            number = header.origin, header.incarnation, request_numbers.original(header.number)
             request = header.session, header.cxid
             if requests.setdefault(number, request) != request:
                 text = f"server {header.origin} gave two requests the number {header.number}"

@@ -59,6 +59,7 @@ from zkpy.simulator.cluster import Member, SimulatedEnsemble, Watcher
 from zkpy.simulator.histories import Commit
 from zkpy.simulator.setup import Setup
 from zkpy.simulator.world import MS, Violation
+from zkpy.wire import forwarding
 from zkpy.wire import txn as txns
 from zkpy.wire.peer import Ack, AckEpoch, LeaderInfo, Ping, Role
 from zkpy.wire.txn import LEADER, CloseSessionTxn, CreateSessionTxn, MultiTxn, TxnHeader
@@ -317,7 +318,7 @@ class Invariants(Watcher):
         if isinstance(message, LeaderInfo):
             seen.offered[sid] = message.epoch
         elif isinstance(message, Ping):
-            for (session,) in SESSION.iter_unpack(message.sessions):
+            for session in forwarding.unpack_sessions(message.sessions):
                 seen.touched[session] = now
 
     def heard_client(self, member: Member, link: int) -> None:

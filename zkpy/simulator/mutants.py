@@ -323,7 +323,7 @@ def _plant_1863() -> Changes:
     honest = Requests._on_request
 
     def on_request(self: Requests, link: Any, request: Any) -> None:
-        if request.opcode in (OpCode.GET_DATA, OpCode.EXISTS) and not link.barred:
+        if request.opcode in (OpCode.GET_DATA, OpCode.EXISTS) and not link.awaits_barrier:
             queue, link.queue = link.queue, type(link.queue)()
             honest(self, link, request)
             link.queue = queue

@@ -14,20 +14,20 @@ from zkpy.base.effects import Ready, Recovered
 from zkpy.replica.readers.client_migration import pack_client, unpack_client
 from zkpy.replica.readers.reader import (
     ALIVE,
-    CONTACT,
     PAGE_SIZE,
-    READER_BITS,
+    PROBED,
     READY,
     SENT,
     Copy,
     Reader,
 )
-from zkpy.replica.readers.relay import EVERY, TEMPLATE, find_alive, find_contact, open_relay
+from zkpy.replica.readers.relay import EVERY, TEMPLATE, find_alive, find_confirmed, open_relay
 from zkpy.simulator.cluster import Clock, Member, SimulatedEnsemble
 from zkpy.simulator.network import Socket
 from zkpy.simulator.world import MS, SECOND, exponential
 from zkpy.state.apply import ReplicatedState
 from zkpy.state.snapshot import SnapshotWriter, load
+from zkpy.wire import request_numbers
 from zkpy.wire.reader import Frame, Frames, Kind
 
 COUNT: Final = 2
@@ -299,7 +299,7 @@ class ReadingMember(Member):
         self.world.after(exponential(self.rng, STAY), self._hold, life, number, HOLDS_MAX)
 
     def links_of(self, reader: int) -> list[int]:
-        return [link for link in self._sockets if link >> READER_BITS == reader]
+        return [link for link in self._sockets if request_numbers.reader_of(link) == reader]
 
     def drop(self, link: int) -> None:
         self._sockets.pop(link).close()
@@ -326,7 +326,7 @@ class ReadingMember(Member):
     def _share(self) -> None:
         """As `zkpy.server.readers.supervisor` does after each pass."""
         self.page[ALIVE] = find_alive(self.replica, self.clock.now_ms())
-        self.page[CONTACT] = find_contact(self.replica)
+        self.page[PROBED] = find_confirmed(self.replica)
         self.page[READY] = self.replica.backend.keys.ready
         relay = self._relay
         renewed, relay.needs_fork = relay.needs_fork, False
@@ -367,7 +367,7 @@ class ReadingMember(Member):
     def _accept_client(self, socket: Socket) -> None:
         self._last_link += 1
         reader = self._readers[self.rng.choice(list(self._readers))]
-        link = (reader.number << READER_BITS) + self._last_link
+        link = request_numbers.first_of(reader.number) + self._last_link
         self._sockets[link] = socket
         life = self.life
         socket.on_data = lambda data: self._reader_data(life, link, data)
@@ -378,7 +378,7 @@ class ReadingMember(Member):
     def _reader_of(self, life: int, link: int) -> ReaderProcess | None:
         """None if the connection is closed."""
         is_open = self.alive and life == self.life and link in self._sockets
-        return self._readers[link >> READER_BITS] if is_open else None
+        return self._readers[request_numbers.reader_of(link)] if is_open else None
 
     def _reader_data(self, life: int, link: int, data: bytes) -> None:
         reader = self._reader_of(life, link)

@@ -6,6 +6,7 @@ from tests.replica.keys.test_requests import KeysClient
 from tests.simulator.single_server import Solo
 from zkpy.base.data_limits import DataLimits
 from zkpy.replica.keys.compaction import CHANGES_MAX, LONG_BYTES, Compaction
+from zkpy.replica.operator_log import OperatorLog
 from zkpy.state.keys.history import Change
 from zkpy.state.keys.keyspace import Keyspace
 from zkpy.state.keys.keyspaces import CONSUL, ETCD, Keyspaces
@@ -25,7 +26,7 @@ def etcd(world):
 
 
 def compactions_in_the_log(world):
-    return [(warns, line) for warns, line in world.replica.take_notices() if "compacting" in line]
+    return [(warns, line) for warns, line in world.take_notices() if "compacting" in line]
 
 
 def test_a_short_history_stays_however_old_it_is():
@@ -102,7 +103,7 @@ def test_a_very_long_history_is_compacted_in_steps():
     spaces.spaces[ETCD] = keys = Keyspace()
     keys.revision = 3 * CHANGES_MAX
     keys.load_history([Change(number, None, b"") for number in range(2, keys.revision + 1)])
-    compaction = Compaction(spaces, DataLimits(retention="1s"), lambda *line: None, 0)
+    compaction = Compaction(spaces, DataLimits(retention="1s"), OperatorLog(), 0)
     compaction.handle_timer(1000)
     steps = []
     while due := compaction.take_due(0, 0, 1000):

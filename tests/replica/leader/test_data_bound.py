@@ -12,6 +12,7 @@ from tests.simulator.single_server import Solo
 from tests.simulator.stages import begin, followers_of, leader_of, play
 from zkpy.base.data_limits import DataLimits
 from zkpy.replica.leader.data_bound import DataBound
+from zkpy.replica.operator_log import OperatorLog
 from zkpy.state import snapshot
 from zkpy.state.apply import ReplicatedState
 from zkpy.state.keys.keyspaces import CONSUL, ETCD
@@ -83,7 +84,7 @@ def multi(*operations):
 
 def test_the_bound_is_exceeded_by_one_write_at_most_and_the_log_tells(world, client):
     assert BOUND <= stored_bytes(world.replica.state) < BOUND + 2 * len(VALUE)
-    near, full = [line for warns, line in world.replica.take_notices() if warns]
+    near, full = [line for warns, line in world.take_notices() if warns]
     assert "will be refused" in near and "are refused now" in full
 
 
@@ -130,7 +131,7 @@ def test_data_above_the_bound_opens_and_can_be_deleted():
 def test_sessions_have_a_reserve_of_their_own(world, client):
     granted = [world.connect().granted.timeout_ms > 0 for _ in range(30)]
     assert granted == [True] * 25 + [False] * 5
-    assert sum("refusing new sessions" in line for _, line in world.replica.take_notices()) == 1
+    assert sum("refusing new sessions" in line for _, line in world.take_notices()) == 1
     client.ask(OpCode.CLOSE_SESSION)
     assert world.connect().granted.timeout_ms > 0
 
@@ -194,7 +195,7 @@ def test_a_transaction_of_consul_is_refused_if_any_of_its_operations_adds(world,
 @pytest.mark.parametrize(("room", "is_full"), [(0, True), (1, False)])
 def test_the_bound_is_reached_when_no_byte_is_left(room, is_full):
     state = states.filled()
-    bound = DataBound(state, 1, stored_bytes(state) + room, lambda is_warning, line: None)
+    bound = DataBound(state, 1, stored_bytes(state) + room, OperatorLog())
     bound.measure(0)
     assert bound.is_full is is_full
 
@@ -246,7 +247,7 @@ def test_an_ensemble_without_keys_gets_none_for_the_alarm(world, client):
 
 
 def test_the_lowest_bound_of_all_members_applies():
-    bound = DataBound(ReplicatedState.founded(), 1, 900, lambda *line: None)
+    bound = DataBound(ReplicatedState.founded(), 1, 900, OperatorLog())
     bound.on_ping(2, 500, [2, 3])
     bound.on_ping(3, 0, [2, 3])  # 3 has no bound
     assert bound.bytes_max == 500
@@ -260,9 +261,9 @@ def test_the_bound_of_the_last_other_member_goes_with_it():
     member = stage.ensemble.members[other].replica.zab.member
     member.make_ping = lambda number: Ping(number, b"", BOUND)
     play(stage, f"client a {leader.sid} super", "run 1s")
-    assert leader.replica.backend.bound_in_force == BOUND
+    assert leader.replica.backend.bound.bytes_max == BOUND
     play(stage, f"ask a reconfig -{other}", f"kill {other}", "run 1s")
-    assert leader.replica.backend.bound_in_force == 0
+    assert leader.replica.backend.bound.bytes_max == 0
 
 
 def test_the_size_follows_from_the_data_alone():

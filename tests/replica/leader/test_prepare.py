@@ -465,23 +465,23 @@ def test_quotas_are_enforced_only_with_enforce_quota():
 
 def test_quota_refusals_are_counted_by_namespace_and_logged_rarely():
     refusals = {}
-    told = []
     leader = under_quota()
-    guard = QuotaGuard(leader.state.quota, leader.pending.growth, refusals, told.append)
+    guard = QuotaGuard(leader.state.quota, leader.pending.growth, refusals, leader.operator_log)
     for _ in range(10):
         with pytest.raises(ZkError):
             guard.check("/q/a", 0, 11)
     assert refusals == {"q": 10}
     text = "refusing a write: the quota of /q allows 10 bytes, this would make 11"
-    assert told == [text, f"{text} (10 times so far)"]
+    assert leader.take_notices() == [text, f"{text} (10 times so far)"]
 
 
 def test_a_soft_limit_is_logged_and_refuses_nothing():
-    told = []
     leader = under_quota()
     leader.run(ask.set_data("/zookeeper/quota/q/zookeeper_limits", data=b"count=1,bytes=-1"))
-    QuotaGuard(leader.state.quota, leader.pending.growth, {}, told.append).check("/q/a", 1, 99)
-    assert told == ["the quota of /q is exceeded: 2 znodes, the soft limit is 1"]
+    QuotaGuard(leader.state.quota, leader.pending.growth, {}, leader.operator_log).check(
+        "/q/a", 1, 99
+    )
+    assert leader.take_notices() == ["the quota of /q is exceeded: 2 znodes, the soft limit is 1"]
 
 
 @pytest.mark.parametrize("mode", [CreateMode.PERSISTENT_WITH_TTL, CreateMode(6)])

@@ -6,6 +6,7 @@ import pytest
 from tests.replica.lone_leader import ANN, ANONYMOUS, BOB, JANE, SUPER, Preparing
 from zkpy.base.membership import Configuration, parse_configuration
 from zkpy.replica.leader.prepare import Rules
+from zkpy.replica.operator_log import OperatorLog
 from zkpy.wire import records
 from zkpy.wire.codes import ErrorCode, OpCode, Perm
 from zkpy.wire.records import ACL
@@ -22,7 +23,7 @@ class Ensemble:
     version: int = 7
     voters_min: int = 2
     quorum: bool = True
-    told: list[str] = attrs.Factory(list)
+    log: OperatorLog = attrs.Factory(OperatorLog)
     configuration: Configuration = parse_configuration(
         "\n".join(f"server.{n}=h{n}:1:2;3" for n in (1, 2, 3))
     )
@@ -30,13 +31,12 @@ class Ensemble:
     def may_become(self, new):
         return self.quorum
 
-    def tell(self, notice):
-        self.told.append(notice)
-
 
 def judge(ensemble, joining=NEW, version=-1, session=ANN, identities=SUPER, world=None):
     world = world or Preparing()
     world.preparer._ensemble = ensemble
+    if ensemble is not None:
+        world.preparer._log = ensemble.log
     body = records.ReconfigRequest(joining, "", "", version)
     return world.propose((OpCode.RECONFIG, body), session, identities)
 
@@ -72,7 +72,8 @@ def test_the_first_failed_check_of_a_reconfig_is_answered():
         session = ANN
         joining = joining if number < 3 else "server.256=d:1:2;d:5"
         identities = identities if number < 5 else SUPER
-    assert len(ensemble.told) == 2 and "server ids go from 0 to 255" in ensemble.told[1]
+    _, second = ensemble.log.take()
+    assert "server ids go from 0 to 255" in second.text
 
 
 def test_the_acl_of_the_configuration_allows_reconfig():

@@ -7,9 +7,9 @@ import pytest
 from tests.bench.products import chain, create, delete, quotas_on, store, write
 from tests.replica import lone_leader
 from tests.simulator.single_server import Solo
-from zkpy.replica.leader import session_ends
 from zkpy.replica.leader.pending_changes import PendingChanges
 from zkpy.replica.leader.prepare import Rules
+from zkpy.replica.sessions import stepwise_close
 from zkpy.wire.codes import CreateMode, ErrorCode, OpCode
 from zkpy.wire.operations import MultiRequest
 from zkpy.wire.records import ACL
@@ -33,13 +33,12 @@ COSTLY = {
 def test_a_costly_multi_is_refused_whole_and_passes_in_parts(name):
     stored, operations = COSTLY[name]
     world = Solo(request_work_max=LIMIT)
-    client, told = world.connect(), []
+    client = world.connect()
     store(client, stored)
-    world.replica.backend._preparer._tell = told.append
     before = world.replica.state.digest
     assert client.ask(OpCode.MULTI, MultiRequest(operations)).error == ErrorCode.BAD_ARGUMENTS
     assert world.replica.state.digest == before
-    assert "raise maxRequestWork" in told[0]
+    assert "raise maxRequestWork" in world.take_notices()[0][1]
     for start in range(0, len(operations), 2):
         store(client, operations[start : start + 2])
 
@@ -60,7 +59,7 @@ def test_a_costly_multi_in_the_log_is_applied():
 
 
 def test_a_session_with_few_but_long_ephemerals_ends_in_steps(world, client):
-    length = session_ends.STEP_WORK * session_ends.PATH_BYTES_A_UNIT // 4
+    length = stepwise_close.STEP_WORK * stepwise_close.PATH_BYTES_A_UNIT // 4
     paths = [path + "x" * length for path in PATHS]
     store(client, [create(path, flags=CreateMode.EPHEMERAL) for path in paths])
     entries = len(world.log)

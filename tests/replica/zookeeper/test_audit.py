@@ -4,10 +4,10 @@ import pytest
 
 from tests.simulator.single_server import Solo
 from zkpy.base.membership import Configuration, parse_server
-from zkpy.replica.leader.backend import CONNECTING_MS
 from zkpy.replica.leader.prepare import Rules
+from zkpy.replica.leader.reconfigs import CONNECTING_MS
+from zkpy.replica.sessions.local import LocalSessionRules
 from zkpy.replica.zookeeper.identities import digest_id
-from zkpy.replica.zookeeper.local import LocalSessionRules
 from zkpy.wire import operations, records
 from zkpy.wire.codes import XID_AUTH, CreateMode, OpCode
 from zkpy.wire.records import ACL, OPEN_ACL
@@ -122,7 +122,7 @@ def test_outstanding_writes_are_audited_as_unknown_when_the_role_ends(world, cli
     world.disk_works = False
     client.send(OpCode.CREATE, create("/a"))
     world.run()
-    world.replica.clients.enter(world.replica.backend, False)
+    world.replica.clients.enter(world.replica.backend, serving=False)
     (line,) = lines(world)
     assert line.endswith("znode=/a\tznode_type=persistent\tresult=unknown")
 

@@ -139,17 +139,17 @@ def test_large_replies_wait_while_other_clients_have_many_unread(world, client):
     for each in slow:
         each.send(OpCode.GET_CHILDREN, GetChildrenRequest("/wide", False))
         one_pass(world)
-        world.replica.choke_client(each.link, True, world.now)
+        world.replica.set_send_buffer_full(each.link, True, world.now)
     listers = [world.connect(), world.connect()]
     asked = [each.send(OpCode.GET_CHILDREN, GetChildrenRequest("/wide", False)) for each in listers]
     world.run()
     assert not listers[0].replies and not listers[1].replies
     world.advance(1)
     assert not listers[0].replies and world.replica.deadline() > world.now, "there is no busy wait"
-    world.replica.choke_client(slow[0].link, False, world.now)
+    world.replica.set_send_buffer_full(slow[0].link, False, world.now)
     one_pass(world)
     assert [each.xid for each in listers[0].replies] == asked[:1]
-    world.replica.choke_client(listers[0].link, True, world.now)
+    world.replica.set_send_buffer_full(listers[0].link, True, world.now)
     one_pass(world)
     assert not listers[1].replies
     world.advance(TIDY_MS * 2)
@@ -160,7 +160,7 @@ def test_no_pass_is_due_for_many_large_replies_that_have_to_wait():
     table = LinkTable(LARGE_BYTES, lambda link: None)
     slow, *others = [table.open(number, "127.0.0.1:1", 0) for number in range(3 * LINKS_PER_PASS)]
     slow.large = LARGE_BYTES_UNREAD
-    table.choke(slow.id, True)
+    table.set_send_buffer_full(slow.id, True)
     small, body = others[LINKS_PER_PASS], bytes(LARGE_BYTES)
     for link in others:
         if link is small:

@@ -8,9 +8,9 @@ from tests.simulator.single_server import Solo
 from zkpy.base.effects import EntryKind
 from zkpy.base.membership import Configuration, parse_server
 from zkpy.replica.read_only import ReadOnlyBackend
-from zkpy.replica.serving import READ_ONLY_AFTER_MS
+from zkpy.replica.role import READ_ONLY_AFTER_MS
+from zkpy.replica.sessions.local import LocalSessionRules
 from zkpy.replica.status import Tables
-from zkpy.replica.zookeeper.local import LocalSessionRules
 from zkpy.wire import forwarding, operations, records, txn
 from zkpy.wire.codes import CreateMode, ErrorCode, OpCode
 from zkpy.wire.records import OPEN_ACL
@@ -169,7 +169,7 @@ def test_a_silent_local_session_expires(world, client):
     assert (local_sessions(world), client.closed) == (0, True)
     assert logged(world) == []
     expired = f"expiring local session {client.granted.session_id:#x}"
-    assert (False, expired) in world.replica.take_notices()
+    assert (False, expired) in world.take_notices()
 
 
 def test_a_local_session_does_not_expire_early(world, client):
@@ -196,14 +196,14 @@ def test_local_sessions_survive_a_change_of_role(world, client):
     """All have their full timeout again, because they could not be heard meanwhile."""
     world.advance(9_000)
     clients = world.replica.clients
-    clients.enter(world.replica.backend, False)
+    clients.enter(world.replica.backend, serving=False)
     world.run()
     assert client.closed
     world.advance(60_000)
     assert local_sessions(world) == 0, "they are kept, but none is in use"
     deadline = clients.deadline()
     assert deadline is None or deadline > world.now, "else it would be asked again and again"
-    clients.enter(world.replica.backend, True)
+    clients.enter(world.replica.backend, serving=True)
     assert local_sessions(world) == 1
     world.advance(9_000)
     assert again(world, client).granted.timeout_ms == 10_000
@@ -337,7 +337,7 @@ def test_a_reconfig_is_not_overtaken():
     client.send(OpCode.RECONFIG, records.ReconfigRequest("", "9", "", -1))
     client.send(*create("/a"))
     link = world.replica.clients.links.by_id[client.link]
-    assert [len(link.queue), len(link.held)] == [1, 1]
+    assert [len(link.queue), len(link.deferred)] == [1, 1]
 
 
 def peer_says(world, sid, epoch_behind, path):
@@ -406,8 +406,8 @@ def test_read_only_members_serve_reads_of_local_sessions():
     client = world.connect()
     replica = world.replica
     clients = replica.clients
-    backend = ReadOnlyBackend(replica.state, clients.requests, clients.links, world.now)
-    clients.enter(backend, False, True)
+    backend = ReadOnlyBackend(replica.state, clients, world.now)
+    clients.enter(backend, serving=False, read_only=True)
     world.run()
     back = world.connect(
         session_id=client.granted.session_id, password=client.granted.password, read_only=True

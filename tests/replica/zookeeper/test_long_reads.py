@@ -187,9 +187,9 @@ def test_the_reads_of_a_client_that_leaves_its_replies_unread_wait():
     read = OpCode.MULTI_READ, MultiRequest([(OpCode.GET_DATA, GetDataRequest("/a", False))])
     frames = [client.connection.send(Request(10 + each, *read)) for each in range(200)]
     world.replica.receive_client(client.link, b"".join(frames), world.now)
-    world.replica.choke_client(client.link, True, world.now)
+    world.replica.set_send_buffer_full(client.link, True, world.now)
     world.run()
     assert len(client.replies) < 30
-    world.replica.choke_client(client.link, False, world.now)
+    world.replica.set_send_buffer_full(client.link, False, world.now)
     world.run()
     assert len(client.replies) == 1 + len(frames)

@@ -294,7 +294,7 @@ def test_a_client_that_comes_from_another_reader_process_waits_for_what_it_has_s
 def test_a_reader_process_goes_on_with_its_backlog_in_the_next_role():
     crew, watchers, zxid = behind_many_events()
     replica, seat = crew.main.replica, crew.readers[1]
-    replica.clients.enter(replica.backend, True)
+    replica.clients.enter(replica.backend, serving=True)
     crew.run_main()
     seat.step()
     assert all(each.closed for each in watchers)
@@ -313,7 +313,7 @@ def test_a_reader_process_drops_the_answers_that_wait_when_its_role_ends():
     replica, seat = crew.main.replica, crew.readers[1]
     ended = LeaseTimes(ETCD, struct.pack(">qq", 7, ENDED))
     seat.replica.take(Kind.ANSWER, forwarding.encode(ended))
-    replica.clients.enter(replica.backend, True)
+    replica.clients.enter(replica.backend, serving=True)
     crew.run_main()
     catch_up(crew)
     assert seat.replica._backend.keys.time_left(ETCD, 7) is None

@@ -15,7 +15,7 @@ COUNT = 3 * LINKS_PER_PASS
 
 
 def begin_role(world):
-    world.replica.clients.enter(world.replica.backend, True)
+    world.replica.clients.enter(world.replica.backend, serving=True)
 
 
 def count_closes(world):
@@ -77,7 +77,7 @@ def test_long_reads_and_held_requests_of_the_old_role_are_not_answered():
     burst = [hasty.connection.send(Request(1, *read)) for _ in range(2 * REQUESTS_AT_ONCE)]
     world.replica.receive_client(hasty.link, b"".join(burst), world.now)
     requests = world.replica.clients.requests
-    assert requests.long_reads and requests.resting
+    assert requests.long_reads and requests.run_queue
     begin_role(world)
     assert not requests.has_work
     world.advance(20_000)

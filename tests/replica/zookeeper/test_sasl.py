@@ -159,8 +159,8 @@ def test_a_user_with_too_many_identities_is_told_by_a_null_token_too(keeps_faile
     (written,) = [data for _, data in ready.clients]
     error = 0 if keeps_failed else ErrorCode.AUTH_FAILED
     assert written == encode_reply(7, 0, error, records.SaslResponse(None).encode())
-    (said,) = ready.failures
-    assert "3 identities of" in said
+    (said,) = world.replica.take_log()
+    assert "3 identities of" in said.text
     if keeps_failed:
         assert world.replica.clients.links.by_id[client.link].identities == before
 
@@ -175,7 +175,7 @@ def test_a_wrong_password_ends_the_connection_and_what_was_sent_behind_it(world,
     assert world.connect().get("/a").error == ErrorCode.NO_NODE
     (said,) = world.failures
     assert "authentication of " in said and " failed: SASL: " in said
-    assert world.replica.take_notices() == []  # told once
+    assert world.take_notices() == []  # told once
     assert world.replica.clients.counts.auths_failed == 1
 
 

@@ -13,10 +13,10 @@ leader keeps all history for the whole retention again.
 """
 
 from collections import deque
-from collections.abc import Callable
 from typing import Final
 
 from zkpy.base.data_limits import DataLimits
+from zkpy.replica.operator_log import OperatorLog
 from zkpy.state.keys.history import size_of
 from zkpy.state.keys.keyspace import Keyspace
 from zkpy.state.keys.keyspaces import ETCD, Keyspaces
@@ -44,12 +44,9 @@ REPORT_MS: Final = 60_000
 class Compaction:
     """Decides which histories are compacted, during one leadership."""
 
-    def __init__(
-        self, keys: Keyspaces, limits: DataLimits, tell: Callable[[bool, str], None], now: int
-    ) -> None:
-        """`tell(is_warning, line)` writes to the log."""
+    def __init__(self, keys: Keyspaces, limits: DataLimits, log: OperatorLog, now: int) -> None:
         self._keys = keys
-        self._tell = tell
+        self._log = log
         self._is_default = not limits.retention
         if self._is_default:
             self._kept_ms = KEPT_MS
@@ -140,7 +137,11 @@ class Compaction:
     def _report(self, revision: int, why: str, now: int, *, is_warning: bool) -> None:
         if now >= self._reported_at[is_warning] + REPORT_MS:
             self._reported_at[is_warning] = now
-            self._tell(is_warning, f"compacting etcd's history before revision {revision}, {why}")
+            text = f"compacting etcd's history before revision {revision}, {why}"
+            if is_warning:
+                self._log.warning(text)
+            else:
+                self._log.info(text)
 
 
 def _revision_that_frees(keys: Keyspace, size: int) -> int:

@@ -8,7 +8,7 @@ from collections import deque
 from typing import Final
 
 from zkpy.replica.keys.roles import ENDED
-from zkpy.replica.leader.expiry import SessionExpiry
+from zkpy.replica.sessions.expiry_queue import ExpiryQueue
 from zkpy.state.apply import ReplicatedState
 from zkpy.wire.txn import LEADER
 
@@ -21,7 +21,7 @@ class LeaseExpiry:
 
     def __init__(self, state: ReplicatedState, now: int) -> None:
         self._state = state
-        self._deadlines: dict[int, SessionExpiry] = {}
+        self._deadlines: dict[int, ExpiryQueue] = {}
         """Keyspace -> the deadlines of its leases."""
         self._expired: set[tuple[int, int]] = set()
         """(keyspace, lease) for each lease that `take_due` has found and that has not ended yet."""
@@ -29,14 +29,14 @@ class LeaseExpiry:
         """(zxid, keyspace, lease) for each proposed revoke that may not be applied yet."""
         for space, keyspace in state.keys.spaces.items():
             if keyspace.leases:
-                deadlines = SessionExpiry(TICK_MS)
+                deadlines = ExpiryQueue(TICK_MS)
                 self._deadlines[space] = deadlines
                 deadlines.inherit(list(keyspace.leases), keyspace.timeout_of, now)
 
     def granted(self, space: int, lease: int, ttl: int, now: int) -> None:
         deadlines = self._deadlines.get(space)
         if deadlines is None:
-            deadlines = SessionExpiry(TICK_MS)
+            deadlines = ExpiryQueue(TICK_MS)
             self._deadlines[space] = deadlines
         deadlines.track(lease, ttl * 1000, LEADER, now)
 
@@ -91,7 +91,7 @@ class LeaseExpiry:
         for space, deadlines in self._deadlines.items():
             deadline = deadlines.deadline()
             if deadline is not None and deadline <= now:
-                due += [(space, lease) for lease in deadlines.due(now, _never_heard)]
+                due += [(space, lease) for lease in deadlines.take_due(now, _never_heard)]
         if not due:
             return due
         self._expired.update(due)

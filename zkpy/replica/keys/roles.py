@@ -7,10 +7,6 @@ from typing import Final
 from zkpy.wire import forwarding
 from zkpy.wire.txn import KeysTxn
 
-FIRST_KEYS_NUMBER: Final = 1 << 62
-"""Requests on keys have higher numbers than this, and requests on znodes lower ones."""
-NUMBER_BITS: Final = 40
-"""The bits that count the requests of one process.  Reader n begins to count at n << 40."""
 ENDED: Final = -1
 """The time left of a lease whose end is proposed."""
 _LEASE: Final = struct.Struct(">q")

@@ -21,6 +21,7 @@ from zkpy.replica.membership import (
     founding_set,
     members_of,
 )
+from zkpy.replica.operator_log import OperatorLog
 from zkpy.replica.static_members import StaticMembers, describe_members
 from zkpy.zab.zab import Zab
 
@@ -34,7 +35,7 @@ class AutoReconfig:
     files: StaticMembers | None
     """None unless the members follow the files."""
     _wall_clock: Callable[[], int]
-    _notices: list[str]
+    _log: OperatorLog
 
     def propose_if_due(self, now: int) -> None:
         """Propose the change that is due, if there is one."""
@@ -47,7 +48,7 @@ class AutoReconfig:
         wanted, why = due
         new = founding_set(wanted, self._wall_clock())
         if zab.may_change_voters(new.members):
-            self._notices.append(why)
+            self._log.info(why)
             zab.propose_voters(new.members, new.note)
 
     def explain(self) -> str:
@@ -75,7 +76,7 @@ class AutoReconfig:
             )
         news = files.take_news(self.explain(), now)
         if news:
-            self._notices.append(news)
+            self._log.info(news)
         return None
 
     def _invite(self) -> tuple[Configuration, str] | None:

@@ -11,11 +11,11 @@ An operator must be able to connect, log in and delete, and services must not fa
 bound.  So new sessions, etcd's logins and changes of a service's health have a reserve above it.
 """
 
-from collections.abc import Callable
 from enum import IntEnum
 from typing import Final
 
 from zkpy.replica.leader.pending_changes import NodeView, PendingChanges
+from zkpy.replica.operator_log import OperatorLog
 from zkpy.state import acl as acls
 from zkpy.state.apply import ReplicatedState
 from zkpy.state.keys import consul_rules, keyspaces
@@ -63,12 +63,11 @@ class DataBound:
         state: ReplicatedState,
         server_id: int,
         own_bytes_max: int,
-        tell: Callable[[bool, str], None],
+        log: OperatorLog,
     ) -> None:
-        """`tell(is_warning, line)` writes to the log."""
         self._state = state
         self._server_id = server_id
-        self._tell = tell
+        self._log = log
         self._bounds: dict[int, int] = {server_id: max(own_bytes_max, 0)}
         """Member -> its bound, or 0.  A member that is down must be able to hold the data later."""
         self.bytes_max = max(own_bytes_max, 0)
@@ -123,7 +122,10 @@ class DataBound:
             self._reported_level = level
             self._worst_level = level
             self._reported_at = now
-            self._tell(level is not _Level.LOW, self._describe(level))
+            if level is _Level.LOW:
+                self._log.info(self._describe(level))
+            else:
+                self._log.warning(self._describe(level))
 
     def _describe(self, level: _Level) -> str:
         size = f"the stored data takes {show_bytes(self.size)}"
@@ -155,7 +157,7 @@ class DataBound:
         if len(self._state.sessions) < self._sessions_max:
             return False
         if not self._has_refused_session:
-            self._tell(True, "refusing new sessions: their reserve above maxDataBytes is used up")
+            self._log.warning("refusing new sessions: their reserve above maxDataBytes is used up")
         self._has_refused_session = True
         return True
 

@@ -20,10 +20,11 @@ from zkpy.base.errors import ZkError
 from zkpy.base.limits import ENTRY_BYTES_CEILING, WORK_MAX
 from zkpy.base.membership import Configuration
 from zkpy.replica.leader import consul_znodes
-from zkpy.replica.leader.expiry import SessionExpiry
 from zkpy.replica.leader.pending_changes import NodeView, PendingChanges
 from zkpy.replica.leader.quotas import QuotaGuard
 from zkpy.replica.leader.work_limit import FEW_OPERATIONS, TreeWork
+from zkpy.replica.operator_log import OperatorLog
+from zkpy.replica.sessions.expiry_queue import ExpiryQueue
 from zkpy.state import paths
 from zkpy.state.acl import SCHEMES_OFF, allowed, are_equal, fix_up, valid_ids
 from zkpy.state.apply import ReplicatedState
@@ -31,7 +32,7 @@ from zkpy.state.lifetimes import CONTAINER_OWNER, TTL_MS_MAX, is_session, owner_
 from zkpy.state.registration_paths import RECORDS
 from zkpy.state.sessions import PASSWORD_BYTES, password_of
 from zkpy.state.znode import COUNTER_MAX, next_version
-from zkpy.wire import operations, records
+from zkpy.wire import operations, records, request_numbers
 from zkpy.wire.codes import CreateMode, ErrorCode, OpCode, Perm
 from zkpy.wire.forwarding import Identities
 from zkpy.wire.hot_records import SetDataRequest
@@ -119,9 +120,6 @@ class EnsembleView(Protocol):
     def may_become(self, new: Configuration) -> bool:
         """Whether a quorum of the new voters is connected and synchronised."""
 
-    def tell(self, notice: str) -> None:
-        """Write a line to the operator's log."""
-
 
 class Preparer:
     """Turns writes into transactions, in order, for one leadership."""
@@ -132,16 +130,16 @@ class Preparer:
         pending: PendingChanges,
         rules: Rules,
         rng: random.Random,
-        expiry: SessionExpiry,
+        expiry: ExpiryQueue,
+        log: OperatorLog,
         ensemble: EnsembleView | None = None,
         *,
         quota_refusals: dict[str, int] | None = None,
-        tell: Callable[[str], None] = lambda notice: None,
         entry_bytes_max: int = ENTRY_BYTES_CEILING,
         work_max: int = WORK_MAX,
     ) -> None:
         """`expiry` knows the server that each session's client is connected to.  Without an
-        `ensemble` there is no reconfig.  `quota_refusals` and `tell`: see `QuotaGuard`."""
+        `ensemble` there is no reconfig.  `quota_refusals`: see `QuotaGuard`."""
         self._state = state
         self._sessions = state.sessions
         self._pending = pending
@@ -149,11 +147,11 @@ class Preparer:
             quota_refusals = {}
         self._quotas: QuotaGuard | None = None
         if rules.enforce_quota:
-            self._quotas = QuotaGuard(state.quota, pending.growth, quota_refusals, tell)
+            self._quotas = QuotaGuard(state.quota, pending.growth, quota_refusals, log)
         self._rules = rules
         self._entry_bytes_max = entry_bytes_max
         self._work_max = work_max
-        self._tell = tell
+        self._log = log
         self._valid_ids = valid_ids(rules.schemes_off)
         self._rng = rng
         self._passwords: list[bytes] = []
@@ -191,11 +189,11 @@ class Preparer:
     def _check_session(self, header: TxnHeader) -> None:
         pending = self._pending
         session = header.session
-        if not pending.closing and self._expiry.is_on(session, header.origin):
+        if not pending.closing and self._expiry.is_owned_by(session, header.origin):
             return  # only open sessions are tracked; the look-ups below cost 1.5 % of a write
         known = session in self._sessions or session in pending.opening
         if not known or session in pending.closing:
-            if header.number < 0 and not known:
+            if request_numbers.is_of_local_session(header.number) and not known:
                 return  # local to the server of origin, which vouches for it
             raise ZkError(ErrorCode.SESSION_EXPIRED)
         if header.origin != LEADER and header.origin != self._expiry.owner_of(session):
@@ -250,7 +248,7 @@ class Preparer:
         return True
 
     def remove_ephemerals(self, session: int, oldest: list[str]) -> MultiTxn:
-        """Delete the session's oldest ephemerals: see `replica.leader.session_ends`."""
+        """Delete the session's oldest ephemerals: see `replica.sessions.stepwise_close`."""
         deletes: list[Txn] = []
         size = 0
         for path in oldest:
@@ -271,7 +269,7 @@ class Preparer:
             owner = header.session
         else:
             owner = 0
-        if owner and header.number < 0:
+        if owner and request_numbers.is_of_local_session(header.number):
             raise ZkError(ErrorCode.EPHEMERAL_ON_LOCAL_SESSION)
         return self._create_as(body, identities, mode, owner)
 
@@ -473,7 +471,7 @@ class Preparer:
         why."""
         work.add_txn(txn)
         if work.is_too_much:
-            self._tell(
+            self._log.info(
                 f"refusing a multi whose first {number:,} operations go through too much stored "
                 f"data: send shorter multis, or raise maxRequestWork, which is {self._work_max}"
             )
@@ -497,7 +495,7 @@ class Preparer:
             raise ZkError(ErrorCode.RECONFIG_IN_PROGRESS)
         if body.config_id not in (ANY_VERSION, ensemble.version):
             raise ZkError(ErrorCode.BAD_VERSION)
-        with _bad_arguments(ensemble):
+        with _bad_arguments(self._log):
             new = membership.change(
                 ensemble.configuration,
                 body.joining_servers,
@@ -508,7 +506,7 @@ class Preparer:
         if not ensemble.may_become(new):
             raise ZkError(ErrorCode.NEW_CONFIG_NO_QUORUM)
         self._check_acl(self._existing(paths.CONFIG).acl, _MAY_WRITE, identities)
-        with _bad_arguments(ensemble):
+        with _bad_arguments(self._log):
             membership.check_servers(new)
         return SetDataTxn(paths.CONFIG, str(new).encode(), ANY_VERSION)
 
@@ -540,12 +538,12 @@ class Preparer:
 
 
 @contextmanager
-def _bad_arguments(ensemble: EnsembleView) -> Iterator[None]:
+def _bad_arguments(log: OperatorLog) -> Iterator[None]:
     """Log the reason of a refused reconfig, because the client gets only the error code."""
     try:
         yield
     except ValueError as why:
-        ensemble.tell(f"refusing a reconfig: {why}")
+        log.info(f"refusing a reconfig: {why}")
         raise ZkError(ErrorCode.BAD_ARGUMENTS) from None
 
 

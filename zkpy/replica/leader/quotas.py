@@ -6,6 +6,7 @@ Only the leader does this, and only if `enforceQuota` is on.
 from collections.abc import Callable
 
 from zkpy.base.errors import ZkError
+from zkpy.replica.operator_log import OperatorLog
 from zkpy.state.quota import Excess, QuotaTable
 from zkpy.wire.codes import ErrorCode
 
@@ -18,13 +19,13 @@ class QuotaGuard:
         quotas: QuotaTable,
         pending: Callable[[str], tuple[int, int]],
         refusals: dict[str, int],
-        tell: Callable[[str], None],
+        log: OperatorLog,
     ) -> None:
         """`refusals` counts refused writes by namespace, the first element of their path."""
         self._quotas = quotas
         self._pending = pending
         self._refusals = refusals
-        self._tell = tell
+        self._log = log
         self._excess_counts: dict[tuple[str, str, bool], int] = {}
 
     def check(self, path: str, count: int, size: int) -> None:
@@ -60,4 +61,4 @@ class QuotaGuard:
             text = f"the quota of {root} is exceeded: {usage} {unit}, the soft limit is {limit}"
         if times > 1:
             text += f" ({times} times so far)"
-        self._tell(text)
+        self._log.info(text)

@@ -20,7 +20,7 @@ _LINK_ATTRIBUTES: Final = (
     "must_authenticate",
     "opened_ms",
     "heard_ms",
-    "relayed_ms",
+    "reported_ms",
     "last_opcode",
     "last_xid",
     "last_zxid",
@@ -40,11 +40,11 @@ def pack_client(clients: Clients, link_id: int) -> Packed | None:
     Returns None if a request is under way.  A client whose output is withheld cannot move either,
     because the time until it is disconnected must not begin anew."""
     link = clients.links.by_id.get(link_id)
-    if link is None or clients.keeping.withholds:
+    if link is None or clients.gate.withholds:
         return None
     if not link.session and link_id not in clients.handshakes.silent:
         return None  # Its handshake has begun.
-    if link.queue or link.held or link.barred or link.bodies:
+    if link.queue or link.deferred or link.awaits_barrier or link.bodies:
         return None
     if link.sasl is not None and not link.sasl.over:
         return None

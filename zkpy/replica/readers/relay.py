@@ -19,18 +19,18 @@ from hmac import compare_digest
 from typing import Final
 
 from zkpy.base.effects import Entry, SnapEvent, SnapStep
-from zkpy.replica.backend import SESSION, Backend, ReaderProcesses, Upstream
+from zkpy.replica.backend import Backend, ReaderProcesses, Upstream
 from zkpy.replica.core import Replica
 from zkpy.replica.keys.requests import Place
-from zkpy.replica.keys.roles import FIRST_KEYS_NUMBER, KeysRole
-from zkpy.replica.readers.reader import READER_BITS, SILENCED, Copy
-from zkpy.replica.zookeeper.contact import NEVER, Contact
-from zkpy.replica.zookeeper.keeping import Passage
+from zkpy.replica.keys.roles import KeysRole
+from zkpy.replica.readers.reader import SILENCED, Copy
+from zkpy.replica.sessions.failover import Transition
+from zkpy.replica.sessions.local import LocalSessions
+from zkpy.replica.sessions.probes import NEVER, Probes
 from zkpy.replica.zookeeper.links import ClientLink
-from zkpy.replica.zookeeper.local import LocalSessions
 from zkpy.replica.zookeeper.outstanding import Outstanding
 from zkpy.state.apply import ReplicatedState
-from zkpy.wire import forwarding
+from zkpy.wire import forwarding, request_numbers
 from zkpy.wire.codes import ErrorCode, OpCode
 from zkpy.wire.reader import NUMBER, ROLE, SNAP, Kind, pack, pack_entries
 from zkpy.wire.records import OpenSession
@@ -47,11 +47,11 @@ def open_relay(replica: Replica) -> "Relay":
     """Give the member a relay.  Its readers begin with the state from `Relay.begin_copy`."""
     clients = replica.clients
     outstanding = clients.requests.outstanding
-    contact = clients.contact or Contact()
+    probes = clients.probes or Probes()
     relay = Relay(
         outstanding,
         clients.local,
-        contact,
+        probes,
         replica.find_place,
         replica.move_leader,
         partial(list_unapplied, replica),
@@ -69,7 +69,7 @@ def list_unapplied(replica: Replica) -> list[Entry]:
 def find_alive(replica: Replica, now: int) -> int:
     """The value of ALIVE after a pass.  Readers answer until it is one tick old.  If the other
     members would replace a frozen leader earlier, it is dated back by the difference (C13)."""
-    if replica.role.withheld:
+    if replica.clients.gate.is_shut:
         return SILENCED
     tick_ms = replica.options.limits.tick_ms
     failover_ms = replica.zab.failover_ms
@@ -78,11 +78,11 @@ def find_alive(replica: Replica, now: int) -> int:
     return now
 
 
-def find_contact(replica: Replica) -> int:
-    """The value of CONTACT after a pass."""
-    contact = replica.clients.contact
-    if contact is not None and replica.role.needs_contact:
-        return contact.confirmed
+def find_confirmed(replica: Replica) -> int:
+    """The value of PROBED after a pass."""
+    probes = replica.clients.probes
+    if probes is not None and replica.role.needs_probes:
+        return probes.confirmed_ms
     return NEVER
 
 
@@ -91,7 +91,7 @@ class Relay(ReaderProcesses):
         self,
         outstanding: Outstanding,
         local: LocalSessions | None,
-        contact: Contact,
+        probes: Probes,
         find_place: Callable[[], Place],
         move_leader: Callable[[int], None],
         list_unapplied: Callable[[], list[Entry]],
@@ -101,7 +101,7 @@ class Relay(ReaderProcesses):
         self._server_id = outstanding.server
         self._incarnation = outstanding.incarnation
         self._local = local
-        self._contact = contact
+        self._probes = probes
         self._out: list[tuple[int, bytes]] = []
         self._owners: dict[int, int] = {}
         """Session -> the reader that has its connection."""
@@ -131,15 +131,15 @@ class Relay(ReaderProcesses):
         self._serving = serving
         self._read_only = read_only
         self._owners.clear()
-        self.change_role(backend, upstream, Passage.CLOSE)
+        self.change_role(backend, upstream, Transition.CLOSE)
 
-    def change_role(self, backend: Backend, upstream: Upstream, passage: Passage) -> None:
+    def change_role(self, backend: Backend, upstream: Upstream, transition: Transition) -> None:
         self._keys = backend.keys
         self._sync = backend.sync
         self._lease_queries.clear()
         self._lease_queries_by_sync.clear()
         self._upstream = upstream
-        self._passage = passage
+        self._transition = transition
         self._roles += 1
         self._out.append((EVERY, pack(Kind.ROLE, self._pack_role())))
 
@@ -151,7 +151,7 @@ class Relay(ReaderProcesses):
             place.leader,
             place.epoch,
             place.cluster_id,
-            self._passage,
+            self._transition,
         )
 
     def has(self, session: int) -> bool:
@@ -205,13 +205,13 @@ class Relay(ReaderProcesses):
         code = 0
         if isinstance(message, forwarding.Refused):
             code = message.code
-        if number > FIRST_KEYS_NUMBER and code == ErrorCode.UNIMPLEMENTED:
+        if request_numbers.is_for_keys(number) and code == ErrorCode.UNIMPLEMENTED:
             self._keys.refused()  # the reader repeats it once `ready`
-        reader = (abs(number) & FIRST_KEYS_NUMBER - 1) >> READER_BITS
-        if isinstance(message, forwarding.Claimed) and message.timeout_ms:
+        reader = request_numbers.reader_of(number)
+        if isinstance(message, forwarding.Revalidated) and message.timeout_ms:
             self._close_connection(message.session, except_at=reader)
             self._owners[message.session] = reader
-            self._contact.note(message.timeout_ms)
+            self._probes.on_client_connected(message.timeout_ms)
         if reader:  # otherwise it was a connection of this process, which is gone
             self._out.append((reader, pack(Kind.ANSWER, forwarding.encode(message))))
 
@@ -242,7 +242,7 @@ class Relay(ReaderProcesses):
             return
         self._proxy_link.heard_ms = now
         if kind == Kind.HEARD:
-            for (session,) in SESSION.iter_unpack(body):
+            for session in forwarding.unpack_sessions(body):
                 self._touch_session(session)
         elif kind == Kind.REQUEST:
             self._on_request(reader, forwarding.decode(body))
@@ -253,13 +253,13 @@ class Relay(ReaderProcesses):
         proxy_link = self._proxy_link
         proxy_link.session = session
         proxy_link.is_local = self._local is not None and session in self._local
-        self._upstream.left(proxy_link)
+        self._upstream.on_connection_closed(proxy_link)
 
     def _on_request(self, reader: int, message: forwarding.Message) -> None:
         if isinstance(message, forwarding.Forward):
             for write in message.writes:
                 self._submit(reader, write)
-        elif isinstance(message, forwarding.Claim):
+        elif isinstance(message, forwarding.Revalidate):
             self._revalidate_session(message)
         elif isinstance(message, forwarding.KeysWrite):
             self._write_keys(message)
@@ -272,7 +272,7 @@ class Relay(ReaderProcesses):
             self._on_sync(reader, message.number)
 
     def _on_sync(self, reader: int, number: int) -> None:
-        if number < FIRST_KEYS_NUMBER:
+        if not request_numbers.is_for_keys(number):
             self._upstream.sync(number)
             return
         if reader in self._lease_queries:
@@ -306,16 +306,16 @@ class Relay(ReaderProcesses):
         assert isinstance(write.body, OpenSession)
         timeout_ms = write.body.timeout_ms
         proxy_link = self._proxy_link
-        self._contact.note(timeout_ms)
+        self._probes.on_client_connected(timeout_ms)
         proxy_link.session = write.session
-        password = self._upstream.open(proxy_link, timeout_ms)
+        password = self._upstream.open_local_session(proxy_link, timeout_ms)
         if password is None:
             return False
         opened = NUMBER.pack(write.number) + NUMBER.pack(timeout_ms) + password
         self._out.append((reader, pack(Kind.OPENED, opened)))
         return True
 
-    def _revalidate_session(self, message: forwarding.Claim) -> None:
+    def _revalidate_session(self, message: forwarding.Revalidate) -> None:
         """As in `Handshakes`, the old connection ends before the leader is asked."""
         session = message.session
         proxy_link = self._proxy_link
@@ -324,9 +324,7 @@ class Relay(ReaderProcesses):
             self.close(session)
         proxy_link.id = message.link
         proxy_link.password = message.password
-        timeout_ms = self._upstream.claim(proxy_link, session)
-        if timeout_ms is not None:
-            self.answer(message.link, forwarding.Claimed(message.link, session, timeout_ms))
+        self._upstream.revalidate_session(proxy_link, session)
 
     def session_closed(self, session: int) -> None:
         self._owners.pop(session, None)

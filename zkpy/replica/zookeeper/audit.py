@@ -23,6 +23,7 @@ from zkpy.replica.zookeeper.outstanding import Outstanding
 from zkpy.state import znode as zn
 from zkpy.state.apply import Applied
 from zkpy.state.digest import Change
+from zkpy.wire import request_numbers
 from zkpy.wire.client import Request
 from zkpy.wire.codes import CreateMode, OpCode, Perm
 from zkpy.wire.forwarding import Identities
@@ -91,7 +92,7 @@ class Audit:
                 self._add_line((("operation", "delete"), ("znode", path), ("result", SUCCESS)))
 
     def _log_outcome(self, number: int, applied: Applied) -> None:
-        write = self._under_way.pop(abs(number), None)
+        write = self._under_way.pop(request_numbers.original(number), None)
         if write is None:
             return
         if applied.results is not None:
@@ -106,7 +107,7 @@ class Audit:
 
     def refused(self, number: int) -> None:
         """Log a write that was refused without a log entry."""
-        write = self._under_way.pop(abs(number), None)
+        write = self._under_way.pop(request_numbers.original(number), None)
         if write is not None:
             self._log_operation(write, write.request.opcode, write.request.body, FAILURE, None)
 

@@ -104,7 +104,7 @@ class Authentication:
 
     def _log_failure(self, link: ClientLink, by: str) -> None:
         self._links.counts.auths_failed += 1
-        self._links.failures.append(f"authentication of {link.address} failed: {by}")
+        self._links.log.failure(f"authentication of {link.address} failed: {by}")
 
     # --- SASL
 

@@ -5,27 +5,25 @@ Each part has one job, and its own state:
     Authentication   the identities of a connection
     Handshakes       from its first packet to its session
     Requests         from its bytes to the replies, in order
-    Events           what it is told by its watches
-    Contact          whether they may be answered
-    Keeping          which connections outlast a change of leader
+    WatchEvents      what it is told by its watches
+    ReplyGate        whether it may be answered
     LocalSessions    if they are enabled: sessions that only this server knows
 """
 
 import random
 from typing import Final
 
-from zkpy.base.limits import Limits
 from zkpy.base.steps import TimeSlice, earlier
 from zkpy.replica.backend import Backend, ReaderProcesses, Upstream
-from zkpy.replica.leader.moves import MOVE
+from zkpy.replica.options import ReplicaOptions
+from zkpy.replica.sessions.failover import MovedSessions, Transition, close_unknown_outcomes
+from zkpy.replica.sessions.local import LocalSessionRules, LocalSessions
+from zkpy.replica.sessions.probes import NEVER, Probes
+from zkpy.replica.sessions.reply_gate import ReplyGate
 from zkpy.replica.zookeeper.audit import Audit
 from zkpy.replica.zookeeper.authentication import Authentication
-from zkpy.replica.zookeeper.contact import NEVER, Contact
 from zkpy.replica.zookeeper.handshake import Handshakes
-from zkpy.replica.zookeeper.identities import Authenticator
-from zkpy.replica.zookeeper.keeping import Keeping, Passage
 from zkpy.replica.zookeeper.links import ClientLink, LinkTable
-from zkpy.replica.zookeeper.local import LocalSessionRules, LocalSessions
 from zkpy.replica.zookeeper.outstanding import Outstanding
 from zkpy.replica.zookeeper.requests import Requests
 from zkpy.replica.zookeeper.watch_events import WATCHES_AT_ONCE, WatchEvents
@@ -50,30 +48,28 @@ class Clients:
 
     def __init__(
         self,
-        server_id: int,
-        incarnation: int,
+        options: ReplicaOptions,
         state: ReplicatedState,
-        limits: Limits,
-        authenticator: Authenticator,
+        *,
+        incarnation: int,
         wall_ms: int,
         rng: random.Random,
         audit: Audit | None,
         local_sessions: LocalSessionRules | None,
         time_slice: TimeSlice,
-        hold_ms: int = 0,
-        contact: Contact | None = None,
     ) -> None:
+        server_id = options.server_id
+        limits = options.limits
         self._state = state
         self.audit = audit
         """None without an audit log."""
-        self.notices: list[str] = []
-        """Lines for the operator's log."""
-        self._warnings: dict[str, None] = {}
-        """The notices that are warnings."""
-        self.links = links = LinkTable(limits.frame_bytes_max, self._forget)
-        self.contact = links.contact = contact
-        self.failures, self.counts = links.failures, links.counts
-        self._authentication = Authentication(authenticator, limits, rng, links)
+        self.probes: Probes | None = None
+        if not options.standalone:
+            self.probes = Probes()
+        self.links = links = LinkTable(limits.frame_bytes_max, self._forget, self.probes)
+        self.log = links.log
+        self.counts = links.counts
+        self._authentication = Authentication(options.authenticator, limits, rng, links)
         self._refusals = self._authentication.refusals
         self._events = WatchEvents(links, limits.request_work_max)
         self.watches = self._events.watches
@@ -87,13 +83,16 @@ class Clients:
             time_slice,
         )
         self.handshakes = Handshakes(server_id, wall_ms, limits, links, requests)
-        self.keeping = Keeping(links, hold_ms)
+        self.gate = ReplyGate(links, options.suspend_ms)
+        self.moved = MovedSessions(server_id, links)
+        self._last_sent = 0
+        """While the clients are suspended, the number of the last write that a leader may have."""
         self._withheld_max = limits.outstanding_per_connection_max
         self.local: LocalSessions | None = None
         """None if every session is replicated."""
         if local_sessions is not None:
             self.local = LocalSessions(
-                local_sessions, server_id, limits, rng, links, requests, self.notices
+                local_sessions, server_id, limits, rng, links, requests, self.handshakes
             )
         self.relay: ReaderProcesses | None = None
         """None without reader processes."""
@@ -112,118 +111,99 @@ class Clients:
         """Use this state from the next role on."""
         self._state = state
 
-    def enter(self, backend: Backend, serving: bool, read_only: bool = False) -> None:
+    def enter(self, backend: Backend, *, serving: bool, read_only: bool = False) -> None:
         """Begin a role.  The connections of the one before get nothing of it; the next passes close
         them, and forget their requests.
 
         `serving`: all clients are served; `read_only`: only clients that accept reads alone.
         """
-        if backend is self._backend:  # it goes on expiring their sessions
+        is_new_role = backend is not self._backend
+        if not is_new_role:  # The backend goes on expiring their sessions.
             for link in self.links.by_session.values():
-                self._upstream.left(link)
-        if self.keeping.out_of_contact_since is not None:
-            self.links.discard_output()
-        self.keeping.end()
-        self.keeping.withheld_since = self.keeping.out_of_contact_since = None
+                self._upstream.on_connection_closed(link)
+        self.gate.on_all_closed(is_new_role=is_new_role)
+        self.moved.clear()
         self._former.extend(self.links.drop_all())
         if self.audit is not None:
             self.audit.log_all_as_unknown()
         state = self._state
-        upstream = self._take_backend(backend, serving)
+        upstream = self._set_backend(backend, serving=serving)
         self._events.enter(state)
         self.requests.enter(state, upstream)
         self.handshakes.enter(state, upstream, serving, read_only)
         if self.relay is not None:
             self.relay.enter(state, backend, upstream, serving, read_only)
 
-    def _take_backend(self, backend: Backend, serving: bool) -> Upstream:
+    def _set_backend(self, backend: Backend, *, serving: bool) -> Upstream:
         self._backend = backend
-        if self.contact is not None:
-            self.contact.hurry()
+        self._upstream: Upstream = backend
+        if self.probes is not None:
+            self.probes.on_new_role()
         if self.local is not None:
             self.local.enter(backend, self._state, serving)
-        self._upstream: Upstream = backend if self.local is None else self.local
+            self._upstream = self.local
         return self._upstream
 
-    # --- through a change of leader: see `zkpy.replica.zookeeper.keeping`
+    # --- through a change of leader: see `zkpy.replica.sessions.failover`
 
-    def hold(self, backend: Backend) -> None:
-        """The leader is lost, and the connections stay.  The caller withholds their output."""
-        upstream = self._take_backend(backend, False)
-        self.keeping.hold(self.requests.outstanding.last_number)
-        self.requests.hold(upstream)
-        self.handshakes.hold()
+    def suspend(self, backend: Backend) -> None:
+        """The leader is lost, and the connections stay."""
+        upstream = self._set_backend(backend, serving=False)
+        if not self.gate.is_suspended:
+            self._last_sent = self.requests.outstanding.last_number
+        self.gate.suspend()
+        self.requests.suspend(upstream)
+        self.handshakes.suspend()
         if self.relay is not None:
-            self.relay.change_role(backend, upstream, Passage.HOLD)
+            self.relay.change_role(backend, upstream, Transition.SUSPEND)
 
-    def resume(self, backend: Backend, passage: Passage, judges_sessions: bool = True) -> None:
-        """Serve the held connections again.  A reader leaves the sessions to its main process."""
-        upstream = self._take_backend(backend, True)
-        self.keeping.close_unsafe(passage, self._may_stay if judges_sessions else bool)
-        if judges_sessions:
+    def resume(self, backend: Backend, transition: Transition, *, is_reader: bool) -> None:
+        """Serve the suspended clients again.  A reader leaves the sessions to its main process."""
+        upstream = self._set_backend(backend, serving=True)
+        if not is_reader:
+            for session, link in list(self.links.by_session.items()):
+                if not self._may_stay(session):
+                    self.links.close(link)
+        if transition is Transition.SAME_EPOCH:
+            close_unknown_outcomes(self.links, self._last_sent)
+        if not is_reader:
             kept = list(self.links.by_session)
             if self.relay is not None:
                 kept += self.relay.keep_only(self._may_stay)
-            backend.keep([session for session in kept if session in self._state.sessions])
-        self.keeping.end()
+            backend.keep_sessions([session for session in kept if session in self._state.sessions])
+        self.gate.resume()
+        self.moved.clear()
         if self.relay is not None:
-            self.relay.change_role(backend, upstream, passage)
+            self.relay.change_role(backend, upstream, transition)
         self.requests.send_again(upstream)
-        self.handshakes.ask_again(upstream)
+        self.handshakes.resume(upstream)
 
     def _may_stay(self, session: int) -> bool:
         """A session may be gone without a transaction: a local one that its client has closed, or
         whose upgrade was lost with the leader."""
         link = self.links.by_session.get(session)
-        if (link is not None and link.is_brief) or (
-            self.local is not None and session in self.local
-        ):
+        if link is not None and link.is_brief:
             return True
-        return session in self._state.sessions and session not in self.keeping.moved
+        if self.local is not None and session in self.local:
+            return True
+        return session in self._state.sessions and session not in self.moved
 
-    def note_moves(self, record: bytes) -> None:
-        """A record of `zkpy.replica.leader.moves` is applied."""
-        moved, relay = self.keeping.moved, self.relay
-        for session, server in MOVE.iter_unpack(record):
-            if server == self.requests.outstanding.server:
-                moved.pop(session, None)
-            elif session in self.links.by_session or (relay is not None and relay.has(session)):
-                moved[session] = None
-
-    def keep_contact(self, backend: Backend, now: int) -> None:
-        """Send a probe if one is due.  Call it in each pass of a member that serves."""
-        contact = self.contact
-        if contact is not None and now >= contact.probe_at:
-            backend.sync(contact.probe(now))
-
-    def _find_shortest(self, contact: Contact) -> None:
+    def _update_shortest_timeout(self, probes: Probes) -> None:
         timeouts = [link.timeout_ms for link in self.links.by_session.values() if not link.is_own]
-        if self.relay is not None:  # a session there may be too new for the state
-            find = self._state.sessions.timeout_of
-            timeouts += [find(each) or contact.shortest_ms for each in self.relay.sessions]
-        contact.review(min(timeouts, default=NEVER))
-
-    def take_output(
-        self, is_withheld: bool, needs_contact: bool, now: int
-    ) -> tuple[list[tuple[int, bytes]], list[int], list[int]]:
-        """As `LinkTable.take_output`; call it once in a pass.  With `is_withheld`, no client gets
-        output.  With `needs_contact`, a client gets none while `contact` is too old for it."""
-        links, contact, least_timeout_ms = self.links, self.contact, 0
-        if needs_contact and contact is not None and now >= contact.lost_at:
-            least_timeout_ms = contact.least_timeout_ms(now)
-        self.keeping.note_output(is_withheld, least_timeout_ms > 0, now)
-        if is_withheld:
-            return [], [], links.take_closes()
-        if least_timeout_ms or links.withheld:
-            links.withhold_below(least_timeout_ms)
-        return links.take_output()
+        if self.relay is not None:
+            for session in self.relay.sessions:
+                timeout_ms = self._state.sessions.timeout_of(session)
+                if timeout_ms is None:  # The session is too new for the state.
+                    timeout_ms = probes.shortest_timeout_ms
+                timeouts.append(timeout_ms)
+        probes.set_shortest_timeout(min(timeouts, default=NEVER))
 
     def _close_former(self) -> None:
         """The newest first: a health check must not wait until thousands of sessions are closed."""
         room = FREED_PER_PASS
         while self._former and room > 0:
             link = self._former.pop()
-            room -= _LINK_WEIGHT + len(link.queue) + len(link.held)
+            room -= _LINK_WEIGHT + len(link.queue) + len(link.deferred)
             self.links.hang_up(link)
             self.requests.forget(link)
             self._events.forget(link)
@@ -237,7 +217,9 @@ class Clients:
 
     def adopt(self, link_id: int, identities: Identities) -> None:
         link = self.links.by_id[link_id]
-        link.is_own, link.identities, link.must_authenticate = True, identities, False
+        link.is_own = True
+        link.identities = identities
+        link.must_authenticate = False
 
     def receive(self, link_id: int, data: bytes, now: int) -> bool:
         """Handle bytes from a client; returns whether the link is now overloaded."""
@@ -254,13 +236,13 @@ class Clients:
     def _is_answered(self, link: ClientLink) -> bool:
         """Such a client adds nothing to an overload.  If it had to wait, a burst of writes on a
         slow link to the leader would stop all reads for seconds."""
-        if not link.session or self.keeping.withholds:
+        if not link.session or self.gate.withholds:
             return False
-        return not (link.queue or link.held or link.connection.unfinished_bytes)
+        return not (link.queue or link.deferred or link.connection.unfinished_bytes)
 
     def _is_overloaded(self, link: ClientLink) -> bool:
         return self.requests.is_overloaded(link) or (
-            len(link.out) > self._withheld_max and self.keeping.withholds
+            len(link.out) > self._withheld_max and self.gate.withholds
         )
 
     def overloaded(self, link_id: int, now: int) -> bool:
@@ -272,7 +254,7 @@ class Clients:
         link = self.links.by_id.get(link_id)
         if link is None:
             return False
-        if not link.choked:
+        if not link.send_buffer_full:
             link.heard_ms = now
         return self._is_overloaded(link)
 
@@ -287,7 +269,7 @@ class Clients:
         self.requests.forget(link)
         self._events.forget(link)
         if link.session:
-            self._upstream.left(link)
+            self._upstream.on_connection_closed(link)
         else:
             self.handshakes.forget(link)
 
@@ -303,12 +285,13 @@ class Clients:
         """When `handle_timer` is due; 0: work waits for the next pass."""
         if self.has_work:
             return 0
-        handshakes = self.handshakes
-        due = handshakes.deadline() if handshakes.silent else None
+        due: int | None = None
+        if self.handshakes.silent:
+            due = self.handshakes.deadline()
         if self.links.blocked:
             due = earlier(due, self._tidy_at)
-        if self.keeping.withholds:
-            due = earlier(due, self.keeping.sweep_at)
+        if self.gate.withholds:
+            due = earlier(due, self.gate.sweep_at)
         if self._refusals:
             due = earlier(due, self._refusals[0][0])
         if self.local is not None:
@@ -319,11 +302,11 @@ class Clients:
         if now >= self._tidy_at:
             self._tidy_at = now + TIDY_MS
             self.requests.forget_lists()
-            self.links.forgive_unread()
-            if self.contact is not None:
-                self._find_shortest(self.contact)
+            self.links.age_unread()
+            if self.probes is not None:
+                self._update_shortest_timeout(self.probes)
         self.handshakes.close_silent(now)
-        self.keeping.handle_timer(now)
+        self.gate.handle_timer(now)
         if self._refusals:
             self._authentication.send_refusals(now)
         if self.local is not None:
@@ -336,7 +319,7 @@ class Clients:
         if self._events.leaving:
             self._events.forget_more()
         if self.handshakes.ahead:
-            self.handshakes.go_on()
+            self.handshakes.retry_ahead()
         self.requests.begin_pass()
         if self.requests.long_reads.waiting:
             self.requests.read_more()
@@ -358,7 +341,7 @@ class Clients:
             pass
         elif waiting.request.opcode == _CREATE_SESSION:
             self.handshakes.opened(waiting, applied)
-        elif self.keeping.is_holding and waiting.link.queue[0] is not waiting:
+        elif self.gate.is_suspended and waiting.link.queue[0] is not waiting:
             # The lost leader refused an earlier write, and its answer never came.
             assert isinstance(waiting.link, ClientLink)
             self.links.close(waiting.link)
@@ -376,7 +359,7 @@ class Clients:
         """Close the connection of a closed session.  A reply to closeSession is sent already."""
         if self.audit is not None:
             self.audit.session_closed(session, changes)
-        self.keeping.moved.pop(session, None)
+        self.moved.forget(session)
         if self.local is not None:
             self.local.closed(session)
         if self.relay is not None:
@@ -390,27 +373,9 @@ class Clients:
     @property
     def local_sessions(self) -> int:
         """How many there are; 0 while no client is served, though clients may resume them later."""
-        served = self.handshakes.serving or self.handshakes.read_only
-        return len(self.local) if self.local is not None and served else 0
-
-    def tell(self, is_warning: bool, line: str) -> None:
-        """Add a line for the operator's log."""
-        self.notices.append(line)
-        if is_warning:
-            self._warnings[line] = None
-
-    def take_notices(self) -> list[tuple[bool, str]]:
-        taken = [(notice in self._warnings, notice) for notice in self.notices]
-        if taken:
-            self.notices.clear()
-            self._warnings.clear()
-        return taken
-
-    def take_failures(self) -> list[str]:
-        """The errors of clients since the last call."""
-        failed = self.failures.copy()
-        self.failures.clear()
-        return failed
+        if self.local is not None and (self.handshakes.serving or self.handshakes.read_only):
+            return len(self.local)
+        return 0
 
     def reset_counts(self) -> None:
         """Reset all counters except those of packets, which each connection counts too."""

@@ -60,8 +60,10 @@ class ResponseSizes:
 
     def add(self, frames: list[bytes], first: int) -> None:
         """Count what is written to one connection in one pass, from the element `first` on."""
-        size, total = self.last, self.total
-        least, greatest = self.least, self.greatest
+        size = self.last
+        total = self.total
+        least = self.least
+        greatest = self.greatest
         for at in range(first, len(frames)):
             size = len(frames[at]) - FRAME_HEAD
             total += size
@@ -69,15 +71,18 @@ class ResponseSizes:
                 greatest = size
             if size < least or least < 0:
                 least = size
-        self.last, self.total = size, total
-        self.least, self.greatest = least, greatest
+        self.last = size
+        self.total = total
+        self.least = least
+        self.greatest = greatest
 
     def add_one(self, size: int) -> None:
         """Count one frame by its size."""
         self.total += size
         self.last = size
         self.greatest = max(self.greatest, size)
-        self.least = size if self.least < 0 else min(self.least, size)
+        if self.least < 0 or size < self.least:
+            self.least = size
 
     def reset(self) -> None:
         self.total = 0

@@ -1,7 +1,7 @@
 """From the first packet of a connection to its session.
 
 The client opens a session, which is a write like others, or resumes one, which the leader has to
-allow.  After the reply its bytes go to `replica.requests`.
+allow.  After the reply its bytes go to `requests`.
 """
 
 from hmac import compare_digest
@@ -53,8 +53,8 @@ class Handshakes:
         self.ahead: dict[int, tuple[ClientLink, ConnectRequest]] = {}
         """Clients that have seen elsewhere what is being applied here, and wait for it."""
         self._postponed: dict[int, tuple[ClientLink, ConnectRequest]] | None = None
-        """Clients that have come while the others are held; None at all other times."""
-        self._claiming: dict[int, tuple[ClientLink, int]] = {}
+        """Clients that have come while the others are suspended; None at all other times."""
+        self._revalidating: dict[int, tuple[ClientLink, int]] = {}
         """Connections that wait for the leader's consent, with the session that each resumes."""
 
     def enter(
@@ -63,24 +63,27 @@ class Handshakes:
         """Begin a role, when all connections of the one before are closed."""
         self._state = state
         self._upstream = upstream
-        self.silent, self.ahead, self._claiming, self._postponed = {}, {}, {}, None
+        self.silent = {}
+        self.ahead = {}
+        self._revalidating = {}
+        self._postponed = None
         self.serving = serving
         """All clients are served."""
         self.read_only = read_only
         """Only clients that accept a read-only server are served."""
 
-    def hold(self) -> None:
+    def suspend(self) -> None:
         """The leader is lost, and the connections stay.  New clients wait as well."""
         if self._postponed is None:
             self._postponed = {}
 
-    def ask_again(self, upstream: Upstream) -> None:
-        """Go on under a leader, with the clients that were held."""
+    def resume(self, upstream: Upstream) -> None:
+        """Go on under a leader, with the clients that were suspended."""
         self._upstream = upstream
         self.ahead.update(self._postponed or {})
         self._postponed = None
-        for link, session in list(self._claiming.values()):
-            self._resume(link, session)
+        for link, session in list(self._revalidating.values()):
+            self._revalidate(link, session)
 
     # --- the first packet
 
@@ -91,11 +94,11 @@ class Handshakes:
     def forget(self, link: ClientLink) -> None:
         self.silent.pop(link.id, None)
         self.ahead.pop(link.id, None)
-        self._claiming.pop(link.id, None)
+        self._revalidating.pop(link.id, None)
         if self._postponed is not None:
             self._postponed.pop(link.id, None)
 
-    def go_on(self) -> None:
+    def retry_ahead(self) -> None:
         """Try again to connect some of the clients in `ahead`, in a new pass."""
         for link_id in list(islice(self.ahead, LINKS_PER_PASS)):
             self._connect(*self.ahead.pop(link_id))
@@ -108,7 +111,8 @@ class Handshakes:
 
     def take_words(self) -> list[tuple[int, str]]:
         """(link, four-letter word) asked since the last call."""
-        words, self.words = self.words, []
+        words = self.words
+        self.words = []
         return words
 
     def close_silent(self, now: int) -> None:
@@ -140,11 +144,16 @@ class Handshakes:
 
     def _refuse(self, link: ClientLink, data: bytes, why: RemoteProtocolError) -> None:
         """Name what came instead of a handshake.  Only a browser gets an answer."""
-        kind = recognize(data) if link.id in self.silent else ""  # else the handshake has come
-        if kind != HTTP:
-            self._links.refuse(link, kind + ADVICE.get(kind, "") if kind else why)
+        kind = ""
+        if link.id in self.silent:  # Otherwise the handshake has come.
+            kind = recognize(data)
+        if not kind:
+            self._links.refuse(link, why)
             return
-        self._links.failures.append(f"closing {link.address}: {kind}")
+        if kind != HTTP:
+            self._links.refuse(link, kind + ADVICE.get(kind, ""))
+            return
+        self._links.log.failure(f"closing {link.address}: {kind}")
         del self.silent[link.id]
         self.words.append((link.id, HTTP))
 
@@ -153,7 +162,7 @@ class Handshakes:
         if self._postponed is not None:
             self._postponed[link.id] = link, request
             return
-        if self._state.zxid < request.last_zxid_seen <= self._requests.coming:
+        if self._state.zxid < request.last_zxid_seen <= self._requests.backlog_zxid:
             self.ahead[link.id] = link, request
             return
         counts = self._links.counts
@@ -167,7 +176,7 @@ class Handshakes:
             counts.connections_without_service += 1
             self._links.close(link)
         elif request.last_zxid_seen > self._state.zxid:
-            self._links.failures.append(
+            self._links.log.failure(
                 f"refusing session {request.session_id:#x} of {link.address}: the client has seen "
                 f"zxid {zxids.show(request.last_zxid_seen)}, and this server is at "
                 f"{zxids.show(self._state.zxid)}; the client will try another server"
@@ -176,7 +185,7 @@ class Handshakes:
         elif request.session_id:
             counts.connections_resumed += 1
             link.password = request.password or b""
-            self._resume(link, request.session_id)
+            self._revalidate(link, request.session_id)
         else:
             self._open(link, request.timeout_ms)
 
@@ -184,17 +193,20 @@ class Handshakes:
 
     def _open(self, link: ClientLink, asked_ms: int) -> None:
         limits = self._limits
-        least_ms = max(limits.session_timeout_min_ms, 1)
-        negotiated_ms = min(max(asked_ms, least_ms), limits.session_timeout_max_ms)
-        timeout_ms = asked_ms if link.is_own else negotiated_ms
+        if link.is_own:
+            timeout_ms = asked_ms
+            xid = OWN_SESSION
+        else:
+            least_ms = max(limits.session_timeout_min_ms, 1)
+            timeout_ms = min(max(asked_ms, least_ms), limits.session_timeout_max_ms)
+            xid = 0
         link.session = self._session_ids.draw(self._state)
         if link.is_own and not asked_ms:
             link.is_brief = True
             self._grant(link, link.session, BRIEF_MS, bytes(16))
             return
-        password = self._upstream.open(link, timeout_ms)
+        password = self._upstream.open_local_session(link, timeout_ms)
         if password is None:
-            xid = OWN_SESSION if link.is_own else 0
             self._requests.write(link, Request(xid, OpCode.CREATE_SESSION, OpenSession(timeout_ms)))
         else:
             self._grant(link, link.session, timeout_ms, password)
@@ -211,7 +223,7 @@ class Handshakes:
         else:
             self._grant(link, link.session, session.timeout_ms, session.password)
 
-    def opened_at_once(self, number: int, timeout_ms: int, password: bytes) -> None:
+    def opened_locally(self, number: int, timeout_ms: int, password: bytes) -> None:
         """The createSession with that number needed no transaction."""
         waiting = self._requests.outstanding.take(number)
         if waiting is not None:
@@ -220,7 +232,7 @@ class Handshakes:
             link.queue.pop(0)
             self._grant(link, link.session, timeout_ms, password)
 
-    def _resume(self, link: ClientLink, session: int) -> None:
+    def _revalidate(self, link: ClientLink, session: int) -> None:
         """Close the session's old connection here, then ask whether it may continue on this one.
 
         The order matters.  Losing schedule: the client has long moved to another server when its
@@ -232,38 +244,36 @@ class Handshakes:
         old = self._links.by_session.get(session)
         if self.serving and old is not None and compare_digest(old.password, link.password):
             self._links.close(old)
-        self._claiming[link.id] = link, session
-        timeout_ms = self._upstream.claim(link, session)
-        if timeout_ms is not None:
-            self.claimed(link.id, session, timeout_ms)
+        self._revalidating[link.id] = link, session
+        self._upstream.revalidate_session(link, session)
 
-    def claimed(self, link_id: int, session: int, timeout_ms: int) -> None:
-        """The answer to a client that resumes a session; timeout 0: it is gone."""
+    def revalidated(self, link_id: int, session: int, timeout_ms: int) -> None:
+        """Answer a client that resumes a session."""
         link = self._links.by_id.get(link_id)
-        self._claiming.pop(link_id, None)
+        self._revalidating.pop(link_id, None)
         if link is None:
             if self._links.reader_links is not None:
-                answer = forwarding.Claimed(link_id, session, timeout_ms)
+                answer = forwarding.Revalidated(link_id, session, timeout_ms)
                 self._links.reader_links.answer(link_id, answer)
-        elif timeout_ms:
+        elif timeout_ms != forwarding.EXPIRED:
             self._grant(link, session, timeout_ms, link.password)
         else:
             self._deny(link)
 
     def _grant(self, link: ClientLink, session: int, timeout_ms: int, password: bytes) -> None:
         link.password = password
-        left = self._links.attach(link, session, timeout_ms)
-        if left is not None:
-            self._links.close(left)
+        old = self._links.attach(link, session, timeout_ms)
+        if old is not None:
+            self._links.close(old)
         response = ConnectResponse(0, timeout_ms, session, password, self.read_only)
         self._links.emit(link, link.connection.send(response))
         if link.connection.unfinished:  # requests that the client sent before this reply
-            self._requests.hold_back(link)
+            self._requests.await_backlog(link)
             self._requests.receive(link, b"")
 
     def _deny(self, link: ClientLink) -> None:
         """Tell the client, by timeout 0, that its session is gone."""
-        refusal = ConnectResponse(0, 0, 0, bytes(16), False)
+        refusal = ConnectResponse(0, 0, 0, bytes(16), read_only=False)
         self._links.emit(link, link.connection.send(refusal))
         self._links.close(link)
 
@@ -279,6 +289,8 @@ class _SessionIds:
         """A signed 64-bit id that no open session has, even if the clock went back."""
         while True:
             self._next += 1
-            session = self._next - (1 << 64) if self._next >> 63 else self._next
+            session = self._next
+            if session >= 1 << 63:
+                session -= 1 << 64
             if session not in state.sessions:
                 return session

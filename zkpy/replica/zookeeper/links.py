@@ -12,7 +12,8 @@ from typing import Final
 
 from librt.strings import read_i64_be
 
-from zkpy.replica.zookeeper.contact import Contact
+from zkpy.replica.operator_log import OperatorLog
+from zkpy.replica.sessions.probes import Probes
 from zkpy.replica.zookeeper.counts import FRAME_HEAD, ResponseSizes, ServingCounts
 from zkpy.replica.zookeeper.digest_md5 import SaslExchange
 from zkpy.replica.zookeeper.identities import identities_of_address
@@ -22,8 +23,8 @@ from zkpy.wire.client import ClientConnection, Request, Role, encode_reply
 from zkpy.wire.forwarding import Identities
 
 _NOTHING: Final[deque[Request]] = deque()
-"""The `held` of links without held requests.  They share one, because a deque takes more memory
-than the rest of a link."""
+"""The `deferred` of links without deferred requests.  They share one, because a deque takes more
+memory than the rest of a link."""
 _SIZE: Final = Struct(">i")
 _NO_BODIES: Final[dict[int, "LargeBody"]] = {}
 LARGE_BYTES: Final = 64 * 1024
@@ -39,10 +40,10 @@ PACKET_BYTES: Final = 200
 """The memory of a request or a reply beside its own bytes."""
 
 LINKS_PER_PASS: Final = 400
-"""A pass sends to so many links at most, at 8 to 15 us for each.  An event may have 10,000
+"""A pass sends to this number of links at most, at 8 to 15 us for each.  An event may have 10,000
 watchers."""
 LARGE_BYTES_UNREAD: Final = 64 * 1024 * 1024
-"""While clients have so much of their large replies still to read, further ones wait here, where
+"""While clients have this much of their large replies still to read, further ones wait here, where
 they take no memory of their own.  In the buffers of their connections they would count towards
 `output_total_bytes_max`, and clients that read would be dropped."""
 
@@ -70,15 +71,20 @@ class LargeBody:
 
 
 Body = bytes | LargeBody
+Output = tuple[list[tuple[int, bytes]], list[int], list[int]]
+"""The bytes for each link, the links that get the reply to a write, and the links to close."""
 
 
 def body_of(blocks: list[bytes]) -> Body:
-    is_long = sum([len(block) for block in blocks]) > PIECE_BYTES
-    return LargeBody(blocks) if is_long else b"".join(blocks)
+    if sum([len(block) for block in blocks]) > PIECE_BYTES:
+        return LargeBody(blocks)
+    return b"".join(blocks)
 
 
 def size_of(body: Body) -> int:
-    return len(body) if isinstance(body, bytes) else body.size
+    if isinstance(body, bytes):
+        return len(body)
+    return body.size
 
 
 class ClientLink(Queued):
@@ -86,13 +92,13 @@ class ClientLink(Queued):
 
     __slots__ = (
         "address",
-        "barred",
+        "awaits_barrier",
         "bodies",
-        "choked",
+        "send_buffer_full",
         "closed",
         "connection",
         "heard_ms",
-        "held",
+        "deferred",
         "host",
         "id",
         "identities",
@@ -109,8 +115,8 @@ class ClientLink(Queued):
         "password",
         "pieces",
         "received",
-        "relayed_ms",
-        "resuming",
+        "reported_ms",
+        "is_draining",
         "sasl",
         "sent",
         "session",
@@ -137,19 +143,19 @@ class ClientLink(Queued):
         self.is_brief = False
         """Its session is in no table, and ends with the connection: see `adopt_client`, too."""
         self.is_local = False
-        """Only this server knows the session: see `zkpy.replica.zookeeper.local`."""
+        """Only this server knows the session: see `zkpy.replica.sessions.local`."""
         self.sasl: SaslExchange | None = None
         """The connection's one SASL exchange, if it has begun."""
         self.must_authenticate = False
         """The client must authenticate first: any other request closes the connection."""
-        self.held = _NOTHING
+        self.deferred = _NOTHING
         """Requests not examined yet: behind a barrier, or beyond the link's share of a pass."""
-        self.barred = False
+        self.awaits_barrier = False
         """A barrier is in the queue, such as a sync, or an auth behind a write: later requests are
-        held (see `Requests._go_on`)."""
-        self.resuming = False
-        """Held requests are being served."""
-        self.choked = False
+        deferred (see `Requests._advance_queue`)."""
+        self.is_draining = False
+        """Deferred requests are being served."""
+        self.send_buffer_full = False
         """The client leaves its replies unread."""
         self.out: list[bytes] = []
         self.bodies = _NO_BODIES
@@ -160,7 +166,7 @@ class ClientLink(Queued):
         """Bytes of the last large replies sent."""
         self.opened_ms = now
         self.heard_ms = now
-        self.relayed_ms = -1
+        self.reported_ms = -1
         """The value of `heard_ms` that the leader was told."""
         self.closed = False
         self.last_opcode = 0
@@ -175,22 +181,28 @@ class ClientLink(Queued):
     def weigh(self) -> int:
         """The memory of its requests and replies that wait."""
         size = self.connection.unfinished_bytes + self.identity_bytes
-        size += sum([request.size for request in self.held])
+        size += sum([request.size for request in self.deferred])
         size += sum([waiting.request.size for waiting in self.queue])
         size += sum([len(frame) for frame in self.out])
         size += sum([body.size for body in self.bodies.values()])
-        return size + (len(self.held) + len(self.queue) + len(self.out)) * PACKET_BYTES
+        return size + (len(self.deferred) + len(self.queue) + len(self.out)) * PACKET_BYTES
 
-    def hold(self, requests: Iterable[Request]) -> None:
-        """Hold requests, after those already held."""
-        if self.held is _NOTHING:
-            self.held = deque()
-        self.held.extend(requests)
+    def discard_output(self) -> None:
+        self.out.clear()
+        self.bodies = _NO_BODIES
+        self.pieces = 0
+        self.wrote = False
 
-    def hold_first(self, request: Request) -> None:
-        """Hold a request before all others."""
-        self.hold(())
-        self.held.appendleft(request)
+    def defer(self, requests: Iterable[Request]) -> None:
+        """Defer requests, after those already deferred."""
+        if self.deferred is _NOTHING:
+            self.deferred = deque()
+        self.deferred.extend(requests)
+
+    def defer_first(self, request: Request) -> None:
+        """Defer a request before all others."""
+        self.defer(())
+        self.deferred.appendleft(request)
 
 
 class ReaderLinks(ABC):
@@ -201,6 +213,10 @@ class ReaderLinks(ABC):
         """Pass on an answer to the connection or request of that number."""
 
     @abstractmethod
+    def has(self, session: int) -> bool:
+        """Whether a reader may have a connection of the session."""
+
+    @abstractmethod
     def close(self, session: int) -> None:
         """Close the session's connection, if there is one."""
 
@@ -208,16 +224,20 @@ class ReaderLinks(ABC):
 class LinkTable:
     """All links, by number and by session, and the output and closes of this pass."""
 
-    def __init__(self, frame_bytes_max: int, forget: Callable[[ClientLink], None]) -> None:
+    def __init__(
+        self,
+        frame_bytes_max: int,
+        forget: Callable[[ClientLink], None],
+        probes: Probes | None = None,
+    ) -> None:
         """`forget(link)` is called once for each link that is closed, by either end."""
         self._frame_bytes_max = frame_bytes_max
         self._forget = forget
         self.reader_links: ReaderLinks | None = None
         """None without reader processes."""
-        self.contact: Contact | None = None
+        self.probes = probes
         """None for a server without other members."""
-        self.failures: list[str] = []
-        """Errors for the operator's log."""
+        self.log = OperatorLog()
         self.counts = ServingCounts()
         self.by_id: dict[int, ClientLink] = {}
         self.by_session: dict[int, ClientLink] = {}
@@ -233,7 +253,7 @@ class LinkTable:
         self._unread: dict[int, int] = {}
         """Links with unread output -> bytes of their large replies."""
         self._long_unread: dict[int, int] = {}
-        """The links with unread output that were noted before the last `forgive_unread`."""
+        """The links with unread output that were noted before the last `age_unread`."""
         self._unread_bytes = 0
         """The sum of both."""
         self._large_taken = 0
@@ -257,9 +277,11 @@ class LinkTable:
         self.by_session[session] = link
         link.session = session
         link.timeout_ms = timeout_ms
-        if self.contact is not None and not link.is_own:
-            self.contact.note(timeout_ms)
-        return before if before is not link else None
+        if self.probes is not None and not link.is_own:
+            self.probes.on_client_connected(timeout_ms)
+        if before is link:
+            return None
+        return before
 
     def emit(self, link: ClientLink, data: bytes) -> None:
         """Add a frame for a client."""
@@ -277,29 +299,33 @@ class LinkTable:
         """Add a reply with a body of `LARGE_BYTES` or more; `reply` is the frame without it."""
         if link.bodies is _NO_BODIES:
             link.bodies = {}
-        large = LargeBody([body]) if isinstance(body, bytes) else body
+        if isinstance(body, bytes):
+            large = LargeBody([body])
+        else:
+            large = body
         link.bodies[link.sent + len(link.out)] = large
         self.emit(link, _SIZE.pack(len(reply) - FRAME_HEAD + large.size) + reply[FRAME_HEAD:])
 
-    def choke(self, link_id: int, choked: bool) -> None:
+    def set_send_buffer_full(self, link_id: int, is_full: bool) -> None:
         """Note whether a client leaves output unread.  Its large replies count until it reads
         them."""
         link = self.by_id.get(link_id)
         if link is not None:
-            link.choked = choked
-            self._note_read(link_id)
-            if choked:
+            link.send_buffer_full = is_full
+            self._forget_unread(link_id)
+            if is_full:
                 self._unread[link_id] = link.large
                 self._unread_bytes += link.large
 
-    def _note_read(self, link_id: int) -> None:
+    def _forget_unread(self, link_id: int) -> None:
         if self._unread or self._long_unread:
             self._unread_bytes -= self._unread.pop(link_id, 0) + self._long_unread.pop(link_id, 0)
 
-    def forgive_unread(self) -> None:
+    def age_unread(self) -> None:
         """Stop counting clients that have not read since the call before the last: a client that
         does not read must not hold up the others."""
-        self._long_unread, self._unread = self._unread, {}
+        self._long_unread = self._unread
+        self._unread = {}
         self._unread_bytes = sum(self._long_unread.values())
 
     def close(self, link: ClientLink) -> None:
@@ -310,7 +336,9 @@ class LinkTable:
 
     def drop_all(self) -> Iterable[ClientLink]:
         """Serve no present link any more; returns them, for `hang_up`.  `forget` is not called."""
-        links, self.by_id, self.by_session = self.by_id.values(), {}, {}
+        links = self.by_id.values()
+        self.by_id = {}
+        self.by_session = {}
         for link in links:
             link.closed = True
             self.received_by_closed += link.received
@@ -320,26 +348,25 @@ class LinkTable:
     def hang_up(self, link: ClientLink) -> None:
         """Close the connection of a link that was dropped earlier, when its output is written."""
         self._closes.append(link.id)
-        self._note_read(link.id)
+        self._forget_unread(link.id)
 
     def abandon(self, links: list[ClientLink]) -> None:
         """Close these connections without their output."""
         for link in links:
-            link.out.clear()
-            link.bodies, link.pieces = _NO_BODIES, 0
+            link.discard_output()
             self.close(link)
         self._dirty = [link for link in self._dirty if link.out]
         self.withheld = [link for link in self.withheld if link.out]
 
     def refuse(self, link: ClientLink, why: object) -> None:
         """Close a connection because of an error of its client."""
-        self.failures.append(f"closing {link.address}: {why}")
+        self.log.failure(f"closing {link.address}: {why}")
         self.close(link)
 
     def drop(self, link: ClientLink) -> None:
         """Forget a closed link."""
         link.closed = True
-        self._note_read(link.id)
+        self._forget_unread(link.id)
         self.received_by_closed += link.received
         self.sent_by_closed += link.sent
         self.by_id.pop(link.id, None)
@@ -350,7 +377,15 @@ class LinkTable:
     def heard_ms(self, session: int) -> int:
         """When the session's link here last sent something; 0 if it has none."""
         link = self.by_session.get(session)
-        return link.heard_ms if link is not None else 0
+        if link is None:
+            return 0
+        return link.heard_ms
+
+    def is_connected(self, session: int) -> bool:
+        """Whether this process or one of its readers has a connection of the session."""
+        if session in self.by_session:
+            return True
+        return self.reader_links is not None and self.reader_links.has(session)
 
     @property
     def has_output(self) -> bool:
@@ -360,18 +395,19 @@ class LinkTable:
     def discard_output(self) -> None:
         """Drop the output of all links, but not the closes."""
         for link in self._dirty + self.withheld:
-            link.out.clear()
-            link.bodies, link.pieces = _NO_BODIES, 0
-            link.wrote = False
-        self._dirty, self.withheld = [], []
+            link.discard_output()
+        self._dirty = []
+        self.withheld = []
         self.delayed = self.blocked = False
 
     def withhold_below(self, least_timeout_ms: int) -> None:
         """Call it before `take_output`: clients with a shorter session get no output, until a later
         call lets them."""
-        links, self._dirty = self._dirty, []
+        links = self._dirty
+        self._dirty = []
         if least_timeout_ms < self._least_timeout_ms:
-            links, self.withheld = self.withheld + links, []
+            links = self.withheld + links
+            self.withheld = []
         self._least_timeout_ms = least_timeout_ms
         for link in links:
             if 0 < link.timeout_ms < least_timeout_ms and not link.is_own:
@@ -381,11 +417,10 @@ class LinkTable:
 
     def take_closes(self) -> list[int]:
         """In place of `take_output` while output is withheld: the links to close that have none."""
-        return self._leave(self._closes) if self._closes else []
+        return self._postpone_closes(self._closes)
 
-    def take_output(self) -> tuple[list[tuple[int, bytes]], list[int], list[int]]:
-        """(bytes for links, the links among these that get the reply to a write, links to close)
-        since the last call.
+    def take_output(self) -> Output:
+        """The output since the last call.
 
         The output of some links may have to wait for the next call: behind that of many others, or
         if it has a large reply.  Of many links, the first and the last ones are taken: a reply does
@@ -397,12 +432,16 @@ class LinkTable:
         taken = self._dirty
         if len(taken) > LINKS_PER_PASS:  # a copy of 50,000 would take milliseconds
             half = LINKS_PER_PASS // 2
-            taken, later = taken[:half] + taken[-half:], taken
+            later = taken
+            taken = taken[:half] + taken[-half:]
             del later[-half:], later[:half]
         for link in taken:
             out = link.out
             if not link.bodies:
-                clients.append((link.id, out[0] if len(out) == 1 else b"".join(out)))
+                if len(out) == 1:
+                    clients.append((link.id, out[0]))
+                else:
+                    clients.append((link.id, b"".join(out)))
                 self.sizes.add(out, 0 if link.sent else 1)
             elif not self._take_large(link, clients):
                 waiting.append(link)
@@ -416,7 +455,8 @@ class LinkTable:
         closes = self._closes
         if waiting:
             later[:0] = waiting
-        self._dirty, self._closes = later, []
+        self._dirty = later
+        self._closes = []
         if self._dirty or self._large_taken or self.delayed or self.withheld:
             self.blocked = bool(waiting) and self._unread_bytes >= LARGE_BYTES_UNREAD
             if self.blocked:
@@ -424,7 +464,7 @@ class LinkTable:
             else:
                 self.delayed = bool(self._dirty)
             self._large_taken = 0
-            closes = self._leave(closes) if closes else []
+            closes = self._postpone_closes(closes)
         return clients, updated, closes
 
     def _count_sent(self, link: ClientLink, count: int) -> None:
@@ -432,8 +472,10 @@ class LinkTable:
         if link.closed:
             self.sent_by_closed += count
 
-    def _leave(self, closes: list[int]) -> list[int]:
+    def _postpone_closes(self, closes: list[int]) -> list[int]:
         """Keep the closes of links that still have output; returns the others."""
+        if not closes:
+            return []
         stay = {link.id for link in self._dirty + self.withheld}
         self._closes = [number for number in closes if number in stay]
         return [number for number in closes if number not in stay]
@@ -442,7 +484,7 @@ class LinkTable:
         """Take the output of a link with large replies; False if some of it has to wait."""
         if self._large_taken >= LARGE_BYTES_PER_PASS or self._unread_bytes >= LARGE_BYTES_UNREAD:
             return False
-        link.large = sum([each.size for each in link.bodies.values()])
+        link.large = sum([large.size for large in link.bodies.values()])
         frames: list[bytes] = []
         for position, frame in enumerate(link.out):
             number = link.sent + position
@@ -463,7 +505,9 @@ class LinkTable:
             if not link.pieces:
                 del link.bodies[number]
             if link.pieces or (link.bodies and self._large_taken >= LARGE_BYTES_PER_PASS):
-                whole = position if link.pieces else position + 1
+                whole = position
+                if not link.pieces:
+                    whole += 1
                 self._count_sent(link, whole)
                 del link.out[:whole]
                 return False

@@ -62,7 +62,7 @@ class LongReads:
         turn."""
         if not self._take_step(link, request, self._begin(link, request)):
             link.queue.append(Waiting(link, request, _READING, 0))
-            link.barred = True
+            link.awaits_barrier = True
             self.waiting[link.id] = link
 
     def _begin(self, link: ClientLink, request: Request) -> Steps[Body]:

@@ -11,7 +11,7 @@ and xid, because clients restart their xids on every connection.
 from dataclasses import dataclass
 from typing import Final
 
-from zkpy.wire import operations, records
+from zkpy.wire import operations, records, request_numbers
 from zkpy.wire.client import Request
 from zkpy.wire.codes import OpCode
 from zkpy.wire.txn import NO_NUMBER, TxnHeader
@@ -119,8 +119,9 @@ class Outstanding:
 
     def find(self, header: TxnHeader) -> Waiting | None:
         """As `match`, but the request stays outstanding."""
-        is_own = header.origin == self.server and header.incarnation == self.incarnation
-        return self._get(abs(header.number)) if is_own else None
+        if header.origin != self.server or header.incarnation != self.incarnation:
+            return None
+        return self._get(request_numbers.original(header.number))
 
     def _get(self, number: int) -> Waiting | None:
         waiting = self._slots[number & _SLOT]
@@ -139,11 +140,8 @@ class Outstanding:
         return waiting
 
     def take(self, number: int) -> Waiting | None:
-        """The request with this forward number; None if its connection is closed.
-
-        A write of a local session travels with the negative of its number."""
-        if number < 0:
-            number = -number
+        """The request with this forward number; None if its connection is closed."""
+        number = request_numbers.original(number)
         waiting = self._remove(number)
         if waiting is None:
             self.bytes -= self._orphans.pop(number, 0)

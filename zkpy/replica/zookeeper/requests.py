@@ -5,7 +5,8 @@ and come back as applied transactions, or by `refused`, `closed` and `synced`.  
 write of its connection waits in the connection's queue until that write is answered (C2).
 
 Some requests are barriers: later ones of the connection are not even examined before they are
-answered.  The later requests wait in `held`, like requests beyond the connection's share of a pass.
+answered.  The later requests wait in `deferred`, like requests beyond the connection's share of a
+pass.
 """
 
 from collections import deque
@@ -20,7 +21,6 @@ from zkpy.base.limits import Limits
 from zkpy.base.steps import TimeSlice
 from zkpy.replica.backend import Upstream
 from zkpy.replica.keys.requests import KeyRequests
-from zkpy.replica.keys.roles import FIRST_KEYS_NUMBER
 from zkpy.replica.zookeeper.audit import Audit
 from zkpy.replica.zookeeper.authentication import Authentication
 from zkpy.replica.zookeeper.links import LARGE_BYTES, LINKS_PER_PASS, Body, ClientLink, LinkTable
@@ -30,7 +30,7 @@ from zkpy.replica.zookeeper.outstanding import Outstanding, Waiting
 from zkpy.replica.zookeeper.reads import Reads, take_watches
 from zkpy.replica.zookeeper.watch_events import WATCHES_AT_ONCE, WatchEvents
 from zkpy.state.apply import Applied, ReplicatedState
-from zkpy.wire import forwarding
+from zkpy.wire import forwarding, request_numbers
 from zkpy.wire.client import Event, Request, encode_reply
 from zkpy.wire.codes import XID_PING, ErrorCode, OpCode
 from zkpy.wire.records import SetWatches, SetWatches2, SyncRequest
@@ -62,7 +62,7 @@ _COSTLY: Final = (int(OpCode.GET_ACL), *_LONG)
 """Requests of which a connection may have only one waiting for a write, since all that wait for a
 write are answered at once."""
 _WAIT: Final = 1 << 32
-"""The opcode of `hold_back`'s requests, which no client can send.  Their xid is a zxid."""
+"""The opcode of `await_backlog`'s requests, which no client can send.  Their xid is a zxid."""
 
 
 class Requests:
@@ -84,7 +84,7 @@ class Requests:
         self._share_bytes_max = limits.share_bytes_max
         self._bytes_max = limits.outstanding_bytes_max
         """While outstanding writes have more bytes than this, new requests wait."""
-        self._gate_bytes = self._bytes_max
+        self._throttle_bytes = self._bytes_max
         """`_bytes_max`, or 0 when this pass has taken enough writes.  So one comparison tells that
         a request need not wait."""
         self._taken_bytes = 0
@@ -100,15 +100,15 @@ class Requests:
         self.outstanding = outstanding
         self.keys: KeyRequests | None = None
         """Requests on keys, whose answers arrive here, too."""
-        self.resting: dict[int, ClientLink] = {}
-        """Connections with held requests for the next pass that may serve them."""
+        self.run_queue: dict[int, ClientLink] = {}
+        """Connections with deferred requests for the next pass that may serve them."""
 
     def enter(self, state: ReplicatedState, upstream: Upstream) -> None:
         """Begin a role, when all connections of the one before are closed."""
         self._state = state
         self._reads = Reads(state, self._events.watches)
         self.long_reads.enter(state, self._reads)
-        self.coming = 0
+        self.backlog_zxid = 0
         """In a reader process: the last zxid of its backlog, which other readers may have shown."""
         self._next_read_zxid = 0
         """The next long read begins when this is applied."""
@@ -119,9 +119,9 @@ class Requests:
         self.confirmed: deque[tuple[int, int]] = deque()
         """(barrier, number) of syncs, which end when the barrier is applied here."""
         self._finishing = False
-        self.resting = {}
+        self.run_queue = {}
 
-    def hold(self, upstream: Upstream) -> None:
+    def suspend(self, upstream: Upstream) -> None:
         """The leader is lost, and the connections stay.  The barrier of a sync may never be
         committed, so syncs are asked again, too."""
         self._upstream = upstream
@@ -132,22 +132,23 @@ class Requests:
         self._upstream = upstream
         outstanding = self.outstanding
         for waiting in outstanding.start_again():
-            link, request, number = waiting.link, waiting.request, waiting.number
+            link = waiting.link
+            number = waiting.number
             assert isinstance(link, ClientLink)
             if link.closed:  # by the answer to an earlier request
                 outstanding.take(number)
             elif waiting.is_write:
-                self._submit(link, request, number)
+                self._submit(link, waiting.request, number)
             else:
                 upstream.sync(number)
         if self._audit is not None:
             self._audit.log_orphans_as_unknown(outstanding)
 
     def forget(self, link: ClientLink) -> None:
-        self.resting.pop(link.id, None)
+        self.run_queue.pop(link.id, None)
         self.long_reads.forget(link)
         self.outstanding.forget(link)
-        link.held.clear()
+        link.deferred.clear()
 
     def forget_lists(self) -> None:
         """Free the memory of long lists of children, which are kept for other clients."""
@@ -162,30 +163,39 @@ class Requests:
         count = len(events)
         link.received += count
         if count > _BURST or (count > 1 and len(data) > _BURST_BYTES):
-            link.hold(events)  # type: ignore[arg-type]  # after the handshake, all are requests
+            link.defer(events)  # type: ignore[arg-type]  # after the handshake, all are requests
             self._time_slice.start()
-            self._resume(link)
-            if link.held:  # no ping waits with them (C2)
-                link.held = deque([one for one in link.held if not self._answers_ping(link, one)])
+            self._drain(link)
+            if link.deferred:
+                self._answer_deferred_pings(link)
         else:
             self._take_each(link, events)
         if count:
             last = events[-1]
             assert type(last) is Request
-            link.last_opcode, link.last_xid = last.opcode, last.xid
+            link.last_opcode = last.opcode
+            link.last_xid = last.xid
         if connection.error is not None and not link.closed:
             self._links.refuse(link, connection.error)
+
+    def _answer_deferred_pings(self, link: ClientLink) -> None:
+        """A ping never waits (C2)."""
+        others: deque[Request] = deque()
+        for request in link.deferred:
+            if not self._answer_if_ping(link, request):
+                others.append(request)
+        link.deferred = others
 
     def _take_each(self, link: ClientLink, events: list[Event]) -> None:
         for event in events:
             assert type(event) is Request
-            if link.held or link.barred:
-                if not self._answers_ping(link, event):
-                    link.hold([event])
-            elif self.outstanding.bytes > self._gate_bytes and not self._may_pass(link, event):
-                if not self._answers_ping(link, event):
-                    link.hold([event])
-                    self.resting[link.id] = link
+            if link.deferred or link.awaits_barrier:
+                if not self._answer_if_ping(link, event):
+                    link.defer([event])
+            elif self.outstanding.bytes > self._throttle_bytes and not self._may_pass(link, event):
+                if not self._answer_if_ping(link, event):
+                    link.defer([event])
+                    self.run_queue[link.id] = link
             else:
                 self._on_request(link, event)
             if link.closed:
@@ -194,47 +204,58 @@ class Requests:
     def is_overloaded(self, link: ClientLink) -> bool:
         """Whether too many writes are outstanding, or too many requests of this link wait."""
         return (
-            len(link.queue) + len(link.held) > self._waiting_max
+            len(link.queue) + len(link.deferred) > self._waiting_max
             or len(self.outstanding) > self._outstanding_max
             or self.outstanding.bytes > self._bytes_max
         )
 
-    def _resume(self, link: ClientLink) -> None:
-        """Serve held requests, up to a barrier or this link's share of the pass.
+    def _drain(self, link: ClientLink) -> None:
+        """Serve deferred requests, up to a barrier or this link's share of the pass.
 
         A few kilobytes of requests can ask for gigabytes of replies; with the share, other clients
         wait only for a part of them.  The work is a loop without recursion: where syncs or
         reconfigs are refused at once, a barrier ends while it is being set, and the next one may
-        be held behind it.
+        be deferred behind it.
         """
-        if not link.resuming:
-            link.resuming = True
-            self._serve_held(link)
-            link.resuming = False
+        if not link.is_draining:
+            link.is_draining = True
+            self._serve_deferred(link)
+            link.is_draining = False
 
-    def _serve_held(self, link: ClientLink) -> None:
-        held, out, size, count = link.held, link.out, 0, 0
-        while held and not link.barred and not link.closed and link.id not in self.resting:
-            is_gated = self.outstanding.bytes > self._gate_bytes
-            if self._has_enough(link) or (is_gated and not self._may_pass(link, held[0])):
-                self.resting[link.id] = link
+    def _serve_deferred(self, link: ClientLink) -> None:
+        deferred = link.deferred
+        out = link.out
+        size = 0
+        count = 0
+        while (
+            deferred
+            and not link.awaits_barrier
+            and not link.closed
+            and link.id not in self.run_queue
+        ):
+            is_throttled = self.outstanding.bytes > self._throttle_bytes
+            if self._awaits_own_writes(link) or (
+                is_throttled and not self._may_pass(link, deferred[0])
+            ):
+                self.run_queue[link.id] = link
                 return
-            request = held.popleft()
+            request = deferred.popleft()
             self._on_request(link, request)
-            size += read_i32_be(out[-1], 0) if out else 0
+            if out:
+                size += read_i32_be(out[-1], 0)
             count += 1
-            is_late = self._time_slice.is_up(1, request.size) and len(held) > 0
+            is_late = self._time_slice.is_up(1, request.size) and len(deferred) > 0
             if is_late or size > self._share_bytes_max or count >= REQUESTS_AT_ONCE:
-                self.resting[link.id] = link
+                self.run_queue[link.id] = link
                 return
 
-    def _has_enough(self, link: ClientLink) -> bool:
-        """Whether the link's held requests wait for its earlier writes.  More writes would overload
-        the server, which then stops reading from other clients, too."""
+    def _awaits_own_writes(self, link: ClientLink) -> bool:
+        """Whether the link's deferred requests wait for its earlier writes.  More writes would
+        overload the server, which then stops reading from other clients, too."""
         return bool(link.queue) and len(self.outstanding) >= self._outstanding_max
 
     def _may_pass(self, link: ClientLink, request: Request) -> bool:
-        """Whether a request is served although the gate is closed for the writes of this pass."""
+        """Whether a request is served although the writes of this pass are throttled."""
         if link.queue and self.outstanding.bytes > self._bytes_max:
             return False
         op = OPS.get(request.opcode)
@@ -242,64 +263,69 @@ class Requests:
 
     @property
     def has_work(self) -> bool:
-        """Whether the next pass can serve held requests or long reads."""
+        """Whether the next pass can serve deferred requests or long reads."""
         if self.long_reads.waiting:
             return True
-        if not self.resting or self.outstanding.bytes > self._bytes_max:
+        if not self.run_queue or self.outstanding.bytes > self._bytes_max:
             return False
-        return any(not link.choked and not self._has_enough(link) for link in self.resting.values())
+        return any(
+            not link.send_buffer_full and not self._awaits_own_writes(link)
+            for link in self.run_queue.values()
+        )
 
     def begin_pass(self) -> None:
         self._taken_bytes = 0
-        if not self._gate_bytes:
-            self._gate_bytes = self._bytes_max
-        if self.resting:
-            self._serve_resting()
+        if not self._throttle_bytes:
+            self._throttle_bytes = self._bytes_max
+        if self.run_queue:
+            self._serve_run_queue()
 
-    def _serve_resting(self) -> None:
-        """Serve held requests, in a new pass, of clients that read their replies.  If thousands
+    def _serve_run_queue(self) -> None:
+        """Serve deferred requests, in a new pass, of clients that read their replies.  If thousands
         of connections wait, they take turns."""
         if self.outstanding.bytes > self._bytes_max:
             return
-        resting = list(islice(self.resting.values(), LINKS_PER_PASS))
+        next_links = list(islice(self.run_queue.values(), LINKS_PER_PASS))
         had_room: list[int] = []
         self._time_slice.start()
-        for link in resting:
+        for link in next_links:
             if self._time_slice.is_up(0, 0):
                 break
-            self.resting.pop(link.id, None)
-            is_open = self._gate_bytes != 0 and self.outstanding.bytes <= self._bytes_max
+            self.run_queue.pop(link.id, None)
+            is_open = self._throttle_bytes != 0 and self.outstanding.bytes <= self._bytes_max
             if is_open and len(self.outstanding) < self._outstanding_max:
                 had_room.append(link.id)
-            if link.choked:
-                self.resting[link.id] = link
+            if link.send_buffer_full:
+                self.run_queue[link.id] = link
             else:
-                self._resume(link)
+                self._drain(link)
         for link_id in had_room:  # they come last next time, or two clients could keep all places
-            if link_id in self.resting:
-                self.resting[link_id] = self.resting.pop(link_id)
+            if link_id in self.run_queue:
+                self.run_queue[link_id] = self.run_queue.pop(link_id)
 
     # --- while entries wait that clients may have seen elsewhere
 
     def expect(self, zxid: int) -> None:
-        self.coming = max(self.coming, zxid)
+        self.backlog_zxid = max(self.backlog_zxid, zxid)
 
-    def hold_back(self, link: ClientLink) -> None:
-        """The requests that the connection sends from now on wait for `coming`, except pings and
-        writes.  They do not wait for later entries, of which there may always be more."""
-        if self.coming > self._state.zxid:
-            link.hold([Request(self.coming, _WAIT, None)])
-            self.resting[link.id] = link
+    def await_backlog(self, link: ClientLink) -> None:
+        """The requests that the connection sends from now on wait for `backlog_zxid`, except pings
+        and writes.  They do not wait for later entries, of which there may always be more."""
+        if self.backlog_zxid > self._state.zxid:
+            link.defer([Request(self.backlog_zxid, _WAIT, None)])
+            self.run_queue[link.id] = link
 
     def _wait(self, link: ClientLink, request: Request) -> None:
-        """Hold the connection's next request until the zxid of this wait is applied.
+        """Defer the connection's next request until the zxid of this wait is applied.
 
         A write does not wait, or it would be lost if its client left.  Its answer comes behind that
         zxid anyway, and later reads wait for the answer."""
-        opcode = link.held[0].opcode if link.held else _WAIT
+        if not link.deferred:
+            return
+        opcode = link.deferred[0].opcode
         is_write = opcode in OPS and OPS[opcode].work is _WRITE
         if opcode != _WAIT and not is_write and request.xid > self._state.zxid:
-            self._put_off(link, request)
+            self._defer_to_next_pass(link, request)
 
     # --- long reads
 
@@ -317,10 +343,10 @@ class Requests:
             self.long_reads.read_more()
 
     def _after_long_read(self, link: ClientLink) -> None:
-        self._next_read_zxid = self.coming
-        if link.choked and link.held:  # each of them may be another long read
-            self.resting[link.id] = link
-        self._go_on(link)
+        self._next_read_zxid = self.backlog_zxid
+        if link.send_buffer_full and link.deferred:  # each of them may be another long read
+            self.run_queue[link.id] = link
+        self._advance_queue(link)
 
     # --- one request
 
@@ -334,10 +360,10 @@ class Requests:
         elif op is not None and op.work is _WRITE:
             self.write(link, request)
         elif link.queue and request.opcode != OpCode.SYNC and request.opcode != _WAIT:
-            if self._answers_ping(link, request):
+            if self._answer_if_ping(link, request):
                 return
             self.outstanding.admit_read(link, request)
-            link.barred = (
+            link.awaits_barrier = (
                 op is None
                 or request.opcode in _BARRIERS
                 or request.opcode in _COSTLY
@@ -346,12 +372,12 @@ class Requests:
         else:
             self._serve_local(link, request)
 
-    def _put_off(self, link: ClientLink, request: Request) -> None:
+    def _defer_to_next_pass(self, link: ClientLink, request: Request) -> None:
         """Go on with a request in the next pass."""
-        link.hold_first(request)
-        self.resting[link.id] = link
+        link.defer_first(request)
+        self.run_queue[link.id] = link
 
-    def _answers_ping(self, link: ClientLink, request: Request) -> bool:
+    def _answer_if_ping(self, link: ClientLink, request: Request) -> bool:
         """Answer a ping before the requests that wait; returns whether the request is one.
 
         Behind a write that a slow disk or a missing quorum holds up, its client would take this
@@ -380,34 +406,35 @@ class Requests:
         number = self.outstanding.admit_write(link, request)
         self._taken_bytes += request.size
         if self._taken_bytes + request.size > WRITE_BYTES_PER_PASS:
-            self._gate_bytes = 0
+            self._throttle_bytes = 0
         if self._audit is not None:
             self._audit.begin(number, link, request)
         # A reconfig may have to wait at the leader, and later requests must not overtake it.
-        link.barred = request.opcode == _RECONFIG
+        link.awaits_barrier = request.opcode == _RECONFIG
         self._submit(link, request, number)
 
     def _submit(self, link: ClientLink, request: Request, number: int) -> None:
         outstanding = self.outstanding
         if link.is_brief:  # this server vouches for the session, as for a local one
-            number = -number
+            number = request_numbers.for_local_session(number)
         header = TxnHeader(
             link.session, request.xid, outstanding.server, outstanding.incarnation, number, 0
         )
         self._upstream.submit(header, request.opcode, request.body, link.identities)
 
-    def _go_on(self, link: ClientLink) -> None:
+    def _advance_queue(self, link: ClientLink) -> None:
         """The head of the queue is answered: answer the requests that only waited for it.
 
         No request is queued behind a barrier, so the barrier ends when the queue is empty.
         """
         self._serve_waiting(link)
-        if link.barred and not link.queue:
-            link.barred = False
-            self._resume(link)
+        if link.awaits_barrier and not link.queue:
+            link.awaits_barrier = False
+            self._drain(link)
 
     def _serve_waiting(self, link: ClientLink) -> None:
-        queue, count = link.queue, 0
+        queue = link.queue
+        count = 0
         while count < len(queue) and queue[count].number == NO_NUMBER:
             count += 1
         served = queue[:count]
@@ -454,33 +481,33 @@ class Requests:
         some, has_more = take_watches(body, WATCHES_AT_ONCE)
         self._events.notify(self._reads.set_watches(link, some), -1, {})
         if has_more:
-            self._put_off(link, request)
+            self._defer_to_next_pass(link, request)
         else:
             self._links.emit(link, encode_reply(request.xid, self._state.zxid, 0))
 
     def _sync(self, link: ClientLink, request: Request) -> None:
         """Answer when all earlier proposals are applied here.
 
-        Later requests of the client are held back, and not even forwarded: a read behind the sync
+        Later requests of the client are deferred, and not even forwarded: a read behind the sync
         is answered after it, and must not then show a later write of its own connection (C2); nor
         may that write, applied meanwhile, be answered with a lower zxid than the read (C3).
         """
         number = self.outstanding.admit_write(link, request)
-        link.barred = True
+        link.awaits_barrier = True
         self._upstream.sync(number)
 
     # --- answers of the present role
 
     def synced(self, number: int, barrier: int) -> None:
         """A quorum has confirmed the leader: the sync is done when `barrier` is applied here."""
-        if number >= 0:
+        if not request_numbers.is_probe(number):
             self.confirmed.append((barrier, number))
             self.finish_syncs()
-        elif self._links.contact is not None:
-            self._links.contact.confirm(number)
+        elif self._links.probes is not None:
+            self._links.probes.on_answer(number)
 
     def finish_syncs(self) -> None:
-        """A loop without recursion, because the next sync may be held behind this one."""
+        """A loop without recursion, because the next sync may be deferred behind this one."""
         if self._finishing:
             return
         self._finishing = True
@@ -496,25 +523,26 @@ class Requests:
 
     def _answer_sync(self, waiting: Waiting) -> None:
         """With the present zxid, not the barrier: a ping may have shown a later one (C3)."""
-        link, body = waiting.link, waiting.request.body
+        link = waiting.link
+        body = waiting.request.body
         assert isinstance(link, ClientLink) and link.queue[0] is waiting
         assert isinstance(body, SyncRequest)
         link.queue.pop(0)
         reply = encode_reply(waiting.request.xid, self._state.zxid, 0, body.encode())
         self._links.emit(link, reply)
-        self._go_on(link)
+        self._advance_queue(link)
 
     def closed(self, number: int) -> None:
         """The session with that closeSession is closed without a transaction."""
-        self._settle(number, 0)
+        self._finish_without_txn(number, 0)
 
     def refused(self, number: int, code: int) -> None:
         """The write or sync with that number is refused without a log entry."""
         if self._audit is not None:
             self._audit.refused(number)
-        self._settle(number, code or int(ErrorCode.SYSTEM_ERROR))
+        self._finish_without_txn(number, code or int(ErrorCode.SYSTEM_ERROR))
 
-    def _settle(self, number: int, refusal: int) -> None:
+    def _finish_without_txn(self, number: int, refusal: int) -> None:
         """Answer the request in its turn: earlier ones may still be outstanding."""
         waiting = self.outstanding.take(number)
         if waiting is None:  # its connection is gone, or elsewhere
@@ -529,18 +557,20 @@ class Requests:
             self._links.counts.ops_throttled += 1
             refusal = int(ErrorCode.SYSTEM_ERROR)
         waiting.refusal = refusal
-        self._go_on(link)
+        self._advance_queue(link)
 
     def _answer_elsewhere(self, number: int, message: forwarding.Message) -> None:
         """Pass on an answer for which no connection of this process waits."""
-        if number > FIRST_KEYS_NUMBER and self.keys is not None and self.keys.owns(number):
+        if request_numbers.is_for_keys(number) and self.keys is not None and self.keys.owns(number):
             self.keys.answer(number, message)
         elif self._links.reader_links is not None:
             self._links.reader_links.answer(number, message)
 
     def applied(self, waiting: Waiting, applied: Applied, zxid: int) -> None:
         """Answer a write, then the reads that waited for exactly this state."""
-        link, request, queue = waiting.link, waiting.request, waiting.link.queue
+        link = waiting.link
+        request = waiting.request
+        queue = link.queue
         assert isinstance(link, ClientLink) and queue[0] is waiting
         queue.pop(0)
         link.wrote = True
@@ -551,8 +581,8 @@ class Requests:
             self._links.emit_error(link, request.xid, zxid, applied.error)
         else:
             self._links.close(link)  # without a reply: the client may be served elsewhere
-        if queue or link.held or link.barred:
-            self._go_on(link)
+        if queue or link.deferred or link.awaits_barrier:
+            self._advance_queue(link)
 
 
 _LOCAL: Final[dict[int, Callable[[Requests, ClientLink, Request], None]]] = {

@@ -92,7 +92,7 @@ class WatchEvents:
         keep their sessions, and catch up as after any lost connection.
 
         The end of a session has no such limit, because no client could send a shorter one.  The
-        leader bounds its size (`replica.leader.session_ends`)."""
+        leader bounds its size (`replica.sessions.stepwise_close`)."""
         watches_before = self.watches.count
         if ends_session:
             budget = ALL
@@ -117,7 +117,7 @@ class WatchEvents:
         for link in flooded:
             links.close(link)
         if flooded:
-            links.failures.append(
+            links.log.failure(
                 f"closing the connections of {len(flooded)} watchers, because one transaction has "
                 f"more work than {self._events_max:,} plain events: send shorter multis, or raise "
                 "maxRequestWork"

@@ -3,10 +3,10 @@
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from zkpy.replica.leader.expiry import (
+from zkpy.replica.sessions.expiry_queue import (
     DUE_AT_ONCE,
     INHERITED_AT_ONCE,
-    SessionExpiry,
+    ExpiryQueue,
 )
 
 TICK = 1000
@@ -18,7 +18,7 @@ def heard_nothing(session):
 
 
 def due(expiry, now):
-    return expiry.due(now, heard_nothing)
+    return expiry.take_due(now, heard_nothing)
 
 
 def count_tracked(expiry):
@@ -27,14 +27,14 @@ def count_tracked(expiry):
 
 def test_live_sessions_do_not_use_up_the_share_of_those_that_expire():
     """A busy leader has few passes in a second, and thousands of sessions in a tick."""
-    expiry, last = SessionExpiry(TICK), 10 * DUE_AT_ONCE
+    expiry, last = ExpiryQueue(TICK), 10 * DUE_AT_ONCE
     for session in range(1, last + 1):
         expiry.track(session, TICK, 1, 0)
-    assert expiry.due(2 * TICK, lambda session: 0 if session == last else 2 * TICK) == [last]
+    assert expiry.take_due(2 * TICK, lambda session: 0 if session == last else 2 * TICK) == [last]
 
 
 def test_deadline_is_rounded_up_to_the_next_tick():
-    expiry = SessionExpiry(TICK)
+    expiry = ExpiryQueue(TICK)
     assert expiry.deadline() is None
     expiry.track(ANN, 2500, 1, 100)
     assert expiry.deadline() == 3000
@@ -45,13 +45,13 @@ def test_deadline_is_rounded_up_to_the_next_tick():
 
 def test_deadline_on_a_tick_is_the_next_one():
     """(t / tick + 1) * tick, as ZooKeeper's ExpiryQueue rounds."""
-    expiry = SessionExpiry(TICK)
+    expiry = ExpiryQueue(TICK)
     expiry.track(ANN, 2000, 1, 0)
     assert expiry.deadline() == 3000
 
 
 def test_session_expires_once_and_is_not_tracked_then():
-    expiry = SessionExpiry(TICK)
+    expiry = ExpiryQueue(TICK)
     expiry.track(ANN, 500, 1, 0)
     expiry.track(BOB, 5000, 2, 0)
     assert due(expiry, 1000) == [ANN]
@@ -62,7 +62,7 @@ def test_session_expires_once_and_is_not_tracked_then():
 
 
 def test_touch_moves_the_deadline_forward_only():
-    expiry = SessionExpiry(TICK)
+    expiry = ExpiryQueue(TICK)
     expiry.track(ANN, 1500, 1, 0)
     expiry.touch(ANN, 900)
     expiry.touch(ANN, 300)  # a late report of a learner
@@ -72,30 +72,30 @@ def test_touch_moves_the_deadline_forward_only():
 
 
 def test_touch_of_an_unknown_session_does_nothing():
-    expiry = SessionExpiry(TICK)
+    expiry = ExpiryQueue(TICK)
     expiry.touch(ANN, 5)
     assert (ANN in expiry, expiry.deadline()) == (False, None)
 
 
 def test_a_session_heard_by_its_own_connection_does_not_expire():
-    expiry = SessionExpiry(TICK)
+    expiry = ExpiryQueue(TICK)
     expiry.track(ANN, 1500, 1, 0)
-    assert expiry.due(2000, lambda session: 1900) == []
+    assert expiry.take_due(2000, lambda session: 1900) == []
     assert expiry.deadline() == 4000
-    assert expiry.due(4000, lambda session: 1900) == [ANN]
+    assert expiry.take_due(4000, lambda session: 1900) == [ANN]
 
 
 def test_connection_is_asked_only_when_a_bucket_is_due():
-    expiry = SessionExpiry(TICK)
+    expiry = ExpiryQueue(TICK)
     expiry.track(ANN, 1500, 1, 0)
     asked = []
     for now in (0, 1000, 1999):
-        expiry.due(now, lambda session: asked.append(session) or 0)
+        expiry.take_due(now, lambda session: asked.append(session) or 0)
     assert asked == []
 
 
 def test_a_pause_of_the_server_expires_no_session():
-    expiry = SessionExpiry(TICK)
+    expiry = ExpiryQueue(TICK)
     expiry.track(ANN, 1500, 1, 0)
     expiry.extend(60_000, heard_nothing)
     assert due(expiry, 61_000) == []
@@ -103,19 +103,19 @@ def test_a_pause_of_the_server_expires_no_session():
 
 
 def test_a_pause_extends_the_time_heard_by_connections():
-    expiry = SessionExpiry(TICK)
+    expiry = ExpiryQueue(TICK)
     expiry.track(ANN, 4000, 1, 0)
     expiry.extend(2000, lambda session: 3000)
-    assert expiry.due(8000, lambda session: 3000) == []
+    assert expiry.take_due(8000, lambda session: 3000) == []
     assert expiry.deadline() == 10_000
-    assert expiry.due(10_000, lambda session: 3000) == [ANN]
+    assert expiry.take_due(10_000, lambda session: 3000) == [ANN]
 
 
 MANY = range(1, 2000)
 
 
 def tracking_many():
-    expiry = SessionExpiry(TICK)
+    expiry = ExpiryQueue(TICK)
     for session in MANY:
         expiry.track(session, 4000, 1, 0)
     return expiry
@@ -124,7 +124,7 @@ def tracking_many():
 def expire(expiry, now, heard=heard_nothing):
     expired = []
     while (deadline := expiry.deadline()) is not None and deadline <= now:
-        expired += expiry.due(now, heard)
+        expired += expiry.take_due(now, heard)
     return expired
 
 
@@ -149,7 +149,7 @@ def test_a_second_pause_adds_to_the_first():
 
 
 def test_forgotten_session_never_expires():
-    expiry = SessionExpiry(TICK)
+    expiry = ExpiryQueue(TICK)
     expiry.track(ANN, 500, 1, 0)
     expiry.forget(ANN)
     expiry.forget(BOB)
@@ -158,7 +158,7 @@ def test_forgotten_session_never_expires():
 
 def test_closed_sessions_leave_no_memory():
     """They leave at once, because a timeout may last days."""
-    expiry = SessionExpiry(TICK)
+    expiry = ExpiryQueue(TICK)
     expiry.track(ANN, 86_400_000, 1, 0)
     for session in range(10, 1010):
         expiry.track(session, 86_400_000, 1, session)
@@ -169,7 +169,7 @@ def test_closed_sessions_leave_no_memory():
 
 
 def test_a_session_tracked_again_has_its_full_timeout():
-    expiry = SessionExpiry(TICK)
+    expiry = ExpiryQueue(TICK)
     expiry.track(ANN, 500, 1, 0)
     expiry.track(ANN, 4500, 2, 900)
     assert due(expiry, 1000) == []
@@ -179,7 +179,7 @@ def test_a_session_tracked_again_has_its_full_timeout():
 
 
 def test_session_can_move_to_another_owner():
-    expiry = SessionExpiry(TICK)
+    expiry = ExpiryQueue(TICK)
     expiry.track(ANN, 500, 1, 0)
     assert expiry.owner_of(ANN) == 1
     expiry.track(ANN, 500, 3, 0)
@@ -188,7 +188,7 @@ def test_session_can_move_to_another_owner():
 
 
 def test_listing_by_deadline_omits_closed_sessions():
-    expiry = SessionExpiry(TICK)
+    expiry = ExpiryQueue(TICK)
     expiry.track(ANN, 4500, 1, 0)
     expiry.track(BOB, 500, 1, 0)
     expiry.track(3, 4600, 1, 0)
@@ -198,7 +198,7 @@ def test_listing_by_deadline_omits_closed_sessions():
 
 def inheriting(count):
     timeouts = dict.fromkeys(range(1, count + 1), 1500)
-    expiry = SessionExpiry(TICK)
+    expiry = ExpiryQueue(TICK)
     expiry.inherit(list(timeouts), timeouts.get, 0)
     return expiry, timeouts
 
@@ -248,7 +248,7 @@ ACTIONS = st.one_of(
 @given(st.lists(ACTIONS, min_size=10, max_size=60))
 def test_sessions_expire_within_one_tick_of_their_deadline(actions):
     """Compared with a plain table: session -> (last heard from, timeout)."""
-    expiry = SessionExpiry(TICK)
+    expiry = ExpiryQueue(TICK)
     table = {}
     now = 10_000
     for action, session, value in actions:

@@ -24,15 +24,17 @@ from typing import Final
 
 from zkpy.base.limits import Limits
 from zkpy.replica.backend import Backend, Upstream
-from zkpy.replica.leader.expiry import SessionExpiry
 from zkpy.replica.leader.prepare import makes_ephemeral
+from zkpy.replica.sessions.expiry_queue import ExpiryQueue
+from zkpy.replica.zookeeper.handshake import Handshakes
 from zkpy.replica.zookeeper.links import ClientLink, LinkTable
 from zkpy.replica.zookeeper.requests import Requests
 from zkpy.state.apply import ReplicatedState
 from zkpy.state.sessions import PASSWORD_BYTES, password_of
 from zkpy.state.size import SESSION_BYTES
+from zkpy.wire import request_numbers
 from zkpy.wire.codes import OpCode
-from zkpy.wire.forwarding import Identities
+from zkpy.wire.forwarding import EXPIRED, Identities
 from zkpy.wire.records import OpenSession
 from zkpy.wire.txn import NO_NUMBER, TxnHeader
 
@@ -66,21 +68,21 @@ class LocalSessions(Upstream):
         rng: random.Random,
         links: LinkTable,
         requests: Requests,
-        notices: list[str],
+        handshakes: Handshakes,
     ) -> None:
         self._rules = rules
         self._server_id = server_id
         self._rng = rng
         self._links = links
         self._requests = requests
-        self._notices = notices
+        self._handshakes = handshakes
         self._sessions: dict[int, _Session] = {}
         self._upgraded: dict[int, _Session] = {}
         """Sessions that became global in this role, until they are closed."""
         self._sessions_max = limits.data.client_bytes // MEMORY_PARTS // SESSION_BYTES
         """Further sessions are global ones, which count as stored data.  0: no limit."""
         self._tick_ms = limits.tick_ms
-        self._expiry = SessionExpiry(limits.tick_ms)
+        self._expiry = ExpiryQueue(limits.tick_ms)
 
     def __len__(self) -> int:
         return len(self._sessions)
@@ -96,20 +98,23 @@ class LocalSessions(Upstream):
         self._serving = serving
         if serving:
             # The log in force has their outcome; an upgrade that it lacks was lost with its leader.
-            self._upgraded, self._expiry = {}, SessionExpiry(self._tick_ms)
+            self._upgraded = {}
+            self._expiry = ExpiryQueue(self._tick_ms)
             self._expiry.inherit(list(self._sessions), self._timeout_of, backend.now)
 
     def _timeout_of(self, session: int) -> int | None:
-        held = self._sessions.get(session)
-        return None if held is None else held.timeout_ms
+        local = self._sessions.get(session)
+        if local is None:
+            return None
+        return local.timeout_ms
 
     # --- begin and end
 
-    def open(self, link: ClientLink, timeout_ms: int) -> bytes | None:
+    def open_local_session(self, link: ClientLink, timeout_ms: int) -> bytes | None:
         # Without a quorum, the session ends with this connection.  Sessions of the server's own
         # connections have to be known to all members.
         if not self._serving or link.is_own or 0 < self._sessions_max <= len(self._sessions):
-            return self._backend.open(link, timeout_ms)
+            return self._backend.open_local_session(link, timeout_ms)
         link.is_local = True
         if self._rules.zookeeper_passwords:
             password = password_of(link.session)
@@ -119,22 +124,25 @@ class LocalSessions(Upstream):
         self._expiry.track(link.session, timeout_ms, self._server_id, link.heard_ms)
         return password
 
-    def claim(self, link: ClientLink, session: int) -> int | None:
-        held = self._sessions.get(session)
-        link.is_local = held is not None
-        if held is None and not self._serving and session not in self._state.sessions:
-            held = self._upgraded.get(session)
-            if held is None:  # most likely another server's, and all but that one say "expired"
-                return 0
-        if held is None:
-            return self._backend.claim(link, session)
-        return held.timeout_ms if compare_digest(held.password, link.password) else 0
+    def revalidate_session(self, link: ClientLink, session: int) -> None:
+        local = self._sessions.get(session)
+        link.is_local = local is not None
+        if local is None:
+            if self._serving or session in self._state.sessions:
+                self._backend.revalidate_session(link, session)
+                return
+            # Any other session is most likely another server's, and all but that one say "expired".
+            local = self._upgraded.get(session)
+        if local is not None and compare_digest(local.password, link.password):
+            self._handshakes.revalidated(link.id, session, local.timeout_ms)
+        else:
+            self._handshakes.revalidated(link.id, session, EXPIRED)
 
-    def left(self, link: ClientLink) -> None:
+    def on_connection_closed(self, link: ClientLink) -> None:
         if link.is_local:
             self._expiry.touch(link.session, link.heard_ms)
         else:
-            self._backend.left(link)
+            self._backend.on_connection_closed(link)
 
     def closed(self, session: int) -> None:
         """A global session is closed."""
@@ -143,28 +151,28 @@ class LocalSessions(Upstream):
     # --- requests
 
     def submit(self, header: TxnHeader, opcode: int, body: object, identities: Identities) -> None:
-        held = self._sessions.get(header.session)
-        if held is None:
+        local = self._sessions.get(header.session)
+        if local is None:
             pass
         elif opcode == _CLOSE_SESSION:
             self._drop(header.session)
             self._requests.closed(header.number)
             return
         elif self._rules.upgrading and self._serving and makes_ephemeral(opcode, body):
-            self._upgrade(header, held)
+            self._upgrade(header, local)
         else:
-            header.number = -header.number
+            header.number = request_numbers.for_local_session(header.number)
         self._backend.submit(header, opcode, body, identities)
 
-    def _upgrade(self, write: TxnHeader, held: _Session) -> None:
+    def _upgrade(self, write: TxnHeader, local: _Session) -> None:
         session = write.session
         self._drop(session)
-        self._upgraded[session] = held
+        self._upgraded[session] = local
         link = self._links.by_session.get(session)
         if link is not None:
             link.is_local = False
         header = TxnHeader(session, 0, write.origin, write.incarnation, NO_NUMBER, 0)
-        body = OpenSession(held.timeout_ms, held.password)
+        body = OpenSession(local.timeout_ms, local.password)
         self._backend.submit(header, OpCode.CREATE_SESSION, body, ())
 
     def _drop(self, session: int) -> None:
@@ -177,7 +185,9 @@ class LocalSessions(Upstream):
     # --- time
 
     def deadline(self) -> int | None:
-        return self._expiry.deadline() if self._serving else None
+        if not self._serving:
+            return None
+        return self._expiry.deadline()
 
     def deadlines(self) -> dict[int, list[int]]:
         """ms -> sessions that expire then."""
@@ -185,12 +195,12 @@ class LocalSessions(Upstream):
 
     def handle_timer(self, now: int) -> None:
         if self._serving:
-            for session in self._expiry.due(now, self._links.heard_ms):
+            for session in self._expiry.take_due(now, self._links.heard_ms):
                 self._expire(session)
 
     def _expire(self, session: int) -> None:
         self._links.counts.sessions_expired += 1
-        self._notices.append(f"expiring local session {session:#x}")
+        self._links.log.info(f"expiring local session {session:#x}")
         link = self._links.by_session.get(session)
         if link is not None:
             self._links.close(link)
@@ -198,6 +208,6 @@ class LocalSessions(Upstream):
             self._links.reader_links.close(session)
         self._drop(session)
 
-    def paused(self, pause_ms: int) -> None:
+    def on_pause(self, pause_ms: int) -> None:
         """Extend all sessions, because what clients sent meanwhile is still unread."""
         self._expiry.extend(pause_ms, self._links.heard_ms)

@@ -1,4 +1,4 @@
-"""The end of a session with many ephemerals, in steps.
+"""Closes a session with many ephemerals in several transactions.
 
 One transaction closes a session and deletes its ephemerals.  With 200,000 of them, each server
 would apply it for a second, and answer no client meanwhile.  So the leader first deletes most of
@@ -15,6 +15,7 @@ from typing import Final
 
 from zkpy.replica.leader.work_limit import TreeWork
 from zkpy.state.apply import ReplicatedState
+from zkpy.wire.forwarding import Revalidate
 from zkpy.wire.txn import LEADER, NO_NUMBER, TxnHeader
 
 STEP_WORK: Final = 200_000
@@ -26,36 +27,36 @@ PATH_BYTES_A_UNIT: Final = 4
 """A path counts for more than data, because each of its ancestors may have a watch or a quota."""
 
 
-class LongEnds:
-    """The sessions that a leader ends in steps; one at a time has a step under way."""
+class StepwiseCloses:
+    """The sessions that a leader closes in steps; one at a time has a step under way."""
 
     def __init__(self, state: ReplicatedState, closing: dict[int, None], at_once: int) -> None:
-        """`closing`: sessions whose closeSession is proposed.  `at_once`: how many ephemerals one
-        transaction may delete."""
+        """`closing` has the sessions whose closeSession is proposed.  One transaction may delete
+        `at_once` ephemerals."""
         self._state = state
         self._closing = closing
         self._at_once = at_once
         self._requests: dict[int, TxnHeader] = {}
         """Session -> the closeSession that ends it."""
-        self._claims: list[tuple[int, int, int]] = []
-        """(session, server, connection) of the clients that want to resume a session that is
-        ending."""
-        self.step = 0
-        """zxid of the last step."""
+        self._deferred: dict[int, list[tuple[int, Revalidate]]] = {}
+        """Session -> the revalidations that wait for its end, each with its member."""
+        self._step_zxid = 0
 
     @property
     def under_way(self) -> bool:
         return bool(self._requests or self._state.sessions.ending)
 
     def __contains__(self, session: int) -> bool:
-        begun = session in self._requests or session in self._state.sessions.ending
-        return begun and session not in self._closing
+        has_begun = session in self._requests or session in self._state.sessions.ending
+        return has_begun and session not in self._closing
 
-    def is_long(self, session: int) -> bool:
+    def needs_steps(self, session: int) -> bool:
         count = len(self._state.lifetimes.ephemerals.get(session, ()))
-        return count > self._at_once or (count > 1 and count > len(self.next_step(session)))
+        if count > self._at_once:
+            return True
+        return count > 1 and count > len(self.next_ephemerals(session))
 
-    def next_step(self, session: int) -> list[str]:
+    def next_ephemerals(self, session: int) -> list[str]:
         """The oldest ephemerals of a session, as many as one transaction may delete."""
         work = TreeWork(self._state.tree, STEP_WORK)
         oldest: list[str] = []
@@ -72,26 +73,28 @@ class LongEnds:
     def begin(self, header: TxnHeader) -> None:
         self._requests.setdefault(header.session, header)
 
-    def go_on(self) -> TxnHeader | None:
-        """The closeSession whose next step is due; None while one is under way."""
+    def choose_next(self) -> TxnHeader | None:
+        """The closeSession whose next step is due; None while a step is under way."""
         for session in self._state.sessions.ending:
             if session not in self._requests and session not in self._closing:
-                self.begin(TxnHeader(session, 0, LEADER, 0, NO_NUMBER, 0))  # the last leader's
-        if self.step > self._state.zxid:
+                # An earlier leader has begun this close.
+                self.begin(TxnHeader(session, 0, LEADER, 0, NO_NUMBER, 0))
+        if self._step_zxid > self._state.zxid:
             return None
         return next(iter(self._requests.values()), None)
 
-    def wait(self, session: int, server: int, link: int) -> None:
-        """A client wants to resume the session."""
-        self._claims.append((session, server, link))
+    def on_step_proposed(self, zxid: int) -> None:
+        self._step_zxid = zxid
 
-    def gone(self, server: int) -> None:
-        """The next process of that server may use the same numbers for other connections."""
-        self._claims = [claim for claim in self._claims if claim[1] != server]
+    def defer(self, server: int, request: Revalidate) -> None:
+        self._deferred.setdefault(request.session, []).append((server, request))
 
-    def finish(self, session: int) -> list[tuple[int, int]]:
-        """The session is closed now; returns (server, connection) of the clients that wait."""
+    def on_member_lost(self, lost: int) -> None:
+        """The member's next process may use the same numbers for other connections."""
+        for requests in self._deferred.values():
+            requests[:] = [(server, request) for server, request in requests if server != lost]
+
+    def finish(self, session: int) -> list[tuple[int, Revalidate]]:
+        """The session is closed now; returns the revalidations that have waited for that."""
         del self._requests[session]
-        waiting = [(server, link) for each, server, link in self._claims if each == session]
-        self._claims = [claim for claim in self._claims if claim[0] != session]
-        return waiting
+        return self._deferred.pop(session, [])
