@@ -473,6 +473,17 @@ def test_a_snapshot_of_a_replaced_generation_is_dropped(memory):
     assert snapshots(memory, 2) == [history[-1].zxid]
 
 
+def test_a_purge_may_remove_a_replaced_generation_during_its_snapshot(memory):
+    storage = found(memory)
+    history = []
+    append(storage, history)
+    storage.snapshot_step(SnapshotBegin(history[0].zxid, history[0].chain, storage.generation))
+    do(storage, *snap(history), WriteIdentity(SECOND))
+    storage.purge(1)
+    assert storage.snapshot_step(SnapshotChunk(b"late")) is None
+    assert memory.listdir(DATA_DIR) == ["gen-0002", "identity", "lock"]
+
+
 def test_a_snapshot_of_a_replaced_generation_is_not_begun(memory):
     """It would contain a state that was replaced, and be newer than the log."""
     storage = found(memory)
