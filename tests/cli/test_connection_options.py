@@ -180,6 +180,7 @@ def run_command(secured, tmp_path, command, words, environment):
         ("status {hosts}", {"ZKPY_SERVER": "{admin}"}, 0, "leader"),
         ("status {hosts} -s {hosts}", {}, 2, "either with --server or"),
         ("status --cert both.pem", {"ZKPY_KEY": "other.key"}, 0, "leader"),
+        ("status --auth digest:super:wrong", {}, 0, "--auth is not checked"),
         ("status --cert own.crt", {}, 0, "leader"),
         ("status", {"ZKPY_CERT": ""}, 2, "needs --cert"),
         ("status", {"ZKPY_KEY": ""}, 2, "own.crt does not have its key"),

@@ -89,6 +89,8 @@ def status(where: str | None, patience_s: float, as_json: bool, server: str, tls
     all servers serve, and 1 if one does not. If the zoo.cfg has only a port with TLS, the command
     uses the server's own certificates, unless you name others.
     """
+    if is_on_command_line("auth"):
+        click.echo("zkpy: --auth is not checked, because a status needs no login", err=True)
     if where is None:
         where = server
     elif is_on_command_line("server"):
