@@ -250,6 +250,25 @@ def test_numbers_go_back_only_if_the_operator_accepts_that(run, client, root, fi
     assert json.loads(run("dump", root).stdout)[1:] == file[1:]
 
 
+@pytest.mark.parametrize("field", ["version", "sequence"])
+def test_an_acl_that_forbids_a_raise_stops_a_load_before_it_writes(run, client, root, field):
+    client.create(root)
+    client.create(f"{root}/b", b"kept", acl=ANN + READ_ACL_UNSAFE)
+    file = json.loads(run("dump", root, AS_ANN).stdout)
+    file[1][field] = 5
+    file.append({"path": f"{root}/a", "data": "x" * pipeline.BATCH_BYTES})
+    before = client.get(f"{root}/b")
+    refusal = run("load", "-", file=file, code=1).stderr
+    assert client.exists(f"{root}/a") is None
+    assert f"{root}/b forbids" in refusal and "--accept-loss" in refusal
+    run("load", "-", "--accept-loss", file=file)
+    assert client.exists(f"{root}/a")
+    run("load", "-", "--dry-run", AS_ANN, file=file)
+    assert client.get(f"{root}/b") == before
+    run("load", "-", AS_ANN, file=file)
+    assert json.loads(run("dump", f"{root}/b", AS_ANN).stdout) == [file[1]]
+
+
 def test_data_that_is_sent_again_counts_against_the_limit(run, root):
     file = [{"path": root, "data": "x" * 1_048_000, "version": 10_000}]
     assert "--skip-versions" in run("load", "-", file=file, code=1).stderr

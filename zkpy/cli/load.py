@@ -48,7 +48,8 @@ STILL_DIFFERS: Final = 3
 @click.option(
     "--accept-loss",
     is_flag=True,
-    help="Let the largest versions and sequence numbers go back if they exceed these limits.",
+    help="Let versions and sequence numbers go back if they exceed these limits, or if an existing "
+    "ACL forbids raising them.",
 )
 @click.option(
     "--max-buffer",
@@ -113,6 +114,7 @@ def load(
                 )
             is_authenticated = bool(connection.identities or connection.tls.certificate)
             plan.check_writes(client, max_buffer, is_authenticated=is_authenticated)
+            _check_raises(client, plan, accept_loss=accept_loss)
             if not dry_run:
                 _write(client, plan, max_buffer)
     _report(plan, dry_run=dry_run)
@@ -125,6 +127,17 @@ def _report_loss(shortfall: Shortfall, noun: str, option: str) -> None:
     if shortfall.steps:
         needed = f"{option} {shortfall.needed_limit}"
         click.echo(f"A load with {needed}, which takes longer, restores every {noun}.", err=True)
+
+
+def _check_raises(client: Client, plan: Plan, *, accept_loss: bool) -> None:
+    forbidden = plan.drop_forbidden_raises(client)
+    for path in forbidden:
+        click.echo(f"The ACL of {path} forbids raising its version or sequence number.", err=True)
+    if forbidden and not accept_loss:
+        raise ConfigError(
+            "nothing was written. Name an identity that may write, create and delete there with "
+            "--auth, or add --accept-loss if no program depends on the numbers of these znodes"
+        )
 
 
 def _write(client: Client, plan: Plan, request_bytes: int) -> None:

@@ -178,6 +178,17 @@ def write(client: Client, operations: Iterable[Operation]) -> None:
             check(path, reply)
 
 
+def find_forbidden(client: Client, trials: Iterable[Operation]) -> set[str]:
+    """Return the paths of the operations that an ACL forbids.  Each one goes into its own multi."""
+    sent = ((trial.path, _send(client, Transaction, [trial])) for trial in trials)
+    forbidden = set()
+    for path, replies in with_progress(in_bursts(sent), "ACLs checked"):
+        check(path, replies)
+        if any(isinstance(reply, NoAuthError) for reply in replies):
+            forbidden.add(path)
+    return forbidden
+
+
 def set_acls(client: Client, acls: Iterable[tuple[str, Iterable[ACL]]]) -> None:
     sent = ((path, client.set_acls_async(path, list(acl))) for path, acl in acls)
     for path, reply in with_progress(in_bursts(sent), "ACLs set"):

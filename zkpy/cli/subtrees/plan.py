@@ -22,7 +22,7 @@ from collections.abc import Iterable, Iterator
 from typing import IO, Any, Final
 
 import attrs
-from kazoo.protocol.serialization import Create, Delete, SetData
+from kazoo.protocol.serialization import CheckVersion, Create, Delete, SetData
 from kazoo.security import ACL, ANYONE_ID_UNSAFE, AUTH_IDS, Id, Permissions
 
 from zkpy.base.errors import ConfigError
@@ -94,6 +94,8 @@ class Step:
     sets_acl: bool = False
     withheld: tuple[ACL, ...] = ()
     """The entries of `acl` that could disclose the data that the load replaces."""
+    is_protected: bool = False
+    """Whether the znode exists, and has an ACL that is not open."""
     found_version: int = 0
     found_sequence: int = 0
     found_size: int = 0
@@ -210,6 +212,7 @@ class Plan:
     def _compare_znode(self, step: Step, found: Znode) -> None:
         step.is_missing = False
         step.found_version, step.found_sequence = found.version, found.sequence
+        step.is_protected = found.acl != OPEN_ACL
         step.found_size = len(found.data or b"")
         step.sets_data = found.data != self._data(step)
         wanted = set(step.acl)
@@ -262,6 +265,27 @@ class Plan:
             step.version = 0
         return shortfall
 
+    def drop_forbidden_raises(self, client: Client) -> list[str]:
+        """Leave out the raises that an existing ACL forbids, and return their paths."""
+        protected = {
+            step.path: step for step in self.steps if step.is_protected and not step.sets_acl
+        }
+        version_trials = []
+        number_trials = []
+        for step in protected.values():
+            path = rooted(client, step.path)
+            if step.data_writes and not step.sets_data:
+                version_trials.append(_trial(step, path, [SetData(path, b"", -1)]))
+            if step.skipped_numbers:
+                number_trials.append(_trial(step, path, _skip_number(path)))
+        fixed_versions = pipeline.find_forbidden(client, version_trials)
+        fixed_numbers = pipeline.find_forbidden(client, number_trials)
+        for path in fixed_versions:
+            protected[path].version = 0
+        for path in fixed_numbers:
+            protected[path].skipped_numbers = 0
+        return sorted(fixed_versions | fixed_numbers)
+
     def check_writes(self, client: Client, request_bytes: int, *, is_authenticated: bool) -> None:
         """Refuse what would stop the load halfway, or would disclose data."""
         for step in self.steps:
@@ -290,6 +314,16 @@ class Plan:
                 yield Operation(step.path, [create], len(create.serialize()))
 
 
+def _trial(step: Step, path: str, writes: list[Any]) -> Operation:
+    """Return a multi that tries the writes and always fails, since no znode has two versions."""
+    return Operation(step.path, [*writes, CheckVersion(path, 0), CheckVersion(path, 1)], size=0)
+
+
+def _skip_number(path: str) -> list[Any]:
+    child = posixpath.join(path, secrets.token_hex(8))
+    return [Create(child, b"", list(OPEN_ACL), flags=0), Delete(child, -1)]
+
+
 def _create_bytes(client: Client, step: Step) -> int:
     create = Create(rooted(client, step.path), b"", step.first_acl, flags=0)
     return _REQUEST_HEADER_BYTES + len(create.serialize()) + (step.size or 0)
@@ -310,8 +344,7 @@ def _operations(
     size = _create_bytes(client, step) + step.found_size
     room = _writes_at_once(client, step, request_bytes)
     versions = range(step.found_version, step.found_version + step.data_writes)
-    child = posixpath.join(path, secrets.token_hex(8))
-    skip = [Create(child, b"", list(OPEN_ACL), flags=0), Delete(child, -1)]
+    skip = _skip_number(path)
 
     def join(requests: list[Any], data_bytes: int, *, needs_previous: bool = False) -> Operation:
         paths_bytes = len(requests) * len(path.encode())
