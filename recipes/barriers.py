@@ -18,6 +18,7 @@ from zkpy.recipes.shared.aio import awaitable
 from zkpy.recipes.shared.nodes import Removal, SessionNode
 from zkpy.recipes.shared.once import create_once, delete_once
 from zkpy.recipes.shared.wait import (
+    NO_ROOM,
     TRY_S,
     Found,
     TimeUp,
@@ -229,7 +230,7 @@ class DoubleBarrier:
                 self._join(wait.found(ready))
 
         if self._node.name and is_connected(self._client):
-            with Wait(self._client, TRY_S) as wait, suppress(TimeUp):
+            with Wait(self._client, TRY_S) as wait, suppress(TimeUp, *NO_ROOM):
                 wait.persist(attempt)
 
     def _delete_node(self) -> Removal:

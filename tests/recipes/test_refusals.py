@@ -25,6 +25,7 @@ from tests.recipes.life_cycle import RECIPES
 from tests.recipes.test_life_cycle import KINDS, name_of
 from tests.waiting import LIMIT_S, until
 from zkpy.recipes import election, kafka, membership, registry
+from zkpy.recipes.barriers import DoubleBarrier
 from zkpy.recipes.queue import Queue
 
 WRITES = (Create, Create2, Delete, SetData, Transaction)
@@ -163,3 +164,11 @@ def test_a_departure_that_cannot_be_recorded_still_deletes_the_znode(kind, victi
         victim.error = QuotaExceededError
         victim.refuses = lambda request: not isinstance(request, Delete)
     assert victim.refused and not find_claims(witness)
+
+
+def test_a_member_that_waits_in_vain_leaves_its_barrier_on_a_full_server(victim, witness):
+    victim.refuses = lambda request: isinstance(request, Transaction)
+    # On a busy machine, a try may end before it has anything to withdraw.
+    while not victim.refused:
+        assert not DoubleBarrier(victim, "/barrier", 2).enter(0)
+        until(lambda: not find_claims(witness))
