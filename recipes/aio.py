@@ -65,8 +65,7 @@ class AsyncClient:
         session.add_listener(note)
         try:
             if is_mine:
-                if timeout:
-                    session.dialing.on_start(timeout)
+                session.dialing.on_start(timeout)
                 self.client.start_async()
             with Wait(self.client, timeout) as wait:
                 await run(wait.until, is_ready)

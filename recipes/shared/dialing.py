@@ -36,9 +36,10 @@ class Dialing:
         """The addresses that were too late in this outage."""
         self._outage_began = math.inf
 
-    def on_start(self, timeout: float) -> None:
-        """The program will wait only that long for the next connection."""
-        self._start_timeout = timeout
+    def on_start(self, timeout: float | None) -> None:
+        """The program will wait only that long for the next connection.  0 or less is a try."""
+        if timeout is not None and timeout > 0:
+            self._start_timeout = timeout
 
     def on_grant(self, timeout: float) -> None:
         self._timeout = timeout

@@ -124,9 +124,10 @@ class DialHooks:
         self._dialing = Dialing(client._session_timeout / 1000, len(client.hosts))
         self._has_resolved = False
         connection = self._connection = client._connection
-        if connection._socket is not None:
+        its_socket = connection._socket  # kazoo's thread sets it to None before each attempt.
+        if its_socket is not None:
             with contextlib.suppress(OSError):  # The connection has ended.
-                self._dialing.on_connection(self._peer(), time.monotonic())
+                self._dialing.on_connection(its_socket.getpeername()[:2], time.monotonic())
         self._kazoos_handler = connection.handler
         self._kazoos_resolve = connection._expand_client_hosts
         self._kazoos_attempt = connection._connect_attempt
@@ -137,10 +138,6 @@ class DialHooks:
         connection._connect_attempt = self._attempt
         connection._invoke = self._invoke
         client._zkpy_dialing = self._dialing
-
-    def _peer(self) -> Address:
-        ip, port = self._connection._socket.getpeername()[:2]
-        return ip, port
 
     def _resolve(self) -> list[tuple[str, str, int]]:
         """The name, IP address and port for each attempt of a round."""
@@ -195,7 +192,7 @@ class DialHooks:
         if not isinstance(request, Connect):
             return self._kazoos_invoke(timeout, request, xid)
         with self._connection._socket_error_handling():
-            address = self._peer()
+            address = self._connection._socket.getpeername()[:2]
         share = self._dialing.share(address, time.monotonic())
         try:
             answer, zxid = self._kazoos_invoke(min(timeout, share), request)

@@ -183,6 +183,14 @@ def test_slow_handshake_of_tls_succeeds(count, handshake_s, attempts, machines):
     assert len(machines.attempts) == attempts
 
 
+@pytest.mark.parametrize("timeout", [0, -1])
+def test_start_that_only_tries_has_time_to_connect(timeout, machines):
+    machines.connect_s = dict.fromkeys(IPS, 0.01)
+    client = machines.make_client()
+    Session.of(client).dialing.on_start(timeout)
+    assert client.start_async().wait(0.1)
+
+
 def test_slow_server_is_reached_if_the_others_refuse(machines):
     machines.connect_s[IPS[0]] = 0.6 * T
     machines.refusing = set(IPS[1:])
