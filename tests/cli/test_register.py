@@ -12,7 +12,7 @@ from click.testing import CliRunner
 from kazoo.security import make_acl
 
 from tests.pages import commands, systemd_unit
-from tests.waiting import until
+from tests.waiting import LIMIT_S, until
 from zkpy.cli import register as module
 from zkpy.cli.main import zkpy
 from zkpy.recipes.registry import find
@@ -30,6 +30,21 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
 signal.signal(signal.SIGTERM, lambda number, frame: os._exit(7))
 http.server.HTTPServer(("127.0.0.1", int(sys.argv[1])), Handler).serve_forever()
+"""
+ZKPY_WITH_BLOCKED_MAIN_THREAD = """
+import signal, threading
+from zkpy.cli.main import zkpy
+
+threading.Thread(target=threading.Event().wait, daemon=True).start()  # It gets the signals.
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+zkpy()
+"""
+LISTENER = """
+import signal, socket, sys
+
+signal.pthread_sigmask(signal.SIG_SETMASK, [])
+with socket.create_server((sys.argv[1], int(sys.argv[2]))):
+    sys.stdin.read()
 """
 
 
@@ -98,6 +113,21 @@ def test_a_program_is_registered_while_it_is_healthy(zookeeper, tmp_path):
         assert running.poll() is None, "callers have time to move away"
         running.send_signal(signal.SIGTERM)
         assert running.wait(20) == 7
+
+
+def test_a_signal_that_does_not_interrupt_the_main_thread_is_handled(zookeeper):
+    (port,) = free_ports(1)
+    command = [sys.executable, "-c", ZKPY_WITH_BLOCKED_MAIN_THREAD, "register", "--name=orders"]
+    command += [f"--port={port}", f"--server={zookeeper.hosts}", "--drain=3600", "--"]
+    command += [sys.executable, "-c", LISTENER, HOST, str(port)]
+    client = zookeeper.client()
+    client.ensure_path("/services/orders")
+    with subprocess.Popen(command, stdin=subprocess.PIPE) as running:
+        until(lambda: client.get_children("/services/orders"))
+        running.terminate()
+        until(lambda: not client.get_children("/services/orders"))
+        running.terminate()
+        assert running.wait(LIMIT_S) == 128 + signal.SIGTERM
 
 
 @pytest.mark.parametrize(

@@ -1,12 +1,15 @@
 """What commands that run another command have in common: signals, exit codes and refusals."""
 
 import contextlib
+import math
 import os
+import queue
 import shutil
 import signal
 import subprocess
 import sys
-from typing import Final, NoReturn
+import time
+from typing import Final, NoReturn, TypeVar
 
 import click
 
@@ -16,6 +19,9 @@ EXIT_NOT_FOUND: Final = 127
 ENDING: Final = (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT)
 OTHERS: Final = (signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2, signal.SIGWINCH)
 """The signals that a command passes on: the first group asks a program to end."""
+SIGNAL_POLL_S: Final = 0.5
+
+T = TypeVar("T")
 
 
 def tell(text: str) -> None:
@@ -30,6 +36,18 @@ def refuse(why: str, code: int = EXIT_NOT_STARTED) -> NoReturn:
 def check_command(name: str) -> None:
     if shutil.which(name) is None:
         refuse(f"{name}: no such command", EXIT_NOT_FOUND)
+
+
+def take_next(news: queue.SimpleQueue[T], timeout_s: float = math.inf) -> T:
+    """Take an item from a queue that signal handlers fill.  Raises queue.Empty after the timeout.
+
+    Python runs a handler only when the main thread wakes up.  A signal does not wake that thread if
+    it arrives just before the wait begins, or at another thread.  So each wait is short."""
+    deadline = time.monotonic() + timeout_s
+    while (left_s := deadline - time.monotonic()) > 0:
+        with contextlib.suppress(queue.Empty):
+            return news.get(timeout=min(left_s, SIGNAL_POLL_S))
+    return news.get_nowait()
 
 
 def wait_for(child: "subprocess.Popen[bytes]") -> int:

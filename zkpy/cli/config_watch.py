@@ -13,7 +13,7 @@ from typing import Any, Final
 import click
 from kazoo.client import KazooClient
 
-from zkpy.cli.child import ENDING, exit_code, tell, wait_for
+from zkpy.cli.child import ENDING, exit_code, take_next, tell, wait_for
 from zkpy.formats.configurations import text_of
 from zkpy.recipes.config import ConfigSubscriber
 from zkpy.recipes.config.store import replace_file
@@ -64,7 +64,7 @@ class Watcher(ConfigSubscriber[dict[str, Any]]):
         for number in ENDING:
             signal.signal(number, self._on_signal)
         with self:
-            while (values := self._news.get()) is not None:
+            while (values := take_next(self._news)) is not None:
                 click.echo(json.dumps(values))
 
     def _on_signal(self, number: int, frame: object) -> None:

@@ -35,6 +35,7 @@ from zkpy.base.config_keys import KEYS, present_name
 from zkpy.base.errors import ConfigError
 from zkpy.base.hosts import join_address
 from zkpy.base.words import counted
+from zkpy.cli.child import take_next
 from zkpy.cli.client.security import PLAIN
 from zkpy.cli.formatting import append_to_files
 from zkpy.cli.numbers import Whole
@@ -414,7 +415,7 @@ class Running:
 
     def wait(self) -> str:
         """Wait for the end, and return its reason; none after a signal."""
-        return self._ends.get()
+        return take_next(self._ends)
 
     def __exit__(self, *failure: object) -> None:
         for child in self._children:

@@ -26,7 +26,7 @@ from kazoo.exceptions import KazooException
 from kazoo.hosts import collect_hosts
 
 from zkpy.base.hosts import check_host, is_any_address
-from zkpy.cli.child import ENDING, OTHERS, check_command, pass_on, refuse, tell, wait_for
+from zkpy.cli.child import ENDING, OTHERS, check_command, pass_on, refuse, take_next, tell, wait_for
 from zkpy.cli.formatting import append_to_files
 from zkpy.cli.numbers import Number, Whole
 from zkpy.cli.recipe_client import Connection, connection_options
@@ -353,7 +353,7 @@ class Run:
         threading.Thread(target=self._wait_for, args=(child,), daemon=True).start()
         self.announcement.start()
         is_ending = False
-        while (number := self._news.get()) is not None:
+        while (number := take_next(self._news)) is not None:
             if number in ENDING and not is_ending:
                 is_ending = True
                 if self.announcement.end() and not is_from_terminal(number):
@@ -374,7 +374,7 @@ class Run:
         """Wait until callers have moved away; a further signal, or the program's end, ends that."""
         tell(f"deregistered; the program gets the signal in {self.drain_s:g} s")
         with contextlib.suppress(queue.Empty):
-            news = self._news.get(timeout=self.drain_s)
+            news = take_next(self._news, self.drain_s)
             if news is None and UNDER_SYSTEMD in os.environ:
                 tell(f"the program got the signal at once: {ADVICE}")
             self._news.put(news)
