@@ -7,6 +7,7 @@ import os
 import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from http.client import BadStatusLine
 
 import pytest
 
@@ -110,7 +111,10 @@ def keep_writing(member, lease, revisions, over):
     for number in itertools.count():
         key = base64.b64encode(f"{member.name}-{number}".encode()).decode()
         put = {"key": key, "lease": lease}
-        status, text = ask(member.port, "/v3/kv/put", put, member.cluster.tls)
+        try:
+            status, text = ask(member.port, "/v3/kv/put", put, member.cluster.tls)
+        except BadStatusLine:
+            status = 0  # Up to 0.4.0, a member that stops sends HTTP/2 on a new connection.
         if status == 200:
             revisions[key] = json.loads(text)["header"]["revision"]
         else:
@@ -160,8 +164,8 @@ def test_no_write_is_lost_in_an_update_under_load_or_on_the_way_back(tmp_path, o
                 wait_for_writes(member)
         finally:
             over.set()
-        for writer in writers:
-            writer.result()
+            for writer in writers:
+                writer.result()  # A writer's error also explains a wait that has failed.
         for member in cluster.members:
             keys = member.call("kv/range", **EVERY_KEY)["kvs"]
             stored = {key["key"]: key["mod_revision"] for key in keys}
