@@ -114,6 +114,8 @@ class Controller(Worker):
         """The last term that it tried to win; the answer may have been lost."""
         self._node = b""
         """The data of /controller for that term."""
+        self._is_resigning = False
+        """Whether the delete of a resignation has failed, and has to be repeated."""
         self._defeats = 0
         """How often it had to resign since it last worked without an error."""
         self._defeat: BaseException | None = None
@@ -208,6 +210,8 @@ class Controller(Worker):
             self._leave("its session has ended")
         pause_s = self._stands_at - time.monotonic()
         try:
+            if self._is_resigning:
+                self._finish_resignation()
             if self.active is None and pause_s > 0:
                 self._vacate(self.zk)
                 return pause_s
@@ -219,6 +223,8 @@ class Controller(Worker):
             self._leave(str(why))
             self.wake()
         except Exception as why:
+            if self.active is not None and self.active.has_resigned:
+                self._is_resigning = True
             if self.active is None or isinstance(why, INTERRUPTIONS):
                 self._leave("a step failed, so its data may be incomplete")
                 raise
@@ -248,6 +254,14 @@ class Controller(Worker):
         if found is not None and decode_controller(found.data) == self.broker_id:
             zk.remove_own(paths.CONTROLLER)
         self._tried = None
+
+    def _finish_resignation(self) -> None:
+        """Otherwise the next election would find our /controller, and resume the old term."""
+        try:
+            self._vacate(self.zk)
+        except NoAuthError as why:
+            log.warning("%s: an ACL forbids its resignation: %r", self.name, why)
+        self._is_resigning = False
 
     def _work(self, active: ActiveController) -> None:
         if active.rewritten and paths.BROKER_IDS not in self._noted:

@@ -1,9 +1,12 @@
 """Controllers on a server: election, fencing, and a whole story with faults at each request."""
 
+from contextlib import suppress
 from queue import SimpleQueue
+from unittest.mock import Mock
 
 import attrs
 import pytest
+from kazoo.exceptions import NoAuthError, SystemZookeeperError
 
 from tests.recipes.faults import meet_all, until
 from tests.recipes.kafka.conftest import Scene, sweep
@@ -152,6 +155,23 @@ def test_resignation_is_repeated_if_it_was_lost(when, place, proxy):
     assert fault.seen.operation == "multi"
     until(lambda: controller.epoch == 2)
     controller.stop()
+
+
+@pytest.mark.parametrize(("error", "epoch"), [(SystemZookeeperError, 2), (NoAuthError, 1)])
+def test_refused_resignation_is_repeated_unless_an_acl_forbids_it(error, epoch, place, monkeypatch):
+    """The refusals outlast the pause in which the controller stays out of the election."""
+    monkeypatch.setattr(Controller, "PAUSE_S", 0)
+    controller = Controller(place.client(), 1)
+    controller.step()
+    with monkeypatch.context() as refusing:
+        refusing.setattr("kazoo.client.TransactionRequest.commit_async", Mock(side_effect=error))
+        refusing.setattr(controller.client, "delete_async", Mock(side_effect=error))
+        controller.resign()
+        for _ in range(3):
+            with suppress(error):
+                controller.step()
+    controller.step()
+    assert controller.active.term.epoch == epoch
 
 
 # --- the work -------------------------------------------------------------------------------
