@@ -4,7 +4,8 @@ A machine without power neither answers nor refuses.  kazoo waits a whole sessio
 may try it first again after a new shuffle, and doubles its pauses while the session runs out.  So
 the recipes and the commands keep one rule:
 
-- An attempt gets a share of the timeout.
+- An attempt gets a share of the timeout.  If there is no session to save, the share of an address
+  doubles each time that it was too late, since the only server that works may be a slow one.
 - The server that has failed last is tried last.
 - Pauses are short until the outage has lasted for a timeout.
 
@@ -32,8 +33,9 @@ class Dialing:
         self._address_count = address_count
         self._last_used: dict[Address, float] = {}
         """When each address last gave a connection, or let an attempt time out."""
-        self._timed_out: set[Address] = set()
-        """The addresses that were too late in this outage."""
+        self._timed_out: dict[Address, float] = {}
+        """The addresses that were too late in this outage, each with the factor for its share."""
+        self._has_session = False
         self._outage_began = math.inf
 
     def on_start(self, timeout: float | None) -> None:
@@ -47,20 +49,27 @@ class Dialing:
     def on_round(self, addresses: list[Address]) -> None:
         self._address_count = len(addresses)
         self._last_used = {address: self.rank(address) for address in addresses}
-        self._timed_out.intersection_update(addresses)
+        self._timed_out = {
+            address: factor for address, factor in self._timed_out.items() if address in addresses
+        }
 
     def on_attempt(self, now: float) -> None:
         self._outage_began = min(self._outage_began, now)
 
     def on_timeout(self, address: Address, now: float) -> None:
         self._last_used[address] = now
-        self._timed_out.add(address)
+        self._timed_out[address] = 2 * self._timed_out.get(address, 1.0)
 
     def on_connection(self, address: Address, now: float) -> None:
         self._last_used[address] = now
-        self.end_outage()
+        self._has_session = True
+        self._end_outage()
 
-    def end_outage(self) -> None:
+    def on_close(self) -> None:
+        self._has_session = False
+        self._end_outage()
+
+    def _end_outage(self) -> None:
         self._timed_out.clear()
         self._outage_began = self._start_timeout = math.inf
 
@@ -69,13 +78,13 @@ class Dialing:
         return self._last_used.get(address, -math.inf)
 
     def share(self, address: Address, now: float) -> float:
-        """The time for a handshake.  It has no limit if there is no other address to try."""
+        """The time for a handshake.  The caller also keeps kazoo's own limit."""
         if self._address_count <= 1:
             return math.inf
         share = min(self._timeout, self._start_timeout) / self._address_count
-        share *= GROWTH ** len(self._timed_out - {address})
-        if self._is_long_outage(now):
-            share *= 2  # The only server that works may be the slow one.
+        share *= GROWTH ** len(self._timed_out.keys() - {address})
+        if not self._has_session or self._is_long_outage(now):
+            share *= self._timed_out.get(address, 1.0)
         return share
 
     def longest_pause(self, now: float) -> float:

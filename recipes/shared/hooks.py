@@ -393,7 +393,7 @@ class Hooks(ABC):
 
     def _change(self, state: str) -> None:
         if state == KeeperState.CLOSED:
-            self.dialing.end_outage()
+            self.dialing.on_close()
         with self.on_change(state):
             self._kazoos_change(state)
 

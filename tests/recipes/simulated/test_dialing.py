@@ -191,11 +191,35 @@ def test_start_that_only_tries_has_time_to_connect(timeout, machines):
     assert client.start_async().wait(0.1)
 
 
-def test_slow_server_is_reached_if_the_others_refuse(machines):
-    machines.connect_s[IPS[0]] = 0.6 * T
+@pytest.mark.parametrize(
+    ("count", "handshake_s", "use_ssl", "attempts"),
+    [
+        (2, 0.55 * T, True, 2),
+        (3, 0.6 * T, True, 2),
+        (5, 0.45 * T, True, 3),
+        (5, 0.99 * T, True, 4),
+        (5, 0.99 * T, False, 5),
+    ],
+)
+def test_slow_server_is_reached_if_the_others_refuse(
+    count, handshake_s, use_ssl, attempts, machines
+):
+    machines.ips = IPS[:count]
+    machines.connect_s[IPS[0]] = handshake_s
     machines.refusing = set(IPS[1:])
-    start_with_hooks(machines.make_client(use_ssl=True))
-    assert machines.attempts[-1][1] == IPS[0]
+    start_with_hooks(machines.make_client(NAME, use_ssl=use_ssl))
+    assert [ip for _, ip in machines.attempts].count(IPS[0]) == attempts
+
+
+def test_slow_server_is_reached_again_after_a_lost_connection(machines, net, clock):
+    machines.ips = IPS
+    client = machines.make_client(use_ssl=True)
+    start_with_hooks(client)
+    machines.connect_s[IPS[0]] = 0.45 * T
+    machines.refusing = set(IPS[1:])
+    net.cut()
+    clock.sleep(3 * T)
+    assert client.connected
 
 
 def test_pauses_grow_in_a_long_outage_and_are_short_in_the_next(machines, net, clock):
