@@ -17,6 +17,8 @@ packed by hand, since it carries every write:
     10 LeaseTimes   leader -> learner   their times
     11 Listed       learner -> leader   the members that its files name, once the leader has asked
     12 Kept         learner -> leader   these sessions have stayed connected through the election
+    13 Released     learner -> leader   these sessions have no connection here; since version 6
+    14 Revoked      leader -> learner   this session has expired; since version 6
 
     Forward = byte 0 (no array begins so), uint64 incarnation of its server, int32 count of lists,
               lists of identities, writes up to the end
@@ -194,6 +196,18 @@ class Kept:
     sessions: bytes
 
 
+@dataclass(slots=True)
+class Released:
+    """`leases` are triples of int64: see `zkpy.replica.sessions.leases`."""
+
+    leases: bytes
+
+
+@dataclass(slots=True)
+class Revoked:
+    session: int
+
+
 Message: TypeAlias = (
     Forward
     | Revalidate
@@ -207,6 +221,8 @@ Message: TypeAlias = (
     | LeaseTimes
     | Listed
     | Kept
+    | Released
+    | Revoked
 )
 
 
@@ -347,6 +363,8 @@ _ENCODERS: Final[dict[type, tuple[int, Callable[[Any], tuple[object, ...]]]]] = 
     LeaseTimes: (10, attrgetter("space", "times")),
     Listed: (11, lambda message: (message.text,)),
     Kept: (12, lambda message: (message.sessions,)),
+    Released: (13, lambda message: (message.leases,)),
+    Revoked: (14, lambda message: (message.session,)),
 }
 _INT32: Final = range(-(1 << 31), 1 << 31)
 _INT64: Final = range(-(1 << 63), 1 << 63)
@@ -364,6 +382,8 @@ _DECODERS: Final[dict[int, tuple[Callable[..., Message], tuple[type | range, ...
     10: (LeaseTimes, (_SPACE, bytes)),
     11: (Listed, (str,)),
     12: (Kept, (bytes,)),
+    13: (Released, (bytes,)),
+    14: (Revoked, (_INT64,)),
 }
 """Kind of message -> its class, and what its fields may hold.  They end up in replies to clients,
 where a larger number would stop the server."""

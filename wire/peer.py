@@ -27,7 +27,7 @@ or taken back to the release before, one member at a time.
 - A new message or field, or a new meaning of an old one, needs a new version.  Raise
   PROTOCOL_VERSION once in a release, and translate from and to the old form in this package: the
   core knows only the new form.  This holds for the contents of ReplicaMessage (`wire.forwarding`),
-  too.  Hello never changes.
+  too.  Hello never changes.  The exception is `replica.sessions.old_members`, which needs state.
 - Log entries and snapshots outlive their link, and any member may be sent them later: entry
   kinds, transactions (`wire.txn`), voter sets and their notes, the snapshot's format.  So a release
   writes only what the release before it can read: learn to read a new form in one release, and
@@ -58,7 +58,7 @@ from zkpy.wire.errors import RemoteProtocolError
 from zkpy.wire.roles import Role as Role
 from zkpy.wire.roles import Standing as Standing
 
-PROTOCOL_VERSION: Final = 5
+PROTOCOL_VERSION: Final = 6
 OLDEST_VERSION: Final = 4
 """The version of release 0.2.0."""
 NO_CLUSTER: Final = bytes(16)
@@ -214,7 +214,8 @@ class Ping:
 
     round: int
     sessions: bytes = b""
-    """The int64 ids of the sessions that a learner has heard from since its last ping."""
+    """Before version 6, the int64 ids of the sessions that a learner has heard since its last
+    ping."""
     bytes_max: int | None = None
     """A learner's bound on stored data, or 0 for none.  None while it is being synchronised."""
     wants_lines: bool = False

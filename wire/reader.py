@@ -28,7 +28,8 @@ These are for the template alone, the process that readers are forked from:
 A reader sends these:
 
     REQUEST    Forward, Revalidate, Sync, KeysWrite or Leases (`wire.forwarding`)
-    HEARD      >q for each session heard from since the last one
+    HEARD      >q the time; >q for each session heard from since the last one
+    CLOSED     >qqq a session, its closed link, and how long that was silent in ms
     ENTERED    >q how many ROLEs it has had
     WORD       >q link, four-letter word
     TAKEN      >q how many connections it has taken over
@@ -79,6 +80,7 @@ class Kind(IntEnum):
     MOVE = 20
     HAND_OVER = 21
     UNAPPLIED = 22
+    CLOSED = 23
 
 
 Frame = tuple[int, bytes]
@@ -86,6 +88,7 @@ Frame = tuple[int, bytes]
 _HEAD: Final = struct.Struct(">iB")
 SNAP: Final = struct.Struct(">BQ")
 NUMBER: Final = struct.Struct(">q")
+CLOSED: Final = struct.Struct(">qqq")
 DIGEST: Final = struct.Struct(">Q")
 ROLE: Final = struct.Struct(">??qqQB")
 

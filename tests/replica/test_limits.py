@@ -7,7 +7,7 @@ import pytest
 
 from tests.simulator.single_server import Solo
 from zkpy.base.limits import Limits
-from zkpy.replica.learner import FORWARD_BYTES_MAX, LearnerBackend
+from zkpy.replica.learner import FORWARD_BYTES_MAX, ForwardingBackend
 from zkpy.replica.status import Tables, WatchCounts, status_of
 from zkpy.replica.zookeeper.connection_throttle import TokenBucket
 from zkpy.wire import forwarding, operations, records
@@ -193,7 +193,7 @@ def test_a_long_pass_is_forwarded_in_pieces(outstanding_bytes, count):
     requests = SimpleNamespace(outstanding=SimpleNamespace(bytes=outstanding_bytes))
     sent = []
     zab = SimpleNamespace(send=lambda sid, data: sent.append(data))
-    backend = LearnerBackend(3, 1, zab, requests, handshakes=None, links=None, now=0)
+    backend = ForwardingBackend(3, 1, zab, requests, handshakes=None, now=0)
     body = records.SetDataRequest("/x", bytes(FORWARD_BYTES_MAX // 3), -1)
     for number in range(10):
         backend.submit(TxnHeader(1, 1, 2, 1, number, 0), OpCode.SET_DATA, body, ())
@@ -321,7 +321,7 @@ def test_a_learner_passes_the_refusal_on():
     told = []
     side = SimpleNamespace(refused=lambda number, code: told.append((number, code)))
     zab = None
-    backend = LearnerBackend(3, 1, zab, side, handshakes=None, links=None, now=0)
+    backend = ForwardingBackend(3, 1, zab, side, handshakes=None, now=0)
     backend.receive(2, forwarding.Refused(7, THROTTLED))
     assert told == [], "it is not the leader's"
     backend.receive(3, forwarding.Refused(7, THROTTLED))

@@ -21,9 +21,9 @@ from zkpy.wire import txn as txns
 from zkpy.wire.client import Request
 from zkpy.wire.codes import XID_PING, CreateMode, ErrorCode, EventType, OpCode
 from zkpy.wire.etcd import PutRequest, RangeRequest
-from zkpy.wire.forwarding import Refused, pack_sessions
+from zkpy.wire.forwarding import Refused
 from zkpy.wire.operations import MultiRequest
-from zkpy.wire.reader import Frames, Kind, pack, pack_entries
+from zkpy.wire.reader import CLOSED, Frames, Kind, pack, pack_entries
 from zkpy.wire.records import (
     OPEN_ACL,
     CreateRequest,
@@ -322,9 +322,8 @@ def test_the_last_words_of_a_client_that_has_left_are_told(crew):
     core, ping = seat.replica, client.connection.send(Request(XID_PING, OpCode.PING, None))
     core.receive_client(client.link, ping, seat.now)
     core.client_down(client.link, seat.now)
-    core.report_touched_sessions()
     told = Frames().receive(b"".join(core.outbox.frames))
-    assert told == [(Kind.HEARD, pack_sessions([client.granted.session_id]))]
+    assert told == [(Kind.CLOSED, CLOSED.pack(client.granted.session_id, client.link, 0))]
 
 
 def test_a_client_moves_before_it_has_a_session(crew):

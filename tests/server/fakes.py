@@ -86,7 +86,7 @@ class FakeCore:
             self.next.clients.append((link, data))
         return self.is_overloaded
 
-    def link_up(self, sid, now):
+    def link_up(self, sid, version, now):
         self._note("link_up", sid)
 
     def link_down(self, sid, now):

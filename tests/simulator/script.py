@@ -144,6 +144,7 @@ class Stage:
         member_type = Member if options.pop("readers", "0") == "0" else ReadingMember
         ids = tuple(range(1, members + strangers + 1))
         opted_out = tuple(int(sid) for sid in options.pop("opted_out", "").split(",") if sid)
+        old_members = tuple(int(sid) for sid in options.pop("old_members", "").split(",") if sid)
         numbers = {key: int(value) for key, value in options.items()}
         conditions = Conditions(delay=numbers.pop("delay", 300), jitter=numbers.pop("jitter", 0))
         # There is no randomness in the world, so only the members can change a trace.
@@ -152,6 +153,7 @@ class Stage:
             observers=ids[voters:members],
             strangers=ids[members:],
             opted_out=opted_out,
+            old_members=old_members,
             pass_delay=0,
             steady=True,
         )

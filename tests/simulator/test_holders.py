@@ -3,13 +3,9 @@
 Sessions have 4 s, and syncLimit is 10 s.
 """
 
-from functools import partial
-
 import pytest
 
 from tests.simulator.stages import begin, followers_of, leader_of, play, run
-from zkpy.replica.sessions.expiry_queue import ExpiryQueue
-from zkpy.replica.sessions.member_reports import MemberReports
 from zkpy.replica.sessions.probes import NEVER, Probes
 from zkpy.simulator.world import MS, SECOND, Violation
 
@@ -146,77 +142,3 @@ def test_each_client_is_disconnected_by_its_own_timeout(settings):
     assert stage.clients["a"].server == sid
     play(stage, "run 400ms")
     assert stage.clients["a"].server is None
-
-
-@pytest.mark.parametrize(
-    ("asked", "heard", "expires"),
-    [(1000, 1000, 4100), (1900, 1900, 5000), (2000, 2000, 3100), (1900, 2500, 5600)],
-)
-def test_the_leader_waits_for_a_member_that_may_have_heard_the_client(asked, heard, expires):
-    expiry = ExpiryQueue(100)
-    reports = MemberReports(expiry)
-    expiry.track(7, 3000, 2, 0)
-    reports.on_message(2, 0)
-    reports.begin_round(1, asked)
-    reports.begin_round(2, heard)
-    reports.on_message(2, heard)
-    reports.on_report(2, 1)
-    assert (
-        next(
-            now
-            for now in range(0, 9000, 100)
-            if expiry.take_due(now, partial(reports.find_unreported, now=now))
-        )
-        == expires
-    )
-
-
-@pytest.mark.parametrize("is_back", [False, True])
-def test_a_pause_of_the_leader_extends_the_wait_for_a_member(is_back):
-    expiry = ExpiryQueue(100)
-    reports = MemberReports(expiry)
-    expiry.track(7, 3000, 2, 0)
-    reports.on_message(2, 1000)
-    if is_back:
-        reports.on_member_lost(2)
-    expiry.extend(500, lambda _: 0)
-    reports.extend(500)
-    if is_back:
-        reports.begin_round(1, 3000)
-        reports.on_message(2, 3000)
-        reports.on_report(2, 1)
-    assert (
-        next(
-            now
-            for now in range(0, 9000, 100)
-            if expiry.take_due(now, partial(reports.find_unreported, now=now))
-        )
-        == 4600
-    )
-
-
-def test_a_ping_that_repeats_a_round_makes_no_report_newer():
-    expiry = ExpiryQueue(100)
-    reports = MemberReports(expiry)
-    expiry.track(7, 3000, 2, 0)
-    reports.on_message(2, 0)
-    for now in (1000, 2500):
-        reports.begin_round(1, now)
-        reports.on_message(2, now)
-        reports.on_report(2, 1)
-    assert expiry.take_due(5400, partial(reports.find_unreported, now=5400)) == []
-    assert expiry.take_due(5600, partial(reports.find_unreported, now=5600)) == [7]
-
-
-@pytest.mark.parametrize(("lag", "expires"), [(0, 3100), (400, 3100), (1500, 6200)])
-def test_a_session_expires_even_if_all_reports_of_its_member_are_late(lag, expires):
-    expiry = ExpiryQueue(100)
-    reports = MemberReports(expiry)
-    expiry.track(7, 3000, 2, 0)
-    for now in range(0, 9000, 100):
-        reports.on_message(2, now)
-        reports.begin_round(now, now)
-        reports.on_report(2, now - lag)
-        if expiry.take_due(now, partial(reports.find_unreported, now=now)):
-            break
-    assert now == expires

@@ -39,7 +39,7 @@ def assert_all_is_gone(stage):
 @pytest.mark.parametrize("server", [1, 2, 3, 4])
 def test_only_its_server_knows_a_local_session(server):
     """On leader, follower and observer alike; neither the log nor the pings mention the session."""
-    stage = begin(voters=3, observers=1, local_sessions=1)
+    stage = begin(voters=3, observers=1, local_sessions=1, old_members=server)
     last = leader_of(stage).replica.state.zxid
     raw = opened(stage, server)
     member = stage.ensemble.members[server]

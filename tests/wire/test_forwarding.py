@@ -23,6 +23,9 @@ MESSAGES = (
     forwarding.KeysWrite(1 << 62, (1 << 64) - 1, b"txn"),
     forwarding.Leases(1, True, bytes(8)),
     forwarding.LeaseTimes(1, bytes(16)),
+    forwarding.Kept(bytes(8)),
+    forwarding.Released(bytes(24)),
+    forwarding.Revoked(-5),
 )
 
 

@@ -75,7 +75,7 @@ class Backend(Upstream):
         """Handle another replica's ping."""
 
     def take_touched_sessions(self) -> bytes:
-        """The sessions for a learner's next ping."""
+        """The sessions for a learner's next ping: see `sessions.old_members`."""
         return b""
 
     def begin_round(self, number: int) -> Ping:
@@ -83,7 +83,7 @@ class Backend(Upstream):
         return Ping(number)
 
     def on_connection_closed(self, link: ClientLink) -> None:
-        """Nothing to do: the leader expires sessions."""
+        """Nothing to do without a leader."""
 
     def decoded(self, entry: Entry) -> tuple[TxnHeader, Txn]:
         """The transaction in a committed entry."""
@@ -166,6 +166,10 @@ class ReaderProcesses(ReaderLinks):
     @abstractmethod
     def share_snap(self, event: SnapEvent) -> None:
         """A leader sends a snapshot."""
+
+    @abstractmethod
+    def on_pause(self, pause_ms: int) -> None:
+        """The main process stood still."""
 
     @abstractmethod
     def session_closed(self, session: int) -> None: ...

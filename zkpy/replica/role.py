@@ -8,7 +8,6 @@ applied, which may take passes.  Clients and their outstanding writes may outlas
 
 import random
 from collections.abc import Callable
-from functools import partial
 from typing import Final
 
 from zkpy.base import zxid as zxids
@@ -16,13 +15,14 @@ from zkpy.base.steps import earlier
 from zkpy.replica.backend import Backend, SuspendedBackend
 from zkpy.replica.digests import Digests
 from zkpy.replica.keys.requests import KeyRequests
-from zkpy.replica.keys.roles import LearnerKeys
 from zkpy.replica.leader.backend import LeaderBackend
-from zkpy.replica.learner import Carrier, LearnerBackend
+from zkpy.replica.learner import ForwardingBackend, LearnerBackend
 from zkpy.replica.membership import describe_role
 from zkpy.replica.options import ReplicaOptions
 from zkpy.replica.read_only import ReadOnlyBackend
 from zkpy.replica.sessions.failover import Transition, choose_transition
+from zkpy.replica.sessions.leases import HeldLeases
+from zkpy.replica.sessions.old_members import LEASES_VERSION, OldLeader
 from zkpy.replica.ttl_clock import TtlClock
 from zkpy.replica.uplink import Uplink
 from zkpy.replica.zookeeper.connections import Clients
@@ -78,6 +78,8 @@ class CurrentRole:
         self._epochs_since = 0
         """How many epochs have been opened in the history since then."""
         self.low_space = False
+        self._versions: dict[int, int] = {}
+        """Server id -> the version of the protocol on the last link with that member."""
         self._early: list[tuple[int, int, forwarding.Message]] = []
         """(epoch, server, message) that arrived before this leader serves: see `receive`."""
         self._logged_role = ""
@@ -149,7 +151,7 @@ class CurrentRole:
         elif role is Role.LOOKING:
             self.backend = self._make_looking(now)
         else:
-            self.backend = self._make_learner(self._zab.leader, now)
+            self.backend = self._make_learner(now)
         self.backend.set_low_space(self.low_space)
         if serving or self._digests.diverged or not self._options.read_only_mode:
             self._read_only_at = None
@@ -167,6 +169,7 @@ class CurrentRole:
             rng=self._rng,
             wall_clock=self._wall_clock,
             ttl_clock=self._ttl_clock,
+            versions=self._versions,
             now=now,
         )
         if now < self._return_until:
@@ -176,29 +179,25 @@ class CurrentRole:
     def _make_looking(self, now: int) -> Backend:
         if self._options.read_only_mode:
             return ReadOnlyBackend(self._state, self._clients, now)
-        return self._make_learner(None, now)
-
-    def _make_learner(self, leader: int | None, now: int) -> Backend:
         clients = self._clients
+        return ForwardingBackend(
+            None, self._incarnation, self._zab, clients.requests, clients.handshakes, now
+        )
+
+    def _make_learner(self, now: int) -> Backend:
+        leader = self._zab.leader
+        assert leader is not None
         files = ""
         if self._options.membership.follows_files:
             files = str(self._options.membership.static)
-        carrier: Carrier = self._zab
-        if leader is not None:
-            carrier = Uplink(self._zab, leader)
-        backend = LearnerBackend(
-            leader,
-            self._incarnation,
-            carrier,
-            clients.requests,
-            clients.handshakes,
-            clients.links,
-            now,
-            files,
-        )
-        if leader is not None:
-            backend.keys = LearnerKeys(self._incarnation, partial(carrier.send, leader))
-        return backend
+        uplink = Uplink(self._zab, leader)
+        links = self._clients.links
+        tick_ms = self._options.limits.tick_ms
+        if self._versions[leader] >= LEASES_VERSION:
+            leases = HeldLeases(self._state.sessions, links, uplink, tick_ms, now)
+        else:
+            leases = OldLeader(self._state.sessions, links, uplink, tick_ms, now)
+        return LearnerBackend(leader, uplink, self._clients, leases, files, now)
 
     def log_role(self) -> None:
         """Log the role if it changed; a standalone server has none."""
@@ -306,6 +305,9 @@ class CurrentRole:
         return self._read_only_at is not None and self.backend.now >= self._read_only_at
 
     # --- other replicas
+
+    def on_link_up(self, sid: int, version: int) -> None:
+        self._versions[sid] = version
 
     def make_ping(self, number: int) -> Ping:
         if self._zab.role is Role.LEADING:

@@ -2,8 +2,8 @@
 
 On a slow link, a burst of forwarded writes would hold up the member's ACKs and probes, and its
 clients would be disconnected (`sessions.reply_gate`).  So messages wait here, in order, until the
-link has room (`zkpy.base.flow`).  Only probes pass them.  The answer to a probe also shows that the
-messages sent before it have arrived.
+link has room (`zkpy.base.flow`).  Only probes and session leases pass them.  The answer to a probe
+also shows that the messages sent before it have arrived.
 """
 
 from collections import deque
@@ -33,6 +33,9 @@ class Uplink:
         self._waiting.append(data)
         return True
 
+    def send_at_once(self, message: forwarding.Message) -> None:
+        self._zab.send(self._leader, forwarding.encode(message))
+
     def flush(self, now: int) -> None:
         flow = self._flow
         waiting = self._waiting
@@ -46,7 +49,7 @@ class Uplink:
 
     def probe(self, number: int) -> None:
         self._unprobed_bytes = 0
-        self._zab.send(self._leader, forwarding.encode(forwarding.Sync(number)))
+        self.send_at_once(forwarding.Sync(number))
 
     def confirm(self, number: int, now: int) -> None:
         """The leader has answered that probe."""

@@ -26,7 +26,9 @@ from zkpy.replica.membership import MembershipRules
 from zkpy.replica.operator_log import Level
 from zkpy.replica.options import ReplicaOptions
 from zkpy.replica.sessions.local import LocalSessionRules
+from zkpy.replica.sessions.old_members import LEASES_VERSION
 from zkpy.replica.zookeeper.identities import Authenticator, digest_id
+from zkpy.replica.zookeeper.links import ClientLink
 from zkpy.simulator.memfs import MemFileSystem, PowerCut
 from zkpy.simulator.network import CLIENT, PEER, Conditions, Network, Socket
 from zkpy.simulator.setup import SUPERUSER, WALL_START_MS, Setup
@@ -37,7 +39,7 @@ from zkpy.storage.identity import IDENTITY_NAME
 from zkpy.storage.inspect import find_segments, open_segment
 from zkpy.wire.errors import RemoteProtocolError
 from zkpy.wire.link import PeerConnection, Side
-from zkpy.wire.peer import Hello
+from zkpy.wire.peer import PROTOCOL_VERSION, Hello
 from zkpy.wire.votes import decode_notification, encode_notification
 
 DATA_DIR: Final = "/data"
@@ -101,6 +103,9 @@ class Member:
         self.network = ensemble.network
         self.setup = ensemble.setup
         self.watcher = ensemble.watcher
+        self._version = PROTOCOL_VERSION
+        if sid in self.setup.old_members:
+            self._version = LEASES_VERSION - 1
         self.rng = self.world.stream(f"member {sid}")
         self.fs = MemFileSystem(self.world.stream(f"disk {sid}"))
         self.clock = Clock(self.world, self.rng, self.setup.drift_ppm)
@@ -554,6 +559,9 @@ class Member:
         socket.on_close = lambda: self._input(life, self._client_down, link)
         self._input(life, self._client_up, link)
 
+    def find_client(self, link: int) -> ClientLink | None:
+        return self.replica.clients.links.by_id.get(link)
+
     def _client_up(self, link: int) -> None:
         self.replica.client_up(link, f"10.0.0.1:{link}", self.clock.now_ms())
         self._request_pass()
@@ -622,7 +630,8 @@ class Member:
         self._input(self.life, self._greet, link)
 
     def _greet(self, link: PeerLink) -> None:
-        link.socket.send(link.wire.send(self.replica.hello()))
+        hello = attrs.evolve(self.replica.hello(), version=self._version)
+        link.socket.send(link.wire.send(hello))
 
     def _peer_data(self, link: PeerLink, data: bytes) -> None:
         try:
@@ -659,7 +668,7 @@ class Member:
             self._drop(old)
         link.greeted = True
         self._links[link.sid] = link
-        self.replica.link_up(link.sid, self.clock.now_ms())
+        self.replica.link_up(link.sid, min(link.wire.version, self._version), self.clock.now_ms())
 
     def _drop(self, link: PeerLink) -> None:
         """Report the end of a link to the core, once for each link that stood."""

@@ -55,13 +55,14 @@ from zkpy.base.effects import (
 )
 from zkpy.base.zxid import show
 from zkpy.replica.membership import config_txn_of
+from zkpy.replica.sessions.leases import RELEASE
 from zkpy.simulator.cluster import Member, SimulatedEnsemble, Watcher
 from zkpy.simulator.histories import Commit
 from zkpy.simulator.setup import Setup
 from zkpy.simulator.world import MS, Violation
 from zkpy.wire import forwarding
 from zkpy.wire import txn as txns
-from zkpy.wire.peer import Ack, AckEpoch, LeaderInfo, Ping, Role
+from zkpy.wire.peer import Ack, AckEpoch, LeaderInfo, Ping, ReplicaMessage, Role
 from zkpy.wire.txn import LEADER, CloseSessionTxn, CreateSessionTxn, MultiTxn, TxnHeader
 from zkpy.zab.quorum import Members, VoterSet
 
@@ -147,6 +148,8 @@ class Seen:
     """Link -> local ms of its client's last message, and from when on that client is steady."""
     touched: dict[int, int] = attrs.Factory(dict)
     """On a leader: session -> local ms at which it last heard from the client."""
+    released: dict[int, int] = attrs.Factory(dict)
+    """On a leader: session -> local ms at which a member that released it last heard the client."""
     serves_since: int | None = None
     """On a leader, in local ms."""
     failover: tuple[int, int] = (0, 0)
@@ -320,12 +323,18 @@ class Invariants(Watcher):
         elif isinstance(message, Ping):
             for session in forwarding.unpack_sessions(message.sessions):
                 seen.touched[session] = now
+        elif isinstance(message, ReplicaMessage):
+            released = forwarding.decode(message.data)
+            if isinstance(released, forwarding.Released):
+                for session, _, silent_ms in RELEASE.iter_unpack(released.leases):
+                    seen.released[session] = now - max(silent_ms, 0)
 
     def heard_client(self, member: Member, link: int) -> None:
-        client = member.replica.clients.links.by_id.get(link)
+        client = member.find_client(link)
         if client is not None and client.session:
             seen, now = self.seen[member.sid], member.clock.now_ms()
-            seen.touched[client.session] = now
+            if link in member.replica.clients.links.by_id:  # A reader tells the leader later.
+                seen.touched[client.session] = now
             last, steady = seen.paces.get(link, (client.opened_ms, 0))
             is_late = now - last > client.timeout_ms // 2
             seen.paces[link] = now, now + client.timeout_ms if is_late else steady
@@ -346,6 +355,7 @@ class Invariants(Watcher):
         if epoch != seen.epoch:
             seen.epoch, seen.serves_since = epoch, None
             seen.touched.clear()
+            seen.released.clear()
         if replica.zab.failover_ms != seen.failover[0] or not replica.zab.serving:
             seen.failover = replica.zab.failover_ms, member.clock.now_ms()
         if replica.zab.serving:
@@ -611,6 +621,8 @@ class Invariants(Watcher):
         assert seen.serves_since is not None, "only a serving leader may propose"
         touched = max(seen.touched.get(header.session, 0), seen.serves_since)
         silent = member.clock.now_ms() - touched - self._stood_still(member, touched)
+        if header.session in seen.released:
+            silent = min(silent, member.clock.now_ms() - seen.released[header.session])
         if silent < self._timeouts[header.session]:
             raise Violation(
                 "C11", f"session {header.session:#x} expires {silent} ms after its last touch"
@@ -629,7 +641,7 @@ class Invariants(Watcher):
         """After a reply, a client relies on its session for two thirds of the timeout."""
         paces, now = self.seen[member.sid].paces, member.clock.now_ms()
         for link, _ in ready.clients if member.replica.serving else ():
-            client = member.replica.clients.links.by_id.get(link)
+            client = member.find_client(link)
             if client is None or client.is_local:
                 continue
             last, steady = paces.get(link, (client.opened_ms, 0))

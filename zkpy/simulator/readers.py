@@ -22,6 +22,7 @@ from zkpy.replica.readers.reader import (
     Reader,
 )
 from zkpy.replica.readers.relay import EVERY, TEMPLATE, find_alive, find_confirmed, open_relay
+from zkpy.replica.zookeeper.links import ClientLink
 from zkpy.simulator.cluster import Clock, Member, SimulatedEnsemble
 from zkpy.simulator.network import Socket
 from zkpy.simulator.world import MS, SECOND, exponential
@@ -380,11 +381,18 @@ class ReadingMember(Member):
         is_open = self.alive and life == self.life and link in self._sockets
         return self._readers[request_numbers.reader_of(link)] if is_open else None
 
+    def find_client(self, link: int) -> ClientLink | None:
+        reader = self._reader_of(self.life, link)
+        if reader is None:
+            return None
+        return reader.core.clients.links.by_id.get(link)
+
     def _reader_data(self, life: int, link: int, data: bytes) -> None:
         reader = self._reader_of(life, link)
         if reader is not None and reader.held is not None:
             reader.held.append((link, data))
         elif reader is not None:
+            self.watcher.heard_client(self, link)
             reader.core.receive_client(link, data, self.clock.now_ms())
             reader.request_pass()
 

@@ -86,6 +86,8 @@ class Setup:
     """`failoverKeepsClients`."""
     opted_out: tuple[int, ...] = ()
     """Servers that have these two settings switched off."""
+    old_members: tuple[int, ...] = ()
+    """Servers that speak the version of the members' protocol before session leases."""
 
     @property
     def ids(self) -> tuple[int, ...]:

@@ -20,6 +20,7 @@ import attrs
 
 from zkpy.base.steps import STEP_NS
 from zkpy.base.zxid import show
+from zkpy.replica.leader.backend import LeaderBackend
 from zkpy.simulator import histories, keys
 from zkpy.simulator.cluster import Member, SimulatedEnsemble
 from zkpy.simulator.histories import Connection, History, Summary
@@ -27,7 +28,7 @@ from zkpy.simulator.invariants import Invariants
 from zkpy.simulator.keys import KeysClient, KeysPort
 from zkpy.simulator.model import CONFIG, Model
 from zkpy.simulator.network import Conditions
-from zkpy.simulator.readers import ReadingMember
+from zkpy.simulator.readers import LATE, ReadingMember
 from zkpy.simulator.setup import SUPERUSER, Setup
 from zkpy.simulator.swarm import (
     Faults,
@@ -377,9 +378,13 @@ class Simulation:
     def _leave(self) -> None:
         """Stop all clients; the ensemble must keep nothing of them."""
         for client in (*self.clients, self._probe):
-            client.stop()
+            if client.number % 2 == 0:
+                client.stop()
+            else:
+                client.lose_power()
         if self.reconfigurer is not None:
             self._admin.stop()
+        self._check_expiries()
         self._await("sessions end", self._no_sessions, ticks=400)
         self._await("leases end", self._no_leases)
         self._await("watches tell all", self._all_told)
@@ -389,6 +394,26 @@ class Simulation:
         self._await("connections end", self._no_links, ticks=patience)
         for member in self.ensemble.members.values():
             self._check_left(member)
+
+    def _check_expiries(self) -> None:
+        """C16: the clients have just died, and each session expires within its timeout and a tick.
+        A second tick allows for the network, the drift of clocks and the reports of readers."""
+        leader = self.ensemble.leader()
+        assert leader is not None
+        backend = leader.replica.backend
+        assert isinstance(backend, LeaderBackend)
+        died = self.world.now
+        backends = [member.replica.backend for member in self.ensemble.members.values()]
+        grace = 2 * self.plan.setup.tick_ms * MS + 2 * self.plan.conditions.spike
+        if isinstance(leader, ReadingMember):
+            grace += 2 * LATE
+        sessions = leader.replica.state.sessions.items()
+        for timeout_ms, session in sorted((known.timeout_ms, key) for key, known in sessions):
+            self.world.run_until(died + timeout_ms * MS + grace)
+            if backends != [member.replica.backend for member in self.ensemble.alive]:
+                return  # A late effect of a fault has changed a role.
+            if backend.sessions.is_alive(session):
+                raise Violation("C16", f"session {session:#x} outlives its timeout")
 
     def _write_over_slow_links(self) -> None:
         setup = self.plan.setup

@@ -182,6 +182,12 @@ class Client:
         self.asks = self.connects = False
         self.drop()
 
+    def lose_power(self) -> None:
+        """Stop, and let the server not notice it."""
+        if self._socket is not None:
+            self._network.cut(self._socket, half_open=True)
+        self.stop()
+
     def _connect(self) -> None:
         if not self.connects or self._socket is not None:
             return

@@ -47,7 +47,7 @@ class Recorder:
         self.calls.append(call)
         self.changed.set()
 
-    def link_up(self, sid):
+    def link_up(self, sid, version):
         self._note(("up", sid))
 
     def link_down(self, sid):

@@ -96,6 +96,7 @@ class LeaderBackend(Backend):
         rng: random.Random,
         wall_clock: Callable[[], int],
         ttl_clock: TtlClock,
+        versions: dict[int, int],
         now: int,
     ) -> None:
         super().__init__(now)
@@ -118,7 +119,7 @@ class LeaderBackend(Backend):
         self.syncs = PendingSyncs(zab, self._answers)
         self.reconfigs = Reconfigs(options, zab, clients.log, wall_clock, now)
         self.sessions = SessionTracker(
-            state, self._pending, zab, clients.links, self._answers, limits, now
+            state, self._pending, zab, clients.links, self._answers, limits, versions, now
         )
         self._preparer = Preparer(
             state,
@@ -230,7 +231,6 @@ class LeaderBackend(Backend):
         if sessions.closes.needs_steps(session):
             txn = self._preparer.remove_ephemerals(session, sessions.begin_step_of_close(session))
             if txn.txns:
-                self._wall_read_at = -1  # The search for the ephemerals may have taken long.
                 step = TxnHeader(session, 0, LEADER, 0, NO_NUMBER, self._read_wall_clock())
                 sessions.closes.on_step_proposed(self._propose(step, txn, txns.encode(step, txn)))
         else:
@@ -319,13 +319,15 @@ class LeaderBackend(Backend):
             txn, _ = KeysTxn.decode(message.txn, 0, len(message.txn))
             self._submit_keys(TxnHeader(0, 0, sid, message.incarnation, message.number, 0), txn)
         elif isinstance(message, forwarding.Sync):
-            self.sessions.reports.on_message(sid, self.now)  # It may be a probe.
+            self.sessions.leases_of(sid, self.now).renew(self.now)
             self._add_sync(sid, message.number)
         elif isinstance(message, forwarding.Revalidate):
             self._counts.claims += 1
             self.sessions.revalidate(sid, message, self.now)
         elif isinstance(message, forwarding.Kept):
             self.sessions.on_kept(sid, forwarding.unpack_sessions(message.sessions), self.now)
+        elif isinstance(message, forwarding.Released):
+            self.sessions.leases_of(sid, self.now).on_released(message, self.now)
         elif isinstance(message, forwarding.Leases):
             self.keys.ask_for(message)
             self._answers.send(sid, self.keys.times_of(message))
@@ -338,13 +340,13 @@ class LeaderBackend(Backend):
                 self._learners_low_on_space.discard(sid)
 
     def begin_round(self, number: int) -> Ping:
-        self.sessions.reports.begin_round(number, self.now)
+        self.sessions.begin_round(number, self.now)
         return Ping(number, wants_lines=self.reconfigs.follows_files)
 
     def on_ping(self, sid: int, ping: Ping) -> None:
         if ping.bytes_max is not None:
             self.bound.on_ping(sid, ping.bytes_max, self._other_members())
-        self.sessions.on_ping(sid, ping, self.now)
+        self.sessions.leases_of(sid, self.now).on_ping(ping, self.now)
 
     def on_member_lost(self, sid: int) -> None:
         self.syncs.on_member_lost(sid)

@@ -6,7 +6,8 @@ Answers go back to the reader in whose range their number is.
 
 Session and connection.  All readers have this server's id, so a leader cannot tell a write from a
 connection that its session has left (C12).  The relay can: it knows which reader has a session's
-connection.
+connection.  A client counts as silent only up to that reader's last report, so a late report can
+only delay an expiry.
 
 Roles.  When a role ends, a reader closes its connections or later sends their requests again, but
 what it sent before may still arrive.  The relay ignores a reader until that reader has entered the
@@ -32,7 +33,7 @@ from zkpy.replica.zookeeper.outstanding import Outstanding
 from zkpy.state.apply import ReplicatedState
 from zkpy.wire import forwarding, request_numbers
 from zkpy.wire.codes import ErrorCode, OpCode
-from zkpy.wire.reader import NUMBER, ROLE, SNAP, Kind, pack, pack_entries
+from zkpy.wire.reader import CLOSED, NUMBER, ROLE, SNAP, Kind, pack, pack_entries
 from zkpy.wire.records import OpenSession
 from zkpy.wire.txn import KeysTxn, TxnHeader
 
@@ -86,6 +87,18 @@ def find_confirmed(replica: Replica) -> int:
     return NEVER
 
 
+class _Connection:
+    """A session's connection in a reader."""
+
+    __slots__ = ("heard_ms", "link", "reader")
+
+    def __init__(self, reader: int, link: int | None, heard_ms: int) -> None:
+        self.reader = reader
+        self.link = link
+        """None for the connection that has opened the session."""
+        self.heard_ms = heard_ms
+
+
 class Relay(ReaderProcesses):
     def __init__(
         self,
@@ -103,10 +116,12 @@ class Relay(ReaderProcesses):
         self._local = local
         self._probes = probes
         self._out: list[tuple[int, bytes]] = []
-        self._owners: dict[int, int] = {}
-        """Session -> the reader that has its connection."""
+        self._connections: dict[int, _Connection] = {}
+        self._reported_ms: dict[int, int] = {}
+        """Reader -> when it sent its last report of the sessions that it has heard."""
         self._proxy_link = ClientLink(0, "", 0, 0)
         """The backend gets this link in place of the connection, which lies in a reader."""
+        self._closed_link = ClientLink(0, "", 0, 0)
         self._roles = 0
         self._entered: dict[int, int] = {}
         """Reader -> how many roles it has entered."""
@@ -130,12 +145,12 @@ class Relay(ReaderProcesses):
         self._state = state
         self._serving = serving
         self._read_only = read_only
-        self._owners.clear()
+        self._connections.clear()
         self.change_role(backend, upstream, Transition.CLOSE)
 
     def change_role(self, backend: Backend, upstream: Upstream, transition: Transition) -> None:
         self._keys = backend.keys
-        self._sync = backend.sync
+        self._backend = backend
         self._lease_queries.clear()
         self._lease_queries_by_sync.clear()
         self._upstream = upstream
@@ -155,17 +170,17 @@ class Relay(ReaderProcesses):
         )
 
     def has(self, session: int) -> bool:
-        return session in self._owners
+        return session in self._connections
 
     @property
     def sessions(self) -> list[int]:
-        return list(self._owners)
+        return list(self._connections)
 
     def keep_only(self, may_stay: Callable[[int], bool]) -> list[int]:
-        leaving = [session for session in self._owners if not may_stay(session)]
+        leaving = [session for session in self._connections if not may_stay(session)]
         for session in leaving:
             self.close(session)
-        return list(self._owners)
+        return list(self._connections)
 
     # --- to the readers ---
 
@@ -210,7 +225,8 @@ class Relay(ReaderProcesses):
         reader = request_numbers.reader_of(number)
         if isinstance(message, forwarding.Revalidated) and message.timeout_ms:
             self._close_connection(message.session, except_at=reader)
-            self._owners[message.session] = reader
+            if reader in self._entered:
+                self._connections[message.session] = _Connection(reader, number, self._backend.now)
             self._probes.on_client_connected(message.timeout_ms)
         if reader:  # otherwise it was a connection of this process, which is gone
             self._out.append((reader, pack(Kind.ANSWER, forwarding.encode(message))))
@@ -220,15 +236,38 @@ class Relay(ReaderProcesses):
 
     def _close_connection(self, session: int, except_at: int) -> None:
         """Close the session's connection, unless the reader `except_at` has it."""
-        owner = self._owners.get(session, except_at)
-        if owner != except_at:
-            del self._owners[session]
-            self._out.append((owner, pack(Kind.LEAVE, NUMBER.pack(session))))
+        connection = self._connections.get(session)
+        if connection is not None and connection.reader != except_at:
+            self._out.append((connection.reader, pack(Kind.LEAVE, NUMBER.pack(session))))
+            self._forget_connection(session, self.last_heard(session))
+
+    def _forget_connection(self, session: int, heard_ms: int) -> None:
+        del self._connections[session]
+        closed = self._closed_link
+        closed.session = session
+        closed.heard_ms = heard_ms
+        closed.is_local = self._local is not None and session in self._local
+        self._upstream.on_connection_closed(closed)
+
+    def last_heard(self, session: int) -> int:
+        connection = self._connections.get(session)
+        if connection is None:
+            return 0
+        silent_ms = self._reported_ms.get(connection.reader, 0) - connection.heard_ms
+        return self._backend.now - max(silent_ms, 0)
+
+    def on_pause(self, pause_ms: int) -> None:
+        for connection in self._connections.values():
+            connection.heard_ms += pause_ms
 
     # --- from the readers ---
 
     def on_reader_lost(self, reader: int) -> None:
         """The reader has ended.  Its sessions go on, as after any lost connection."""
+        for session, connection in list(self._connections.items()):
+            if connection.reader == reader:
+                self._forget_connection(session, self._backend.now)
+        self._reported_ms.pop(reader, None)
         self._entered.pop(reader, None)
         self._lease_queries.pop(reader, None)
 
@@ -238,22 +277,34 @@ class Relay(ReaderProcesses):
         elif kind == Kind.UNAPPLIED:  # the answer does not depend on the role
             entries = [(entry.zxid, entry.kind, entry.data) for entry in self._list_unapplied()]
             self._out.append((reader, pack_entries(self._state.digest, entries, kind)))
+        elif kind == Kind.HEARD and reader in self._entered:
+            self._on_heard(reader, body, now)
+        elif kind == Kind.CLOSED:
+            self._on_closed(reader, body, now)
         if self._entered.get(reader) != self._roles:
             return
         self._proxy_link.heard_ms = now
-        if kind == Kind.HEARD:
-            for session in forwarding.unpack_sessions(body):
-                self._touch_session(session)
-        elif kind == Kind.REQUEST:
+        if kind == Kind.REQUEST:
             self._on_request(reader, forwarding.decode(body))
         elif kind == Kind.HAND_OVER:
             self._move_leader(NUMBER.unpack(body)[0])
 
-    def _touch_session(self, session: int) -> None:
-        proxy_link = self._proxy_link
-        proxy_link.session = session
-        proxy_link.is_local = self._local is not None and session in self._local
-        self._upstream.on_connection_closed(proxy_link)
+    def _on_heard(self, reader: int, body: bytes, now: int) -> None:
+        self._reported_ms[reader] = NUMBER.unpack_from(body)[0]
+        for session in forwarding.unpack_sessions(body[NUMBER.size :]):
+            connection = self._connections.get(session)
+            if connection is not None:
+                connection.heard_ms = now
+
+    def _on_closed(self, reader: int, body: bytes, now: int) -> None:
+        session, link, silent_ms = CLOSED.unpack(body)
+        connection = self._connections.get(session)
+        if connection is None:
+            return
+        if connection.reader == reader and connection.link in (link, None):
+            self._forget_connection(session, now - silent_ms)
+        else:  # The session has a newer connection.
+            connection.heard_ms = max(connection.heard_ms, now - silent_ms)
 
     def _on_request(self, reader: int, message: forwarding.Message) -> None:
         if isinstance(message, forwarding.Forward):
@@ -277,7 +328,7 @@ class Relay(ReaderProcesses):
             return
         if reader in self._lease_queries:
             self._lease_queries_by_sync[number] = reader, self._lease_queries.pop(reader)
-        self._sync(number)
+        self._backend.sync(number)
 
     def _write_keys(self, message: forwarding.KeysWrite) -> None:
         if self._keys.ready:
@@ -287,15 +338,16 @@ class Relay(ReaderProcesses):
             self.answer(message.number, forwarding.Refused(message.number, ErrorCode.UNIMPLEMENTED))
 
     def _submit(self, reader: int, write: forwarding.ForwardedWrite) -> None:
+        connection = self._connections.get(write.session)
         if write.opcode == _CREATE_SESSION:
-            self._owners[write.session] = reader
+            self._connections[write.session] = _Connection(reader, None, self._backend.now)
             if self._open_local_session(reader, write):
                 return
-        elif self._owners.get(write.session) != reader:
+        elif connection is None or connection.reader != reader:
             self.answer(write.number, forwarding.Refused(write.number, ErrorCode.SESSION_MOVED))
             return
         elif write.opcode == _CLOSE_SESSION and write.session not in self._state.sessions:
-            del self._owners[write.session]  # no transaction will say that it has ended
+            del self._connections[write.session]  # no transaction will say that it has ended
         header = TxnHeader(
             write.session, write.cxid, self._server_id, self._incarnation, write.number, 0
         )
@@ -327,4 +379,4 @@ class Relay(ReaderProcesses):
         self._upstream.revalidate_session(proxy_link, session)
 
     def session_closed(self, session: int) -> None:
-        self._owners.pop(session, None)
+        self._connections.pop(session, None)

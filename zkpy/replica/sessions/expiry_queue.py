@@ -69,9 +69,6 @@ class ExpiryQueue:
     def get(self, session: int) -> Tracked | None:
         return self._tracked.get(session)
 
-    def owned_by(self, server: int) -> list[int]:
-        return [session for session, tracked in self._tracked.items() if tracked.owner == server]
-
     def inherit(self, sessions: list[int], timeout_of: _Timeouts, now: int) -> None:
         """Track the sessions of an earlier role, which have no owner.  If they are many, `take_due`
         goes on with that.  `timeout_of` gives None for a session that has been closed meanwhile."""
@@ -104,6 +101,12 @@ class ExpiryQueue:
         tracked = self._tracked.get(session)
         if tracked is not None and heard_ms > tracked.heard_ms:
             tracked.heard_ms = heard_ms
+
+    def reschedule(self, session: int) -> None:
+        """The `last_heard` of `take_due` may now give an earlier time than it did."""
+        tracked = self._tracked.get(session)
+        if tracked is not None:
+            self.track(session, tracked.timeout_ms, tracked.owner, tracked.heard_ms)
 
     def owner_of(self, session: int) -> int | None:
         tracked = self._tracked.get(session)

@@ -195,7 +195,7 @@ class LocalSessions(Upstream):
 
     def handle_timer(self, now: int) -> None:
         if self._serving:
-            for session in self._expiry.take_due(now, self._links.heard_ms):
+            for session in self._expiry.take_due(now, self._links.last_heard):
                 self._expire(session)
 
     def _expire(self, session: int) -> None:

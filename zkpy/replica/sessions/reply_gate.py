@@ -10,7 +10,7 @@ member withholds them unless it knows that too.  T is the client's session timeo
     SUSPENDED   has lost its leader, and waits for the next      no client (`failover`)
 
 The answer to a probe proves that no session of this member expires within T after the probe was
-sent: the present leader has heard the member since, and a later one begins each timeout anew.  The
+sent: the probe has renewed the member's `leases`, and a later leader begins each timeout anew.  The
 last reply leaves at T/4, and a client gives up a connection that is silent for 2T/3.  So it has
 given up at 11T/12, whatever `failoverTimeout` and `syncLimit` are.
 

@@ -5,8 +5,8 @@ end with the leadership, and a new leader gives every session its full timeout (
 
     opens     The leader proposes its createSession.  The member that sent the request owns it.
     moves     Its client resumes it at a member, which asks the leader to *revalidate* it.
-    expires   Its client has been silent for the timeout.  The leader knows that of its own
-              connections, and learns it from `member_reports` for those of other members.
+    expires   The timeout has passed since its client was last heard, and since the last renewal of
+              each lease that another member has for it (`leases`).
     ends      Its closeSession is applied, which the client has sent or the leader has proposed.
 """
 
@@ -19,13 +19,13 @@ from zkpy.base.limits import Limits
 from zkpy.replica.leader.answers import Answers
 from zkpy.replica.leader.pending_changes import PendingChanges
 from zkpy.replica.sessions.expiry_queue import ExpiryQueue
-from zkpy.replica.sessions.member_reports import MemberReports
+from zkpy.replica.sessions.leases import FIRST_GRANT, GrantedLeases
 from zkpy.replica.sessions.moves import Moves
+from zkpy.replica.sessions.old_members import LEASES_VERSION, OldLearner
 from zkpy.replica.sessions.stepwise_close import StepwiseCloses
 from zkpy.replica.zookeeper.links import LinkTable
 from zkpy.state.apply import ReplicatedState
-from zkpy.wire.forwarding import EXPIRED, Revalidate, unpack_sessions
-from zkpy.wire.peer import Ping
+from zkpy.wire.forwarding import EXPIRED, Revalidate
 from zkpy.wire.txn import LEADER, CreateSessionTxn, TxnHeader
 from zkpy.zab.zab import Zab
 
@@ -43,6 +43,7 @@ class SessionTracker:
         links: LinkTable,
         answers: Answers,
         limits: Limits,
+        versions: dict[int, int],
         now: int,
     ) -> None:
         self._state = state
@@ -54,22 +55,36 @@ class SessionTracker:
         self.closes = StepwiseCloses(state, pending.closing, limits.ephemerals_at_once)
         self.expiry = ExpiryQueue(limits.tick_ms)
         self.expiry.inherit(list(state.sessions), state.sessions.timeout_of, now)
-        self.reports = MemberReports(self.expiry)
+        self._versions = versions
+        self._leases: dict[int, GrantedLeases] = {}
 
-    def _track(self, session: int, timeout_ms: int, owner: int, now: int) -> None:
-        self.reports.forget(session)
-        self.expiry.track(session, timeout_ms, owner, now)
+    def leases_of(self, server: int, now: int) -> GrantedLeases:
+        """The leases of the present link with that learner."""
+        leases = self._leases.get(server)
+        if leases is None:
+            if self._versions.get(server, LEASES_VERSION) < LEASES_VERSION:
+                leases = OldLearner(server, self.expiry, self._answers, now)
+            else:
+                leases = GrantedLeases(server, self.expiry, self._answers, now)
+            self._leases[server] = leases
+        return leases
+
+    def _grant_lease(self, server: int, session: int, grant: int, now: int) -> None:
+        """The leader needs no lease for its own clients, because it sees their connections."""
+        if server != self._zab.me:
+            self.leases_of(server, now).grant(session, grant)
 
     # --- a session opens
 
     def on_create_proposed(self, header: TxnHeader, txn: CreateSessionTxn, now: int) -> None:
-        self._track(header.session, txn.timeout_ms, header.origin, now)
+        self.expiry.track(header.session, txn.timeout_ms, header.origin, now)
+        self._grant_lease(header.origin, header.session, FIRST_GRANT, now)
 
     def on_create_applied(self, session: int, txn: CreateSessionTxn, now: int) -> None:
         """The timeout of a new session begins again when its client can be told of it."""
         self._pending.opening.pop(session, None)
         if self.expiry.get(session) is None:
-            self._track(session, txn.timeout_ms, LEADER, now)
+            self.expiry.track(session, txn.timeout_ms, LEADER, now)
         else:
             self.expiry.touch(session, now)
 
@@ -85,19 +100,20 @@ class SessionTracker:
             self._answers.revalidated(server, request, EXPIRED)
         elif session in self.closes:
             self.closes.defer(server, request)
-        elif not self._is_alive(session):
+        elif not self.is_alive(session):
             self._answers.revalidated(server, request, EXPIRED)
         elif session in self._moves:
             self._moves.defer(server, request)
         else:
             has_moved = not self.expiry.is_owned_by(session, server)
-            self._track(session, known.timeout_ms, server, now)
+            self.expiry.track(session, known.timeout_ms, server, now)
             if has_moved and self._zab.keeps_clients:
                 self._moves.begin(server, request)
             else:
+                self._grant_lease(server, session, request.link, now)
                 self._answers.revalidated(server, request, known.timeout_ms)
 
-    def _is_alive(self, session: int) -> bool:
+    def is_alive(self, session: int) -> bool:
         """Whether an open session has neither expired nor begun to close."""
         if session in self.closes or session in self._pending.closing:
             return False
@@ -118,24 +134,26 @@ class SessionTracker:
         """The member has kept the connections of these sessions since an earlier role."""
         for session in sessions:
             timeout_ms = self._state.sessions.timeout_of(session)
-            if timeout_ms is None or not self._is_alive(session):
+            if timeout_ms is None or not self.is_alive(session):
+                if server != self._zab.me:
+                    self.leases_of(server, now).revoke(session)
                 continue
+            self._grant_lease(server, session, FIRST_GRANT, now)
             # A session whose client has come to another member in this epoch stays there.
             if self.expiry.owner_of(session) in (None, LEADER):
-                self._track(session, timeout_ms, server, now)
+                self.expiry.track(session, timeout_ms, server, now)
 
     def on_member_lost(self, server: int) -> None:
-        self.reports.on_member_lost(server)
+        if server in self._leases:
+            self._leases.pop(server).on_link_lost()
         self.closes.on_member_lost(server)
         self._moves.on_member_lost(server)
 
     # --- a session expires
 
-    def on_ping(self, server: int, ping: Ping, now: int) -> None:
-        self.reports.on_message(server, now)
-        self.reports.on_report(server, ping.round)
-        for session in unpack_sessions(ping.sessions):
-            self.expiry.touch(session, now)
+    def begin_round(self, number: int, now: int) -> None:
+        for leases in self._leases.values():
+            leases.begin_round(number, now)
 
     def take_expired(self, now: int) -> list[int]:
         """The sessions whose closeSession the leader has to propose now."""
@@ -143,16 +161,23 @@ class SessionTracker:
         for session in expired:
             self._links.counts.sessions_expired += 1
             self._links.log.info(f"expiring session {session:#x}")
+            for leases in self._leases.values():
+                if session in leases:
+                    leases.revoke(session)
         return expired
 
     def _find_last_heard(self, now: int, session: int) -> int:
-        self.expiry.touch(session, self._links.heard_ms(session))
-        return self.reports.find_unreported(session, now)
+        heard_ms = self._links.last_heard(session)
+        for leases in self._leases.values():
+            if session in leases:
+                heard_ms = max(heard_ms, leases.last_heard(session, now))
+        return heard_ms
 
     def on_pause(self, pause_ms: int) -> None:
         """Extend all sessions, because what clients sent meanwhile is still unread (C11)."""
         self.expiry.extend(pause_ms, self._links.heard_ms)
-        self.reports.extend(pause_ms)
+        for leases in self._leases.values():
+            leases.on_pause(pause_ms)
 
     # --- a session ends
 
@@ -166,7 +191,7 @@ class SessionTracker:
         timeout_ms = self._state.sessions.timeout_of(header.session)
         if timeout_ms is None:
             return False
-        self._track(header.session, timeout_ms, header.origin, now)
+        self.expiry.track(header.session, timeout_ms, header.origin, now)
         return True
 
     def finish_close(self, session: int) -> None:
@@ -176,5 +201,6 @@ class SessionTracker:
 
     def on_close_applied(self, session: int) -> None:
         self.expiry.forget(session)
-        self.reports.forget(session)
+        for leases in self._leases.values():
+            leases.forget(session)
         self._pending.closing.pop(session, None)

@@ -121,6 +121,9 @@ class Clients:
         if not is_new_role:  # The backend goes on expiring their sessions.
             for link in self.links.by_session.values():
                 self._upstream.on_connection_closed(link)
+            if self.relay is not None:
+                for session in self.relay.sessions:
+                    self.relay.close(session)
         self.gate.on_all_closed(is_new_role=is_new_role)
         self.moved.clear()
         self._former.extend(self.links.drop_all())

@@ -167,7 +167,7 @@ class ClientLink(Queued):
         self.opened_ms = now
         self.heard_ms = now
         self.reported_ms = -1
-        """The value of `heard_ms` that the leader was told."""
+        """The value of `heard_ms` that a reader process has reported to its main process."""
         self.closed = False
         self.last_opcode = 0
         self.last_xid = -1
@@ -215,6 +215,10 @@ class ReaderLinks(ABC):
     @abstractmethod
     def has(self, session: int) -> bool:
         """Whether a reader may have a connection of the session."""
+
+    @abstractmethod
+    def last_heard(self, session: int) -> int:
+        """The time from which the session's silence counts; 0 if no reader has its connection."""
 
     @abstractmethod
     def close(self, session: int) -> None:
@@ -380,6 +384,22 @@ class LinkTable:
         if link is None:
             return 0
         return link.heard_ms
+
+    def last_heard(self, session: int) -> int:
+        """As `heard_ms`, but also for the connections of reader processes."""
+        if self.reader_links is None:
+            return self.heard_ms(session)
+        return max(self.heard_ms(session), self.reader_links.last_heard(session))
+
+    def disconnect(self, sessions: list[int]) -> None:
+        """Close the connections of these sessions, here or in a reader, without further output."""
+        links: list[ClientLink] = []
+        for session in sessions:
+            if session in self.by_session:
+                links.append(self.by_session[session])
+            if self.reader_links is not None:
+                self.reader_links.close(session)
+        self.abandon(links)
 
     def is_connected(self, session: int) -> bool:
         """Whether this process or one of its readers has a connection of the session."""

@@ -65,7 +65,7 @@ class Inputs(Protocol):
 
     metrics: Metrics
 
-    def link_up(self, sid: int) -> None: ...
+    def link_up(self, sid: int, version: int) -> None: ...
     def link_down(self, sid: int) -> None: ...
     def receive_peer(self, sid: int, messages: list[object]) -> None: ...
     def hear_peer(self, sid: int) -> None: ...
@@ -273,7 +273,7 @@ class Peers:
             self.drop(old)
         self.up[link.sid] = link
         link.come_up()
-        self.driver.link_up(link.sid)
+        self.driver.link_up(link.sid, link.wire.version)
 
     def _note_process(self, hello: Hello, host: str) -> None:
         """A process that greets again after its successor was not restarted: both run."""
