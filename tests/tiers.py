@@ -53,7 +53,7 @@ QUICK = {
     "simulator": below_tests(
         "simulator/test_seeds.py simulator/test_scripts.py simulator/test_failover.py "
         "simulator/test_kept_clients.py simulator/test_kept_clients_in_trouble.py "
-        "simulator/test_holders.py simulator/test_sessions.py"
+        "simulator/test_holders.py simulator/test_sessions.py simulator/test_session_leases.py"
     ),
     "replica": below_tests("replica zab"),
     "recipes": below_tests(

@@ -16,6 +16,8 @@ arrive before the answer to that sync, so the report reaches the leader before a
 second sync follows at once, and proves what the client's last ping would have proved as a sync.
 From then on, all times are as if the client had never been idle.
 
+At a member of zkpy from 0.5.0 on, each sync renews the session at once, so this rule has a margin.
+
 If the network goes silent after a heartbeat at time 0:
 
     0.25 T   the next heartbeat is sent

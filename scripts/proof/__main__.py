@@ -22,6 +22,7 @@ from scripts.proof.scorecard import is_well, publish
 from scripts.proof.section import ROOT, Row, Section, Task
 from scripts.proof.simulated import (
     compare_runs,
+    explore_sessions,
     explore_zab,
     hunt_mutants,
     mutate_guards,
@@ -36,6 +37,7 @@ SECTIONS: Final[dict[str, tuple[Section, float, str]]] = {
     "simulation": (simulate, 0.20, "seeds under faults, with elections and with an oracle"),
     "starts": (start_in_any_order, 0.05, "empty and old servers in every order: one ensemble"),
     "explorer": (explore_zab, 0.10, "all schedules of zab, with more and more faults and delays"),
+    "sessions": (explore_sessions, 0.0, "all schedules of one session, with up to two faults"),
     "mutants": (hunt_mutants, 0.15, "old bugs, planted: each must be found"),
     "guards": (mutate_guards, 0.0, "each guard of the safety code taken out: a test must fail"),
     "determinism": (compare_runs, 0.05, "seeds run twice, under different string hashes"),

@@ -9,6 +9,7 @@ from concurrent.futures import ProcessPoolExecutor
 from typing import Final
 
 from scripts.proof.section import ROOT, Row, Task
+from tests.explorer import sessions
 from tests.explorer.scenarios import SCENARIOS
 from tests.explorer.search import deepen
 from tests.explorer.traces import trace_of
@@ -106,6 +107,12 @@ def explore_zab(task: Task) -> list[Row]:
             name = f"all schedules of {result.scenario}"
             rows[result.scenario] = Row(name, "no violation", shown, result.is_finished)
     return list(rows.values())
+
+
+def explore_sessions(task: Task) -> list[Row]:
+    results = sessions.explore(sessions.Run(), faults=2)
+    is_sound = not any(results.values())
+    return [Row("all schedules of a session", "no violation", sessions.report(results), is_sound)]
 
 
 # --- mutants

@@ -4,7 +4,7 @@ Three real members run in the simulator, and one client holds an ephemeral.  A s
 of faults, each after one of the waits, and then an ending.  The checks see only what the client
 receives, and when its ephemeral is deleted.
 
-    wait 30, uplink stalls, wait 50, new link, cut off at probe 1
+    wait 30, uplink stalls, wait 40, new link, cut off at probe 1
 
 A wait is given in percent of the session timeout.  Schedules with the same beginning share it,
 because the process forks at each choice.
@@ -20,7 +20,6 @@ from functools import partial
 
 from tests.simulator.raw import Raw
 from tests.simulator.stages import begin, followers_of, play, run
-from zkpy.simulator.network import Conditions
 from zkpy.simulator.world import MS, Violation
 from zkpy.wire import forwarding, records
 from zkpy.wire.codes import XID_PING, CreateMode, OpCode
@@ -174,11 +173,16 @@ class Run:
                 self.network.cut(socket)
         play(self.stage, "heal")
 
-    def renew_link_slowly(self):
-        """The member answers pings for a while before it serves again."""
-        self.network.conditions = Conditions(delay=5 * DELAY, jitter=0)
-        usual = Conditions(delay=DELAY, jitter=0)
-        self.world.after(TIMEOUT // 4, setattr, self.network, "conditions", usual)
+    def renew_link_under_load(self):
+        """Another client's syncs cause rounds of pings, which the member answers as it rejoins."""
+
+        def send_syncs(raw):
+            raw.connect()
+            raw.skip_grant()
+            for xid in range(1, 20):
+                raw.ask(xid, OpCode.SYNC, records.SyncRequest("/"))
+
+        Raw(self.stage, CLIENT - 1, self.leader.sid, send_syncs)
         self.renew_link()
 
     def restart(self, member):
@@ -246,7 +250,7 @@ FAULTS = {
     "uplink stalls": Run.stall_uplink,
     "downlink stalls": Run.stall_downlink,
     "new link": Run.renew_link,
-    "slow new link": Run.renew_link_slowly,
+    "new link under load": Run.renew_link_under_load,
     "member restarts": lambda run: run.restart(run.member),
     "member pauses": lambda run: run.pause(run.member),
     "client moves": lambda run: run.holder.connect(run.spare),
@@ -319,6 +323,14 @@ def in_child(work):
     return result
 
 
+def report(results):
+    """Print the violations, the shortest first, and return a summary."""
+    broken = [schedule for schedule in results if results[schedule] is not None]
+    for schedule in sorted(broken, key=len):
+        print(f"{', '.join(schedule)}: {results[schedule]}")
+    return f"{len(results)} schedules, {len(broken)} violations"
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--faults", type=int, default=1, help="the most faults in a schedule")
@@ -327,11 +339,8 @@ def main():
     gc.disable()
     setup = dict(word.split("=") for word in arguments.setup)
     results = explore(Run(**setup), arguments.faults)
-    broken = [schedule for schedule in results if results[schedule] is not None]
-    for schedule in sorted(broken, key=len):
-        print(f"{', '.join(schedule)}: {results[schedule]}")
-    print(f"{len(results)} schedules, {len(broken)} violations")
-    if broken:
+    print(report(results))
+    if any(results.values()):
         sys.exit(1)
 
 

@@ -51,7 +51,8 @@ AREAS = (
     Area(
         "sessions",
         "zkpy/replica/sessions",
-        """tests/replica/sessions tests/simulator/test_holders.py tests/simulator/test_sessions.py
+        """tests/replica/sessions tests/simulator/test_session_leases.py
+        tests/simulator/test_holders.py tests/simulator/test_sessions.py
         tests/simulator/test_kept_clients.py tests/simulator/test_kept_clients_in_trouble.py
         tests/simulator/test_failover.py tests/simulator/test_local_sessions.py
         tests/replica/test_standalone.py tests/replica/test_steps.py tests/replica/test_new_roles.py

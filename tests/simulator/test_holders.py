@@ -15,6 +15,7 @@ SETTINGS = [
     {"failover_ms": 8000, "keeps_clients": 1, "readers": 1},
     {"failover_ms": 1200, "keeps_clients": 1},
     {"failover_ms": 0, "keeps_clients": 0},
+    {"failover_ms": 8000, "keeps_clients": 1, "old_members": "1,2"},
 ]
 
 

@@ -1,0 +1,163 @@
+"""A session ends neither early nor late (C15, C16).  Sessions have 4 s, and a tick is 200 ms."""
+
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.explorer.sessions import DELAY, TICK, TIMEOUT, Run, replay
+from tests.simulator.stages import play
+from zkpy.replica.sessions.leases import GrantedLeases, HeldLeases
+from zkpy.simulator.simulation import Choice, run_seed
+from zkpy.simulator.world import MS, Violation
+from zkpy.wire import forwarding, records
+from zkpy.wire.codes import OpCode
+from zkpy.wire.peer import ReplicaMessage
+
+LATE_HANDSHAKE = "wait 2, late handshake, cut off at probe 4"
+REJOIN = "wait 30, uplink stalls, wait 40, new link under load, cut off at probe 1"
+RESTART = "client crashes"
+MEMBERS = [{}, {"readers": 1}]
+OLD_MEMBERS = [{"old_members": "1,2"}, {"old_members": "1,2", "readers": 1}]
+
+
+@pytest.mark.parametrize("setup", MEMBERS, ids=str)
+@pytest.mark.parametrize("schedule", [LATE_HANDSHAKE, REJOIN, RESTART])
+def test_the_schedules_that_broke_the_inference_from_reports(schedule, setup):
+    replay(schedule, **setup)
+
+
+@pytest.mark.slow
+def test_all_schedules_with_one_fault():
+    command = [sys.executable, "-m", "tests.explorer.sessions"]
+    done = subprocess.run(command, cwd=Path(__file__).parents[2], capture_output=True, text=True)
+    assert done.stdout == "148 schedules, 0 violations\n", done.stdout + done.stderr
+
+
+@pytest.mark.patches
+@pytest.mark.parametrize(
+    ("owner", "method", "schedule", "rule"),
+    [
+        (HeldLeases, "keep", REJOIN, "C15"),
+        (HeldLeases, "on_connection_closed", RESTART, "C15"),
+        (HeldLeases, "flush", "client loses power", "C16"),
+    ],
+)
+def test_the_schedules_notice_a_missing_part(owner, method, schedule, rule, monkeypatch):
+    replay(schedule)
+    monkeypatch.setattr(owner, method, lambda *arguments: None)
+    with pytest.raises(Violation, match=rule):
+        replay(schedule)
+
+
+@pytest.mark.patches
+def test_the_simulator_notices_a_lease_that_is_never_released(monkeypatch):
+    monkeypatch.setattr(GrantedLeases, "on_released", lambda *arguments: None)
+    result, _ = run_seed(1, Choice(members=5, faults=False, seconds=1))
+    assert result.text.startswith("C16")
+
+
+def time_until_expiry(run):
+    began = run.world.now
+    assert run.wait(3 * TIMEOUT, until=lambda: run.has_expired)
+    return run.world.now - began
+
+
+@pytest.mark.parametrize("setup", MEMBERS + OLD_MEMBERS, ids=str)
+@pytest.mark.parametrize("is_silent", [False, True])
+def test_a_session_expires_one_timeout_after_its_last_message(is_silent, setup):
+    run = Run(**setup)
+    run.wait(TIMEOUT // 6)
+    run.holder.ping()
+    run.holder.raw.socket.black = is_silent
+    run.holder.close()
+    assert TIMEOUT <= time_until_expiry(run) <= TIMEOUT + 2 * TICK + 6 * DELAY
+
+
+@pytest.mark.parametrize("setup", MEMBERS + OLD_MEMBERS, ids=str)
+def test_a_client_that_comes_back_at_once_keeps_its_connection(setup):
+    """The release of its old connection reaches the leader behind the new handshake."""
+    run = Run(**setup)
+    run.holder.raw.socket.black = True
+    run.step("client reconnects")
+    connection = run.holder.raw
+    run.wait(2 * TIMEOUT)
+    assert run.holder.raw is connection and not run.has_expired
+
+
+@pytest.mark.parametrize("setup", MEMBERS + OLD_MEMBERS, ids=str)
+def test_the_timeout_runs_from_the_last_renewal_on_a_link_that_is_lost(setup):
+    run = Run(**setup)
+    run.wait(TIMEOUT // 4)
+    run.member.crash(power=False)
+    run.holder.close()
+    assert TIMEOUT - TICK <= time_until_expiry(run) <= TIMEOUT + TICK + 6 * DELAY
+
+
+def test_the_timeout_runs_from_an_answered_sync():
+    """The recipes rely on that, even if the member is never heard again."""
+    run = Run()
+    run.step("uplink stalls")
+    run.wait(TIMEOUT // 8)
+    sent = run.world.now
+    run.holder.raw.ask(2, OpCode.SYNC, records.SyncRequest("/"))
+    sync = run.holder.raw.record.ops[-1]
+    play(run.stage, "heal")
+    assert run.wait(TIMEOUT, until=lambda: sync.is_known)
+    run.member.crash(power=True)
+    run.holder.close()
+    time_until_expiry(run)
+    assert run.world.now >= sent + TIMEOUT
+
+
+def test_a_pause_of_the_whole_machine_closes_no_connection():
+    run = Run(failover_ms=0)
+    socket = run.holder.raw.socket
+    run.holder.raw = None  # The client stands still, too.
+    play(run.stage, "pause 1", "pause 2", "pause 3", "run 6s", "resume 1", "resume 2", "resume 3")
+    run.wait(TIMEOUT // 2)
+    assert socket.open and not run.has_expired
+
+
+def test_a_member_answers_no_client_whose_expiry_is_still_being_written():
+    run = Run(failover_ms=0)
+    raw = run.holder.raw
+    run.holder.raw = None
+    run.holder.reconnects = False
+    replies = []
+    raw.socket.on_data = replies.append
+    run.member.pause()
+    for member in run.members.values():
+        member.slow_disk = 4000
+    run.wait(TIMEOUT + 2 * TICK)
+    raw.ask(2, OpCode.EXISTS, records.ExistsRequest("/lock", False))
+    run.member.resume()
+    run.wait(200 * MS)
+    assert not run.has_expired
+    assert not raw.socket.open and replies == []
+
+
+def test_a_member_of_the_last_release_gets_no_message_that_it_cannot_read():
+    run = Run(old_members="1,2", failover_ms=0)
+    kinds = set()
+    heard = run.stage.invariants.heard
+
+    def note_kind(member, sid, message):
+        heard(member, sid, message)
+        if isinstance(message, ReplicaMessage):
+            kinds.add(type(forwarding.decode(message.data)))
+
+    run.stage.invariants.heard = note_kind
+    run.step("client moves")
+    run.wait(TIMEOUT // 4)
+    run.step("uplink stalls")
+    run.holder.close()
+    time_until_expiry(run)
+    assert forwarding.Revalidate in kinds
+    assert not kinds & {forwarding.Released, forwarding.Revoked}
+
+
+@pytest.mark.parametrize("schedule", [LATE_HANDSHAKE, "wait 30, new link, cut off at probe 4"])
+def test_a_holder_is_warned_in_time_at_a_member_of_the_last_release(schedule):
+    replay(schedule, old_members="1,2")
