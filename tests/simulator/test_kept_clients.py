@@ -7,7 +7,7 @@ import pytest
 
 from tests.simulator.stages import begin, followers_of, leader_of, play, run, settle
 from tests.simulator.test_failover import USUAL
-from zkpy.replica.zookeeper.connections import Clients
+from zkpy.replica.sessions.failover import MovedSessions
 from zkpy.simulator.simulation import Choice, run_seed
 from zkpy.simulator.world import MS, SECOND, Violation
 
@@ -97,7 +97,7 @@ def test_a_write_of_a_connection_that_its_client_has_left_is_not_sent_again():
 
 @pytest.mark.patches
 def test_without_the_record_of_the_move_that_write_would_come_last(monkeypatch):
-    monkeypatch.setattr(Clients, "note_moves", lambda self, record: None)
+    monkeypatch.setattr(MovedSessions, "apply", lambda self, record: None)
     stage = begin_with_clients()
     leave_and_lose_the_leader(stage)
     with pytest.raises(Violation, match="C12"):

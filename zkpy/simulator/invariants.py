@@ -66,6 +66,8 @@ from zkpy.wire.peer import Ack, AckEpoch, LeaderInfo, Ping, ReplicaMessage, Role
 from zkpy.wire.txn import LEADER, CloseSessionTxn, CreateSessionTxn, MultiTxn, TxnHeader
 from zkpy.zab.quorum import Members, VoterSet
 
+_RELEASED: Final = forwarding.encode(forwarding.Released(b""))[:-1]
+"""The first bytes of each such message."""
 SESSION: Final = struct.Struct(">q")
 
 
@@ -323,11 +325,11 @@ class Invariants(Watcher):
         elif isinstance(message, Ping):
             for session in forwarding.unpack_sessions(message.sessions):
                 seen.touched[session] = now
-        elif isinstance(message, ReplicaMessage):
+        elif isinstance(message, ReplicaMessage) and message.data.startswith(_RELEASED):
             released = forwarding.decode(message.data)
-            if isinstance(released, forwarding.Released):
-                for session, _, silent_ms in RELEASE.iter_unpack(released.leases):
-                    seen.released[session] = now - max(silent_ms, 0)
+            assert isinstance(released, forwarding.Released)
+            for session, _, silent_ms in RELEASE.iter_unpack(released.leases):
+                seen.released[session] = now - max(silent_ms, 0)
 
     def heard_client(self, member: Member, link: int) -> None:
         client = member.find_client(link)
