@@ -398,9 +398,10 @@ def test_a_local_session_ends_when_its_client_closes_it_or_is_silent():
     assert len(local) == 2
     client.ask(OpCode.CLOSE_SESSION)
     assert client.closed and len(local) == 1
-    crew.advance(40_000)
+    for _ in range(40):  # Silence counts only as far as the reader has reported it.
+        crew.advance(1000)
     assert silent.closed and len(local) == 0
-    assert not crew.relay._owners
+    assert not crew.relay._connections
 
 
 def test_a_local_session_goes_on_without_a_quorum():

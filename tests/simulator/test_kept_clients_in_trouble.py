@@ -215,4 +215,6 @@ def test_a_reader_reports_the_sessions_that_it_has_heard_from_while_they_were_he
     asked_ms = leader.clock.now_ms()
     play(stage, "send a get /x", "run 600ms", "heal", "until serving", "run 1s")
     assert len(connections_of(stage, "a")) == 1
+    client.stop()
+    play(stage, "run 500ms")
     assert leader.replica.backend.sessions.expiry.time_left(client.session, asked_ms) >= 40_000

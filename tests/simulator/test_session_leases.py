@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.explorer.sessions import DELAY, TICK, TIMEOUT, Run, replay
-from tests.simulator.stages import play
+from tests.simulator.stages import begin, play
 from zkpy.replica.sessions.leases import GrantedLeases, HeldLeases
 from zkpy.simulator.simulation import Choice, run_seed
 from zkpy.simulator.world import MS, Violation
@@ -111,13 +111,68 @@ def test_the_timeout_runs_from_an_answered_sync():
     assert run.world.now >= sent + TIMEOUT
 
 
-def test_a_pause_of_the_whole_machine_closes_no_connection():
-    run = Run(failover_ms=0)
+def freeze(run, members, duration):
+    """The members stand still with their readers, and so does the client."""
+    run.holder.raw = None
+    run.holder.reconnects = False
+    readers = [reader for member in members for reader in getattr(member, "_readers", {}).values()]
+    for member in members:
+        member.pause()
+    for reader in readers:
+        reader._pass_due = True
+    run.wait(duration)
+    for member in members:
+        member.resume()
+    for reader in readers:
+        reader._pass_due = False
+        reader.request_pass()
+
+
+@pytest.mark.parametrize("setup", MEMBERS, ids=str)
+def test_a_pause_of_the_whole_machine_is_no_silence_of_the_client(setup):
+    run = Run(failover_ms=0, **setup)
     socket = run.holder.raw.socket
-    run.holder.raw = None  # The client stands still, too.
-    play(run.stage, "pause 1", "pause 2", "pause 3", "run 6s", "resume 1", "resume 2", "resume 3")
-    run.wait(TIMEOUT // 2)
-    assert socket.open and not run.has_expired
+    freeze(run, run.members.values(), TIMEOUT * 3 // 2)
+    run.wait(TIMEOUT // 8)
+    assert socket.open
+    socket.close()
+    assert time_until_expiry(run) > TIMEOUT * 3 // 4
+
+
+@pytest.mark.parametrize("setup", MEMBERS, ids=str)
+@pytest.mark.parametrize("has_new_link", [False, True])
+def test_a_withheld_reply_is_dropped_if_the_session_has_expired(has_new_link, setup):
+    run = Run(failover_ms=0, **setup)
+    run.wait(TICK)
+    raw = run.holder.raw
+    replies = []
+    raw.socket.on_data = replies.append
+    run.step("downlink stalls")
+    freeze(run, [run.member], TIMEOUT + 2 * TICK)
+    assert run.has_expired
+    raw.ask(2, OpCode.EXISTS, records.ExistsRequest("/lock", False))
+    run.wait(2 * DELAY)
+    if has_new_link:
+        run.step("new link")
+    play(run.stage, "heal", "run 2s")
+    assert not raw.socket.open and replies == []
+
+
+@pytest.mark.parametrize("old_members", ["", "1,2"])
+def test_a_local_session_survives_an_upgrade_that_takes_longer_than_its_timeout(old_members):
+    stage = begin(local_sessions=1, sync_ticks=50, old_members=old_members)
+    play(stage, "client a 1 short", "slow 1 2000", "slow 2 2000", "slow 3 2000")
+    session = stage.clients["a"].session
+    play(stage, "ask a ephemeral /lock", "run 3s")
+    assert session in stage.ensemble.leader().replica.state.sessions
+
+
+@pytest.mark.parametrize("setup", MEMBERS, ids=str)
+def test_a_handshake_that_its_client_has_given_up_keeps_no_lease(setup):
+    run = Run(**setup)
+    run.step("client moves")
+    run.wait(3 * DELAY)
+    run.step("client crashes")
 
 
 def test_a_member_answers_no_client_whose_expiry_is_still_being_written():

@@ -67,6 +67,9 @@ class Backend(Upstream):
         """Note the sessions that have kept their connections to this server since an earlier
         role."""
 
+    def on_upgrade(self, session: int, timeout_ms: int) -> None:
+        """A local session becomes a global one, and its client gets replies meanwhile."""
+
     def on_member_lost(self, sid: int) -> None:
         """Drop the requests of a server whose link is down.  Its next process may use the same
         numbers for other requests."""

@@ -186,6 +186,9 @@ class LearnerBackend(ForwardingBackend):
         elif type(txn) is CloseSessionTxn:
             self._leases.forget(header.session)
 
+    def on_upgrade(self, session: int, timeout_ms: int) -> None:
+        self._leases.on_created(session, timeout_ms, self.now)
+
     def keep_sessions(self, sessions: list[int]) -> None:
         self._leases.keep(sessions)
 

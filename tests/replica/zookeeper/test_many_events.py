@@ -274,7 +274,7 @@ def test_a_session_ends_though_its_client_leaves_before_a_reader_process_has_cau
 
 def test_a_read_behind_a_refused_write_shows_the_backlog_of_a_reader_process():
     crew, client = behind_a_share()
-    crew.relay._owners.clear()  # the main process refuses the write without an entry
+    crew.relay._connections.clear()  # the main process refuses the write without an entry
     sent = Request(1, *WRITE), Request(2, OpCode.EXISTS, ExistsRequest("/", False))
     data = b"".join(map(client.connection.send, sent))
     crew.readers[0].replica.receive_client(client.link, data, crew.main.now)

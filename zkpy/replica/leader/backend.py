@@ -297,6 +297,7 @@ class LeaderBackend(Backend):
     def on_connection_closed(self, link: ClientLink) -> None:
         """A closed connection cannot be asked for its last message when the session is due."""
         self.sessions.expiry.touch(link.session, link.heard_ms)
+        self.sessions.expiry.reschedule(link.session)
 
     def sync(self, number: int) -> None:
         self._add_sync(self._server_id, number)

@@ -90,13 +90,15 @@ def find_confirmed(replica: Replica) -> int:
 class _Connection:
     """A session's connection in a reader."""
 
-    __slots__ = ("heard_ms", "link", "reader")
+    __slots__ = ("extended_ms", "heard_ms", "link", "reader")
 
     def __init__(self, reader: int, link: int | None, heard_ms: int) -> None:
         self.reader = reader
         self.link = link
         """None for the connection that has opened the session."""
         self.heard_ms = heard_ms
+        self.extended_ms = 0
+        """`heard_ms` after the last pause of this process, which is no silence of the client."""
 
 
 class Relay(ReaderProcesses):
@@ -259,6 +261,7 @@ class Relay(ReaderProcesses):
     def on_pause(self, pause_ms: int) -> None:
         for connection in self._connections.values():
             connection.heard_ms += pause_ms
+            connection.extended_ms = connection.heard_ms
 
     # --- from the readers ---
 
@@ -302,7 +305,7 @@ class Relay(ReaderProcesses):
         if connection is None:
             return
         if connection.reader == reader and connection.link in (link, None):
-            self._forget_connection(session, now - silent_ms)
+            self._forget_connection(session, max(now - silent_ms, connection.extended_ms))
         else:  # The session has a newer connection.
             connection.heard_ms = max(connection.heard_ms, now - silent_ms)
 
@@ -373,6 +376,8 @@ class Relay(ReaderProcesses):
         proxy_link = self._proxy_link
         stored = self._state.sessions.get(session)
         if stored is not None and compare_digest(stored.password, message.password):
+            if session in self._connections:  # Its last message may not be reported yet.
+                self._connections[session].heard_ms = self._backend.now
             self.close(session)
         proxy_link.id = message.link
         proxy_link.password = message.password

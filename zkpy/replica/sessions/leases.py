@@ -5,7 +5,7 @@ hears all clients for which it has a lease, until the member says otherwise.
 
     granted    The leader proposes the member's createSession, or consents to its `Revalidate`.  On
                a new link, the member first names the sessions that it has `Kept`.
-    renewed    Each sync or ping of the member renews all leases of its link.
+    renewed    Each ping or sync of the member, such as its `probes`, renews all leases of the link.
     released   The connection has closed, or the member has closed it because it was silent for the
                whole timeout.  `Released` says how long the client has been silent.
     lost       The link ends.  Its clients count as heard at the last renewal.
@@ -14,6 +14,7 @@ hears all clients for which it has a lease, until the member says otherwise.
 
 So a lost renewal silences the member, and a lost release delays the expiry.  Several members may
 have a lease for one session, as after a late handshake, and the session outlives all of them.
+Only one of them is its owner, and may forward its writes.
 """
 
 from struct import Struct
@@ -30,7 +31,8 @@ from zkpy.wire.peer import Ping
 RELEASE: Final = Struct(">qqq")
 """One lease in `Released`: the session, the grant, and the client's silence in ms."""
 FIRST_GRANT: Final = 0
-"""The grant of a new or kept session.  Any later one has the number of the resuming connection."""
+"""A grant has a number, so that a release cannot end a later one.  A new or kept session has this
+number, and a resumed one has that of its connection."""
 SWEEPS_PER_TICK: Final = 2
 CLOSED_AT_ONCE: Final = 1000
 

@@ -173,6 +173,7 @@ class LocalSessions(Upstream):
             link.is_local = False
         header = TxnHeader(session, 0, write.origin, write.incarnation, NO_NUMBER, 0)
         body = OpenSession(local.timeout_ms, local.password)
+        self._backend.on_upgrade(session, local.timeout_ms)
         self._backend.submit(header, OpCode.CREATE_SESSION, body, ())
 
     def _drop(self, session: int) -> None:

@@ -12,7 +12,8 @@ member withholds them unless it knows that too.  T is the client's session timeo
 The answer to a probe proves that no session of this member expires within T after the probe was
 sent: the probe has renewed the member's `leases`, and a later leader begins each timeout anew.  The
 last reply leaves at T/4, and a client gives up a connection that is silent for 2T/3.  So it has
-given up at 11T/12, whatever `failoverTimeout` and `syncLimit` are.
+given up at 11T/12, whatever `failoverTimeout` and `syncLimit` are.  If the member releases the
+lease, the timeout runs from the client's last message, which is at most T/3 before the last reply.
 
 A client that has waited for T/3 is disconnected, which leaves it time to try another member.  The
 shorter limit `suspend_ms` counts only from the loss of the leader: after an outage of four seconds,

@@ -164,9 +164,8 @@ class Clients:
         """Serve the suspended clients again.  A reader leaves the sessions to its main process."""
         upstream = self._set_backend(backend, serving=True)
         if not is_reader:
-            for session, link in list(self.links.by_session.items()):
-                if not self._may_stay(session):
-                    self.links.close(link)
+            connected = self.links.by_session.values()
+            self.links.abandon([link for link in connected if not self._may_stay(link.session)])
         if transition is Transition.SAME_EPOCH:
             close_unknown_outcomes(self.links, self._last_sent)
         if not is_reader:
@@ -353,10 +352,18 @@ class Clients:
         if requests.confirmed:
             requests.finish_syncs()
         if type(txn) is CloseSessionTxn:
+            if header.origin == LEADER and self.probes is not None:
+                self._drop_replies(header.session)
             self.session_closed(header.session, applied.changes)
         elif self.audit is not None and _is_step_of_session_end(header, txn):
             self.audit.session_closed(header.session, applied.changes)
         return events
+
+    def _drop_replies(self, expired: int) -> None:
+        """The gate may have withheld replies, which would now mislead the client."""
+        link = self.links.by_session.get(expired)
+        if link is not None:
+            self.links.abandon([link])
 
     def session_closed(self, session: int, changes: list[Change]) -> None:
         """Close the connection of a closed session.  A reply to closeSession is sent already."""
