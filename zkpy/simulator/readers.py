@@ -286,7 +286,10 @@ class ReadingMember(Member):
         if life != self.life or not self.alive or reader is None:
             return
         reader.held = reader.held or []
-        if self.paused or (more and reader.is_busy):
+        if self.paused:
+            self.world.after(10 * MS, self._hold, life, number, more)
+            return
+        if more and reader.is_busy:
             self.world.after(self.draw_delay(), self._hold, life, number, max(0, more - 1))
             return
         held, reader.held = reader.held, None

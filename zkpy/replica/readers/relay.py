@@ -90,15 +90,13 @@ def find_confirmed(replica: Replica) -> int:
 class _Connection:
     """A session's connection in a reader."""
 
-    __slots__ = ("extended_ms", "heard_ms", "link", "reader")
+    __slots__ = ("heard_ms", "link", "reader")
 
     def __init__(self, reader: int, link: int | None, heard_ms: int) -> None:
         self.reader = reader
         self.link = link
         """None for the connection that has opened the session."""
         self.heard_ms = heard_ms
-        self.extended_ms = 0
-        """`heard_ms` after the last pause of this process, which is no silence of the client."""
 
 
 class Relay(ReaderProcesses):
@@ -124,6 +122,8 @@ class Relay(ReaderProcesses):
         self._proxy_link = ClientLink(0, "", 0, 0)
         """The backend gets this link in place of the connection, which lies in a reader."""
         self._closed_link = ClientLink(0, "", 0, 0)
+        self._woke_ms = 0
+        """The end of the last pause of this process."""
         self._roles = 0
         self._entered: dict[int, int] = {}
         """Reader -> how many roles it has entered."""
@@ -261,7 +261,7 @@ class Relay(ReaderProcesses):
     def on_pause(self, pause_ms: int) -> None:
         for connection in self._connections.values():
             connection.heard_ms += pause_ms
-            connection.extended_ms = connection.heard_ms
+        self._woke_ms = self._backend.now
 
     # --- from the readers ---
 
@@ -305,7 +305,9 @@ class Relay(ReaderProcesses):
         if connection is None:
             return
         if connection.reader == reader and connection.link in (link, None):
-            self._forget_connection(session, max(now - silent_ms, connection.extended_ms))
+            # The reader may have stood still with this process, and counts that time as silence.
+            extended_ms = min(connection.heard_ms, self._woke_ms)
+            self._forget_connection(session, max(now - silent_ms, extended_ms))
         else:  # The session has a newer connection.
             connection.heard_ms = max(connection.heard_ms, now - silent_ms)
 
