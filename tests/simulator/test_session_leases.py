@@ -131,6 +131,7 @@ def freeze(run, members, duration):
 @pytest.mark.parametrize("setup", MEMBERS, ids=str)
 def test_a_pause_of_the_whole_machine_is_no_silence_of_the_client(setup):
     run = Run(failover_ms=0, **setup)
+    run.wait(TICK)
     socket = run.holder.raw.socket
     freeze(run, run.members.values(), TIMEOUT * 3 // 2)
     run.wait(TIMEOUT // 8)

@@ -7,7 +7,6 @@ defers them too.
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Final
 
 from zkpy.base.membership import Configuration, parse_configuration
@@ -27,11 +26,11 @@ CHECKS_PER_TICK: Final = 8
 """How often at most a timer asks `AutoReconfig` for a change."""
 
 
-@dataclass(frozen=True, slots=True)
 class Reconfig:
-    header: TxnHeader
-    body: object
-    identities: Identities
+    def __init__(self, header: TxnHeader, body: object, identities: Identities) -> None:
+        self.header = header
+        self.body = body
+        self.identities = identities
 
 
 class Reconfigs:
