@@ -171,6 +171,10 @@ class ReaderProcesses(ReaderLinks):
         """A leader sends a snapshot."""
 
     @abstractmethod
+    def close_active(self, session: int) -> None:
+        """Close a connection whose last message its reader may not have reported yet."""
+
+    @abstractmethod
     def on_pause(self, pause_ms: int) -> None:
         """The main process stood still."""
 

@@ -236,6 +236,11 @@ class Relay(ReaderProcesses):
     def close(self, session: int) -> None:
         self._close_connection(session, except_at=0)
 
+    def close_active(self, session: int) -> None:
+        if session in self._connections:
+            self._connections[session].heard_ms = self._backend.now
+            self.close(session)
+
     def _close_connection(self, session: int, except_at: int) -> None:
         """Close the session's connection, unless the reader `except_at` has it."""
         connection = self._connections.get(session)
@@ -306,8 +311,7 @@ class Relay(ReaderProcesses):
             return
         if connection.reader == reader and connection.link in (link, None):
             # The reader may have stood still with this process, and counts that time as silence.
-            extended_ms = min(connection.heard_ms, self._woke_ms)
-            self._forget_connection(session, max(now - silent_ms, extended_ms))
+            self._forget_connection(session, max(now - silent_ms, self._woke_ms))
         else:  # The session has a newer connection.
             connection.heard_ms = max(connection.heard_ms, now - silent_ms)
 
@@ -378,9 +382,7 @@ class Relay(ReaderProcesses):
         proxy_link = self._proxy_link
         stored = self._state.sessions.get(session)
         if stored is not None and compare_digest(stored.password, message.password):
-            if session in self._connections:  # Its last message may not be reported yet.
-                self._connections[session].heard_ms = self._backend.now
-            self.close(session)
+            self.close_active(session)
         proxy_link.id = message.link
         proxy_link.password = message.password
         self._upstream.revalidate_session(proxy_link, session)

@@ -123,7 +123,7 @@ class Clients:
                 self._upstream.on_connection_closed(link)
             if self.relay is not None:
                 for session in self.relay.sessions:
-                    self.relay.close(session)
+                    self.relay.close_active(session)
         self.gate.on_all_closed(is_new_role=is_new_role)
         self.moved.clear()
         self._former.extend(self.links.drop_all())

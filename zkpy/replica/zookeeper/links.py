@@ -248,6 +248,7 @@ class LinkTable:
         self._dirty: list[ClientLink] = []
         self.withheld: list[ClientLink] = []
         """Links with output that are not in `_dirty`: see `withhold_below`."""
+        self._abandoned: set[int] = set()
         self._least_timeout_ms = 0
         self._closes: list[int] = []
         self.delayed = False
@@ -359,8 +360,14 @@ class LinkTable:
         for link in links:
             link.discard_output()
             self.close(link)
-        self._dirty = [link for link in self._dirty if link.out]
-        self.withheld = [link for link in self.withheld if link.out]
+            self._abandoned.add(link.id)
+
+    def _remove_abandoned(self) -> None:
+        """This is done once in a pass, since thousands of links may be abandoned one by one."""
+        if self._abandoned:
+            self._dirty = [link for link in self._dirty if link.id not in self._abandoned]
+            self.withheld = [link for link in self.withheld if link.id not in self._abandoned]
+            self._abandoned.clear()
 
     def refuse(self, link: ClientLink, why: object) -> None:
         """Close a connection because of an error of its client."""
@@ -437,6 +444,7 @@ class LinkTable:
 
     def take_closes(self) -> list[int]:
         """In place of `take_output` while output is withheld: the links to close that have none."""
+        self._remove_abandoned()
         return self._postpone_closes(self._closes)
 
     def take_output(self) -> Output:
@@ -445,6 +453,7 @@ class LinkTable:
         The output of some links may have to wait for the next call: behind that of many others, or
         if it has a large reply.  Of many links, the first and the last ones are taken: a reply does
         not wait until 10,000 other clients have an event."""
+        self._remove_abandoned()
         clients: list[tuple[int, bytes]] = []
         updated: list[int] = []
         waiting: list[ClientLink] = []
