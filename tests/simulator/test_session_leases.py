@@ -95,6 +95,18 @@ def test_the_timeout_runs_from_the_last_renewal_on_a_link_that_is_lost(setup):
     assert TIMEOUT - TICK <= time_until_expiry(run) <= TIMEOUT + TICK + 6 * DELAY
 
 
+@pytest.mark.parametrize("lives_elsewhere", [False, True])
+def test_a_silent_connection_is_closed_with_its_session_or_soon_after(lives_elsewhere):
+    run = Run()
+    socket = run.holder.raw.socket
+    socket.on_close = lambda: None
+    run.holder.raw = None
+    if lives_elsewhere:
+        run.step("client moves")
+    assert run.wait(TIMEOUT + 4 * TICK, until=lambda: not socket.open)
+    assert run.has_expired is not lives_elsewhere
+
+
 def test_the_timeout_runs_from_an_answered_sync():
     """The recipes rely on that, even if the member is never heard again."""
     run = Run()

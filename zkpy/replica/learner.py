@@ -206,3 +206,7 @@ class LearnerBackend(ForwardingBackend):
 
     def deadline(self) -> int | None:
         return self._leases.deadline()
+
+    def end(self) -> None:
+        super().end()
+        self._leases.end()

@@ -51,7 +51,7 @@ class Listener:
     find_endpoints: Callable[[Config], Iterator[Endpoint]]
     module: str
     """The module that answers there."""
-    library: str = "httptools"
+    requires: str = "httptools"
     package: str = "httptools"
     """The package that installs the library."""
     begins_at_start: Callable[[Config], bool] = lambda config: False
@@ -153,7 +153,7 @@ DNS: Final = Listener(
     name="Consul's DNS",
     find_endpoints=_dns_endpoints,
     module="zkpy.server.consul.dns",
-    library="dns",
+    requires="dns",
     package="dnspython",
     begins_at_start=lambda config: True,
     takes_datagrams=True,
@@ -217,7 +217,7 @@ def bind_http(config: Config, stack: ExitStack) -> list[Port]:
 
 def _bind(listener: Listener, endpoint: Endpoint, stack: ExitStack) -> Port | None:
     address = endpoint.address
-    if importlib.util.find_spec(listener.library) is None:
+    if importlib.util.find_spec(listener.requires) is None:
         reason = f"no {listener.name} on {address}: the package {listener.package} is not installed"
         _go_without(address, reason, ConfigError)
         return None

@@ -6,8 +6,8 @@ hears all clients for which it has a lease, until the member says otherwise.
     granted    The leader proposes the member's createSession, or consents to its `Revalidate`.  On
                a new link, the member first names the sessions that it has `Kept`.
     renewed    Each ping or sync of the member, such as its `probes`, renews all leases of the link.
-    released   The connection has closed, or the member has closed it because it was silent for the
-               whole timeout.  `Released` says how long the client has been silent.
+    released   The connection has closed, or the member serves it no more because it was silent for
+               the whole timeout.  `Released` says how long the client has been silent.
     lost       The link ends.  Its clients count as heard at the last renewal.
     revoked    The session has expired for want of renewals.  `Revoked` reaches the member before
                the answer to any later probe, so its `reply_gate` never opens for that session.
@@ -23,7 +23,7 @@ from typing import Final
 from zkpy.replica.leader.answers import Answers
 from zkpy.replica.sessions.expiry_queue import ExpiryQueue
 from zkpy.replica.uplink import Uplink
-from zkpy.replica.zookeeper.links import LinkTable
+from zkpy.replica.zookeeper.links import ClientLink, LinkTable
 from zkpy.state.sessions import SessionTable
 from zkpy.wire import forwarding
 from zkpy.wire.peer import Ping
@@ -34,7 +34,10 @@ FIRST_GRANT: Final = 0
 """A grant has a number, so that a release cannot end a later one.  A new or kept session has this
 number, and a resumed one has that of its connection."""
 SWEEPS_PER_TICK: Final = 2
-CLOSED_AT_ONCE: Final = 1000
+MUTED_AT_ONCE: Final = 1000
+MUTED_TICKS: Final = 2
+"""A silent connection stays open until its session ends, but for this long at most.  If it were
+closed at once, the library of a hung program could resume the session just before it expires."""
 
 
 class GrantedLeases:
@@ -112,6 +115,9 @@ class HeldLeases:
         self._sweep_ms = max(1, tick_ms // SWEEPS_PER_TICK)
         self._sweep_at = now + self._sweep_ms
         self._leases: dict[int, Lease] = {}
+        self._muted_ms = MUTED_TICKS * tick_ms
+        self._muted: dict[int, tuple[ClientLink, int]] = {}
+        """Session -> its silent connection, and when that is closed at the latest."""
         self._changed: list[int] = []
         """The sessions that may have no connection at the end of this pass."""
 
@@ -145,6 +151,11 @@ class HeldLeases:
 
     def forget(self, session: int) -> None:
         self._leases.pop(session, None)
+        self._close_muted(session)
+
+    def end(self) -> None:
+        for session in list(self._muted):
+            self._close_muted(session)
 
     def on_pause(self, pause_ms: int) -> None:
         """What clients have sent while this process stood still is unread (C11)."""
@@ -152,22 +163,40 @@ class HeldLeases:
             lease.heard_ms = max(lease.heard_ms, self._links.heard_ms(session)) + pause_ms
 
     def deadline(self) -> int | None:
-        if not self._leases:
+        if not self._leases and not self._muted:
             return None
         return self._sweep_at
 
     def handle_timer(self, now: int) -> None:
-        """Close the connections that have been silent for their whole timeout."""
+        """Give up the connections that have been silent for their whole timeout."""
         if now < self._sweep_at:
             return
+        for session, (_, close_at) in list(self._muted.items()):
+            if now >= close_at:
+                self._close_muted(session)
         silent: list[int] = []
         for session, lease in self._leases.items():
             if now - max(lease.heard_ms, self._links.last_heard(session)) >= lease.timeout_ms:
                 silent.append(session)
-        if len(silent) <= CLOSED_AT_ONCE:
+        if len(silent) <= MUTED_AT_ONCE:
             self._sweep_at = now + self._sweep_ms
-        self._links.disconnect(silent[:CLOSED_AT_ONCE])
-        self._changed += silent
+        for session in silent[:MUTED_AT_ONCE]:
+            self._mute(session, now)
+
+    def _mute(self, session: int, now: int) -> None:
+        link = self._links.by_session.get(session)
+        if link is None:  # A reader process has the connection.
+            self._links.disconnect([session])
+        else:
+            self._close_muted(session)
+            self._muted[session] = (link, now + self._muted_ms)
+            self._links.mute(link)
+        self._changed.append(session)
+
+    def _close_muted(self, session: int) -> None:
+        if session in self._muted:
+            link, _ = self._muted.pop(session)
+            self._links.hang_up(link)
 
     def flush(self, now: int) -> None:
         """Release the leases of the sessions that have lost their connections in this pass."""

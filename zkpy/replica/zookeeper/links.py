@@ -362,6 +362,12 @@ class LinkTable:
             self.close(link)
             self._abandoned.add(link.id)
 
+    def mute(self, link: ClientLink) -> None:
+        """Serve a connection no more, but leave it open until `hang_up`."""
+        link.discard_output()
+        self._abandoned.add(link.id)
+        self.drop(link)
+
     def _remove_abandoned(self) -> None:
         """This is done once in a pass, since thousands of links may be abandoned one by one."""
         if self._abandoned:
