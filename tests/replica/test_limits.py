@@ -254,7 +254,7 @@ def setting(path, data):
 
 
 def creating(path, data):
-    return OpCode.CREATE, records.CreateRequest(path, data, OPEN_ACL, 0)
+    return OpCode.CREATE, records.CreateRequest(path, data, list(OPEN_ACL), 0)
 
 
 @pytest.mark.parametrize(

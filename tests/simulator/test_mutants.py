@@ -86,6 +86,7 @@ SCENARIOS = {
         sessions.test_a_write_beside_the_expiry_of_its_session_leaves_nothing,
         450,
         (OpCode.CLOSE_SESSION, None),
+        "leader",
     ),
     "710": sessions.test_a_session_can_move_back_to_its_first_server,
     "1863": sessions.test_watches_and_ephemerals_end_with_their_sessions,

@@ -80,11 +80,13 @@ def assert_nothing_is_left(stage):
     ids=["create", "close"],
 )
 @pytest.mark.parametrize("after", range(390, 530, 10))
-def test_a_write_beside_the_expiry_of_its_session_leaves_nothing(after, last):
+@pytest.mark.parametrize("place", ["follower", "leader"])
+def test_a_write_beside_the_expiry_of_its_session_leaves_nothing(after, last, place):
     """1208: within these times the end of the session is proposed, and takes 50 ms to reach slow
-    disks; meanwhile the create, or another close, arrives."""
+    disks; meanwhile the create, or another close, arrives.  A follower has muted the connection by
+    then."""
     stage = begin(voters=3)
-    server, _ = followers_of(stage)
+    server = leader_of(stage).sid if place == "leader" else followers_of(stage)[0]
     raw = opened(stage, server, timeout_ms=SHORT_MS)
     for member in stage.ensemble.members.values():
         member.slow_disk = 100
