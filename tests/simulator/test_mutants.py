@@ -20,7 +20,6 @@ from tests.zab.scripted import CLUSTER
 from zkpy.simulator.mutants import MUTANTS, planted
 from zkpy.simulator.simulation import DRAWN, Choice, draw_plan, run_seed
 from zkpy.simulator.world import Violation
-from zkpy.wire.codes import OpCode
 from zkpy.wire.errors import RemoteProtocolError
 from zkpy.wire.peer import Standing
 from zkpy.zab.window import Window
@@ -82,12 +81,7 @@ SCENARIOS = {
     ),
     "2959": partial(leader.test_promises_of_those_without_a_vote_open_no_epoch, 4),
     "335": partial(elections.test_a_crash_at_any_call_of_an_election_loses_nothing, 9, "heir"),
-    "1208": partial(
-        sessions.test_a_write_beside_the_expiry_of_its_session_leaves_nothing,
-        450,
-        (OpCode.CLOSE_SESSION, None),
-        "leader",
-    ),
+    "1208": sessions.test_a_session_that_is_due_while_its_close_is_written_ends_only_once,
     "710": sessions.test_a_session_can_move_back_to_its_first_server,
     "1863": sessions.test_watches_and_ephemerals_end_with_their_sessions,
     "1675": leader.test_a_leadership_is_confirmed_by_a_later_round,

@@ -96,6 +96,17 @@ def test_a_write_beside_the_expiry_of_its_session_leaves_nothing(after, last, pl
     assert_nothing_is_left(stage)
 
 
+def test_a_session_that_is_due_while_its_close_is_written_ends_only_once():
+    """1208: the disks take longer than the session's timeout."""
+    stage = begin(voters=3)
+    raw = opened(stage, followers_of(stage)[0], timeout_ms=SHORT_MS)
+    for member in stage.ensemble.members.values():
+        member.slow_disk = 1600
+    raw.ask(1, OpCode.CLOSE_SESSION, None)
+    run(stage, 3 * SECOND)
+    assert_nothing_is_left(stage)
+
+
 def test_writes_behind_a_close_have_no_effect():
     """1208: a request sent before the close takes effect, and its ephemeral goes with the session;
     one sent behind it has no effect."""
