@@ -241,6 +241,10 @@ class ReadingMember(Member):
             self._seated[index] = spare[0]
         return self._readers[self._seated[index]]
 
+    @property
+    def reader_numbers(self) -> list[int]:
+        return list(self._readers)
+
     def draw_serial(self) -> int:
         self._last_serial += 1
         return self._last_serial

@@ -403,17 +403,26 @@ class Simulation:
         backend = leader.replica.backend
         assert isinstance(backend, LeaderBackend)
         died = self.world.now
-        backends = [member.replica.backend for member in self.ensemble.members.values()]
+        holders = self._list_holders()
         grace = 2 * self.plan.setup.tick_ms * MS + 2 * self.plan.conditions.spike
         if isinstance(leader, ReadingMember):
             grace += 2 * LATE
         sessions = leader.replica.state.sessions.items()
         for timeout_ms, session in sorted((known.timeout_ms, key) for key, known in sessions):
             self.world.run_until(died + timeout_ms * MS + grace)
-            if backends != [member.replica.backend for member in self.ensemble.alive]:
-                return  # A late effect of a fault has changed a role.
+            if holders != self._list_holders():
+                return  # A late effect of a fault has changed a role, or ended a reader.
             if backend.sessions.is_alive(session):
                 raise Violation("C16", f"session {session:#x} outlives its timeout")
+
+    def _list_holders(self) -> list[object]:
+        """The backends and readers that hold the clients' connections."""
+        holders: list[object] = []
+        for member in self.ensemble.alive:
+            holders.append(member.replica.backend)
+            if isinstance(member, ReadingMember):
+                holders.append(member.reader_numbers)
+        return holders
 
     def _write_over_slow_links(self) -> None:
         setup = self.plan.setup
