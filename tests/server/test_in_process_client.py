@@ -208,7 +208,7 @@ async def test_it_reads_from_a_server_without_a_quorum(tmp_path):
             (False, KeeperState.CONNECTED_READ_ONLY),
             (True, KeeperState.SYNC_CONNECTED),
         ):
-            replica.clients.enter(replica.backend, is_serving, not is_serving)
+            replica.clients.enter(replica.backend, serving=is_serving, read_only=not is_serving)
             server.driver.request_pass()
             seen.events.clear()
             await seen.until(state)
@@ -249,7 +249,7 @@ async def test_requests_fail_soon_while_no_client_is_served(tmp_path, monkeypatc
 
 async def test_requests_succeed_as_soon_as_the_member_serves_again(tmp_path, monkeypatch):
     async def serve(flag):
-        server.core.clients.enter(server.core.backend, flag)
+        server.core.clients.enter(server.core.backend, serving=flag)
         monkeypatch.setattr(type(server.driver), "is_serving", flag)
         passed = asyncio.Event()
         server.driver.after_pass.append(passed.set)

@@ -3,6 +3,7 @@
 import asyncio
 import socket
 from contextlib import ExitStack, asynccontextmanager
+from tempfile import TemporaryDirectory
 
 from tests.server.authority import Authority, lines_of
 from tests.server.fakes import until
@@ -122,7 +123,8 @@ class Scene:
     def configure(self, n, settings="", knows=(1, 2, 3)):
         """`settings` has short names, or lines of zoo.cfg."""
         lines = [line for each in settings.split() for line in self._settings.get(each, [each])]
-        text = "\n".join(["dataDir=/data", self.lines(*knows), *lines])
+        data_dir = self._stack.enter_context(TemporaryDirectory())
+        text = "\n".join([f"dataDir={data_dir}", self.lines(*knows), *lines])
         config = parse(read_properties(text, "zoo.cfg"), "zoo.cfg", n)
         return with_logins(config) if config.members_access.enabled else config
 

@@ -215,8 +215,7 @@ class OtherMembers:
             log.warning("change this member's peer URLs in its flags, too, before its next start")
         elif self._config.dynamic_file is None:
             log.warning(
-                "%s still names the old ports: change server.%d there, or the next start listens "
-                "on them again",
+                "%s still names the old ports: change server.%d there",
                 *(self._config.source, own.server_id),
             )
 
