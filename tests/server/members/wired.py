@@ -163,5 +163,6 @@ async def wired(settings, first=(0, 0)):
         finally:
             for server in it.servers:
                 server.members.stop()
+                server.members.membership._writer.shutdown()  # It writes into the data directory.
             await asyncio.sleep(0)
         assert not any(server.halted for server in it.servers)
