@@ -290,6 +290,15 @@ class Network:
     def sockets_of(self, host: int) -> list[Socket]:
         return list(self._sockets.get(host, ()))
 
+    def last_arrival(self) -> int:
+        """When all that has been sent will have arrived, also on stalled connections."""
+        last = self.world.now
+        for sockets in self._sockets.values():
+            for socket in sockets:
+                if socket.other is not None:
+                    last = max(last, socket.other._last_at)
+        return last
+
     def cut(self, socket: Socket, *, half_open: bool = False) -> None:
         """End a connection somewhere within the data on its way.
 

@@ -402,14 +402,14 @@ class Simulation:
         assert leader is not None
         backend = leader.replica.backend
         assert isinstance(backend, LeaderBackend)
-        died = self.world.now
+        silent_from = self.ensemble.network.last_arrival()
         holders = self._list_holders()
         grace = 2 * self.plan.setup.tick_ms * MS + 2 * self.plan.conditions.spike
         if isinstance(leader, ReadingMember):
             grace += 2 * LATE
         sessions = leader.replica.state.sessions.items()
         for timeout_ms, session in sorted((known.timeout_ms, key) for key, known in sessions):
-            self.world.run_until(died + timeout_ms * MS + grace)
+            self.world.run_until(silent_from + timeout_ms * MS + grace)
             if holders != self._list_holders():
                 return  # A late effect of a fault has changed a role, or ended a reader.
             if backend.sessions.is_alive(session):
