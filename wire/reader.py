@@ -12,7 +12,7 @@ these kinds; those marked * go to every reader, in the same order:
     ANSWER     Revalidated, Synced, LeaseTimes or Refused (`wire.forwarding`); code 0: a local
                session is closed
     OPENED     >qq number of a createSession that needed no transaction, timeout; password
-    LEAVE      >q a session whose client has connected elsewhere
+    LEAVE *    >q a session whose connection has to end, without further output
     TEXT       >q link, a piece of the answer to its four-letter word; none: close the link
     REPORT     >q number of the question, then JSON: what to report, and which counts to reset
     HOLD       >q take over so many connections in all, let the requests of clients end, say HELD

@@ -160,6 +160,14 @@ class Run:
     def stall_uplink(self):
         play(self.stage, *(f"block {self.member.sid}>{sid}" for sid in self.others))
 
+    def stall_write(self):
+        """If the link is then replaced, the member cannot know the outcome of this write."""
+        self.stall_uplink()
+        raw = self.holder.raw
+        if raw is not None and raw.granted is not None:
+            write = records.SetDataRequest("/lock", b"", -1)
+            raw.ask(1 + self.faults, OpCode.SET_DATA, write)
+
     def stall_downlink(self):
         play(self.stage, *(f"block {sid}>{self.member.sid}" for sid in self.others))
 
@@ -248,6 +256,7 @@ class Run:
 
 FAULTS = {
     "uplink stalls": Run.stall_uplink,
+    "write stalls": Run.stall_write,
     "downlink stalls": Run.stall_downlink,
     "new link": Run.renew_link,
     "new link under load": Run.renew_link_under_load,

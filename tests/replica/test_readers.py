@@ -11,9 +11,10 @@ from zkpy.base.limits import Limits
 from zkpy.replica.keys.roles import LearnerKeys
 from zkpy.replica.read_only import ReadOnlyBackend
 from zkpy.replica.readers.client_migration import pack_client, unpack_client
-from zkpy.replica.readers.reader import ALIVE, PAGE_SIZE, READY, SENT, Reader
+from zkpy.replica.readers.reader import ALIVE, PAGE_SIZE, PROBED, READY, SENT, Reader
 from zkpy.replica.readers.relay import EVERY, open_relay
 from zkpy.replica.sessions.local import LocalSessionRules
+from zkpy.replica.sessions.probes import Probes
 from zkpy.replica.zookeeper.digest_md5 import RANDOM_BYTES, Exchange
 from zkpy.simulator.readers import fork
 from zkpy.wire import forwarding, request_numbers
@@ -248,6 +249,39 @@ def test_a_sync_ends_with_an_entry_behind_a_long_multi():
     while seat.replica._backlog:
         seat.step()
     assert client.reply(sync).zxid == zxid + 2
+
+
+def test_a_later_probe_does_not_overtake_the_end_of_a_lease():
+    crew = Crew(1)
+    (seat,) = crew.readers
+    client = seat.connect()
+    seat.replica.clients.probes = Probes()  # as in an ensemble
+    client.send(OpCode.GET_DATA, GetDataRequest("/", False))
+    crew.relay.close(client.granted.session_id)
+    crew.run_main()
+    crew.page[PROBED] = seat.now
+    ready = seat.replica.ready()
+    assert ready.clients == [] and len(ready.closes) == 1
+
+
+def test_the_end_of_a_lease_does_not_wait_behind_a_backlog():
+    crew = Crew(1, changes_per_pass=2)
+    (seat,) = crew.readers
+    client = seat.connect()
+    granted = client.granted
+    writer = crew.main.connect()
+    for number in range(20):
+        writer.create(f"/{number}")
+    crew.run_main()
+    crew.relay.close(granted.session_id)
+    crew.run_main()
+    seat.step()
+    assert seat.replica.is_behind and client.closed
+
+    again = seat.connect(session_id=granted.session_id, password=granted.password)
+    while seat.replica.is_behind:
+        seat.step()
+    assert again.get("/19").error == 0
 
 
 def test_a_session_that_moves_leaves_its_old_connection(crew):

@@ -6,24 +6,25 @@ from pathlib import Path
 
 import pytest
 
-from tests.explorer.sessions import DELAY, TICK, TIMEOUT, Run, replay
+from tests.explorer.sessions import DELAY, TICK, TIMEOUT, Holder, Run, replay
 from tests.simulator.stages import begin, play
 from zkpy.replica.sessions.leases import GrantedLeases, HeldLeases
 from zkpy.simulator.simulation import Choice, run_seed
 from zkpy.simulator.world import MS, Violation
 from zkpy.wire import forwarding, records
 from zkpy.wire.codes import OpCode
-from zkpy.wire.peer import ReplicaMessage
+from zkpy.wire.peer import Ping, ReplicaMessage
 
 LATE_HANDSHAKE = "wait 2, late handshake, cut off at probe 4"
 REJOIN = "wait 30, uplink stalls, wait 40, new link under load, cut off at probe 1"
+UNKNOWN_OUTCOME = "wait 30, write stalls, wait 40, new link, cut off at probe 1"
 RESTART = "client crashes"
 MEMBERS = [{}, {"readers": 1}]
 OLD_MEMBERS = [{"old_members": "1,2"}, {"old_members": "1,2", "readers": 1}]
 
 
 @pytest.mark.parametrize("setup", MEMBERS, ids=str)
-@pytest.mark.parametrize("schedule", [LATE_HANDSHAKE, REJOIN, RESTART])
+@pytest.mark.parametrize("schedule", [LATE_HANDSHAKE, REJOIN, UNKNOWN_OUTCOME, RESTART])
 def test_the_schedules_that_broke_the_inference_from_reports(schedule, setup):
     replay(schedule, **setup)
 
@@ -32,7 +33,7 @@ def test_the_schedules_that_broke_the_inference_from_reports(schedule, setup):
 def test_all_schedules_with_one_fault():
     command = [sys.executable, "-m", "tests.explorer.sessions"]
     done = subprocess.run(command, cwd=Path(__file__).parents[2], capture_output=True, text=True)
-    assert done.stdout == "148 schedules, 0 violations\n", done.stdout + done.stderr
+    assert done.stdout == "160 schedules, 0 violations\n", done.stdout + done.stderr
 
 
 @pytest.mark.patches
@@ -150,6 +151,40 @@ def test_a_pause_of_the_whole_machine_is_no_silence_of_the_client(setup):
     assert socket.open
     socket.close()
     assert time_until_expiry(run) > TIMEOUT * 3 // 4
+
+
+@pytest.mark.parametrize("setup", MEMBERS, ids=str)
+def test_the_silence_before_a_pause_still_counts(setup):
+    run = Run(failover_ms=0, **setup)
+    run.wait(TICK)
+    socket = run.holder.raw.socket
+    run.holder.raw = None
+    run.wait(TIMEOUT // 2)
+    freeze(run, run.members.values(), 3 * TICK)
+    run.wait(TICK)
+    socket.close()
+    assert time_until_expiry(run) <= TIMEOUT // 2 + TICK
+
+
+@pytest.mark.parametrize("setup", OLD_MEMBERS, ids=str)
+def test_a_leader_of_the_last_release_is_not_told_of_one_message_in_every_ping(setup):
+    run = Run(**setup)
+    reports = []
+    heard = run.stage.invariants.heard
+
+    def note_report(member, sid, message):
+        heard(member, sid, message)
+        if sid == run.member.sid and isinstance(message, Ping):
+            reports.append(message.sessions)
+
+    other = Holder(run.stage, run.leader.sid)
+    run.wait(TICK)
+    run.stage.invariants.heard = note_report
+    for xid in range(1, 50):  # Each sync causes a round of pings.
+        other.raw.ask(xid, OpCode.SYNC, records.SyncRequest("/"))
+        run.wait(TIMEOUT // 150)
+    assert len(reports) > 40
+    assert len([report for report in reports if report]) == 1
 
 
 @pytest.mark.parametrize("setup", MEMBERS, ids=str)

@@ -124,6 +124,8 @@ class Relay(ReaderProcesses):
         self._closed_link = ClientLink(0, "", 0, 0)
         self._woke_ms = 0
         """The end of the last pause of this process."""
+        self._pause_ms = 0
+        """The length of that pause."""
         self._roles = 0
         self._entered: dict[int, int] = {}
         """Reader -> how many roles it has entered."""
@@ -245,7 +247,7 @@ class Relay(ReaderProcesses):
         """Close the session's connection, unless the reader `except_at` has it."""
         connection = self._connections.get(session)
         if connection is not None and connection.reader != except_at:
-            self._out.append((connection.reader, pack(Kind.LEAVE, NUMBER.pack(session))))
+            self._out.append((EVERY, pack(Kind.LEAVE, NUMBER.pack(session))))
             self._forget_connection(session, self.last_heard(session))
 
     def _forget_connection(self, session: int, heard_ms: int) -> None:
@@ -255,6 +257,12 @@ class Relay(ReaderProcesses):
         closed.heard_ms = heard_ms
         closed.is_local = self._local is not None and session in self._local
         self._upstream.on_connection_closed(closed)
+
+    def last_reported(self, session: int) -> int:
+        connection = self._connections.get(session)
+        if connection is None:
+            return 0
+        return connection.heard_ms
 
     def last_heard(self, session: int) -> int:
         connection = self._connections.get(session)
@@ -267,6 +275,7 @@ class Relay(ReaderProcesses):
         for connection in self._connections.values():
             connection.heard_ms += pause_ms
         self._woke_ms = self._backend.now
+        self._pause_ms = pause_ms
 
     # --- from the readers ---
 
@@ -309,11 +318,14 @@ class Relay(ReaderProcesses):
         connection = self._connections.get(session)
         if connection is None:
             return
-        if connection.reader == reader and connection.link in (link, None):
+        heard_ms = now - silent_ms
+        if heard_ms < self._woke_ms:
             # The reader may have stood still with this process, and counts that time as silence.
-            self._forget_connection(session, max(now - silent_ms, self._woke_ms))
+            heard_ms = min(max(heard_ms + self._pause_ms, connection.heard_ms), self._woke_ms)
+        if connection.reader == reader and connection.link in (link, None):
+            self._forget_connection(session, heard_ms)
         else:  # The session has a newer connection.
-            connection.heard_ms = max(connection.heard_ms, now - silent_ms)
+            connection.heard_ms = max(connection.heard_ms, heard_ms)
 
     def _on_request(self, reader: int, message: forwarding.Message) -> None:
         if isinstance(message, forwarding.Forward):

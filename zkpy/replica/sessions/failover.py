@@ -16,6 +16,7 @@ from enum import IntEnum
 
 from zkpy.replica.sessions.moves import MOVE
 from zkpy.replica.zookeeper.links import LinkTable
+from zkpy.state.sessions import SessionTable
 
 
 class Transition(IntEnum):
@@ -78,3 +79,10 @@ def close_unknown_outcomes(links: LinkTable, last_sent: int) -> None:
     for link in list(links.by_id.values()):
         if any(waiting.is_write and waiting.number <= last_sent for waiting in link.queue):
             links.close(link)
+
+
+def discard_unleased_output(links: LinkTable, sessions: SessionTable) -> None:
+    """A closed connection gets no lease on the new link.  So its last replies must not leave with
+    the next probe, or its client could trust a session that is about to expire (C15)."""
+    closed = [link for link in links.list_with_output() if link.closed]
+    links.abandon([link for link in closed if link.session in sessions])

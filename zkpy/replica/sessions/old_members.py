@@ -87,8 +87,12 @@ class OldLeader(HeldLeases):
     def take_touched_sessions(self, now: int) -> bytes:
         touched = self._closed
         self._closed = []
+        readers = self._links.reader_links
         for session, lease in self._leases.items():
-            if max(lease.heard_ms, self._links.last_heard(session)) >= self._reported_ms:
+            heard_ms = max(lease.heard_ms, self._links.heard_ms(session))
+            if readers is not None:
+                heard_ms = max(heard_ms, readers.last_reported(session))
+            if heard_ms >= self._reported_ms:
                 touched.append(session)
         self._reported_ms = now
         return pack_sessions(touched)

@@ -16,7 +16,12 @@ from typing import Final
 from zkpy.base.steps import TimeSlice, earlier
 from zkpy.replica.backend import Backend, ReaderProcesses, Upstream
 from zkpy.replica.options import ReplicaOptions
-from zkpy.replica.sessions.failover import MovedSessions, Transition, close_unknown_outcomes
+from zkpy.replica.sessions.failover import (
+    MovedSessions,
+    Transition,
+    close_unknown_outcomes,
+    discard_unleased_output,
+)
 from zkpy.replica.sessions.local import LocalSessionRules, LocalSessions
 from zkpy.replica.sessions.probes import NEVER, Probes
 from zkpy.replica.sessions.reply_gate import ReplyGate
@@ -168,6 +173,7 @@ class Clients:
             self.links.abandon([link for link in connected if not self._may_stay(link.session)])
         if transition is Transition.SAME_EPOCH:
             close_unknown_outcomes(self.links, self._last_sent)
+            discard_unleased_output(self.links, self._state.sessions)
         if not is_reader:
             kept = list(self.links.by_session)
             if self.relay is not None:

@@ -217,6 +217,10 @@ class ReaderLinks(ABC):
         """Whether a reader may have a connection of the session."""
 
     @abstractmethod
+    def last_reported(self, session: int) -> int:
+        """When a reader last said that it has heard the session; 0 if none has its connection."""
+
+    @abstractmethod
     def last_heard(self, session: int) -> int:
         """The time from which the session's silence counts; 0 if no reader has its connection."""
 
@@ -425,9 +429,12 @@ class LinkTable:
         """Whether `take_output` has anything to return."""
         return bool(self._dirty or self._closes)
 
+    def list_with_output(self) -> list[ClientLink]:
+        return self._dirty + self.withheld
+
     def discard_output(self) -> None:
         """Drop the output of all links, but not the closes."""
-        for link in self._dirty + self.withheld:
+        for link in self.list_with_output():
             link.discard_output()
         self._dirty = []
         self.withheld = []
@@ -511,7 +518,7 @@ class LinkTable:
         """Keep the closes of links that still have output; returns the others."""
         if not closes:
             return []
-        stay = {link.id for link in self._dirty + self.withheld}
+        stay = {link.id for link in self.list_with_output()}
         self._closes = [number for number in closes if number in stay]
         return [number for number in closes if number not in stay]
 
