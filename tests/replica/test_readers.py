@@ -255,13 +255,33 @@ def test_a_later_probe_does_not_overtake_the_end_of_a_lease():
     crew = Crew(1)
     (seat,) = crew.readers
     client = seat.connect()
-    seat.replica.clients.probes = Probes()  # as in an ensemble
+    clients = seat.replica.clients
+    clients.probes = clients.gate._probes = Probes()  # as in an ensemble
+    clients.probes.on_client_connected(client.granted.timeout_ms)
     client.send(OpCode.GET_DATA, GetDataRequest("/", False))
     crew.relay.close(client.granted.session_id)
     crew.run_main()
     crew.page[PROBED] = seat.now
-    ready = seat.replica.ready()
-    assert ready.clients == [] and len(ready.closes) == 1
+    seat.replica.handle_timer(seat.now)
+    assert seat.replica.ready().clients == []
+    assert seat.stream, "a pass that waits for frames judges its probe by an old time"
+    seat.step()
+    assert client.closed
+
+
+def test_a_reader_that_always_lags_by_a_frame_follows_the_probes():
+    crew = Crew(1)
+    (seat,) = crew.readers
+    probes = seat.replica.clients.probes = Probes()
+    writer = crew.main.connect()
+    for probed_ms in range(1, 5):
+        while seat.stream:
+            seat.replica.take(*seat.pull()[0])
+        writer.create(f"/{probed_ms}")
+        crew.run_main()
+        crew.page[PROBED] = probed_ms
+        seat.replica.ready()
+    assert probes.confirmed_ms == 3
 
 
 def test_the_end_of_a_lease_does_not_wait_behind_a_backlog():

@@ -223,6 +223,43 @@ def test_a_handshake_that_its_client_has_given_up_keeps_no_lease(setup):
     run.step("client crashes")
 
 
+def ask_and_be_closed(run):
+    """The client asks, and a late handshake of its own closes its connection.  Returns the list of
+    its replies."""
+    replies = []
+    run.holder.reconnects = False
+    run.holder.raw.socket.on_data = replies.append
+    run.holder.ping()
+    run.holder.raw = None
+    run.wait(2 * DELAY)
+    run.world.after(3 * DELAY, run.holder.knock(run.member.sid).socket.close)
+    return replies
+
+
+def test_the_end_of_the_last_connection_does_not_free_its_withheld_reply():
+    run = Run(failover_ms=0)
+    run.step("uplink stalls")
+    run.wait(TIMEOUT * 3 // 10)
+    replies = ask_and_be_closed(run)
+    run.wait(TIMEOUT)
+    assert replies == []
+
+
+def test_a_member_that_wakes_without_a_leader_sends_no_last_reply():
+    run = Run(failover_ms=0, keeps_clients=0)
+    run.wait(TICK)
+    replies = []
+    run.holder.reconnects = False
+    run.holder.raw.socket.on_data = replies.append
+    run.member.pause()
+    run.wait(TIMEOUT // 2)
+    run.step("new link")
+    run.wait(TICK)
+    run.member.resume()
+    run.wait(TICK)
+    assert replies == []
+
+
 def test_a_member_answers_no_client_whose_expiry_is_still_being_written():
     run = Run(failover_ms=0)
     raw = run.holder.raw

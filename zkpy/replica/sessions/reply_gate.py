@@ -116,9 +116,12 @@ class ReplyGate:
         self._suspended_since = None
         self._state = State.OPEN
 
-    def on_all_closed(self, *, is_new_role: bool) -> None:
+    def on_all_closed(self, now: int, *, is_new_role: bool) -> None:
         """All connections are about to be closed.  The gate must not open for their old output."""
-        if self._overdue_since is not None or (is_new_role and self.is_shut):
+        is_overdue = self._overdue_since is not None
+        if self._probes is not None and now >= self._probes.overdue_at:
+            is_overdue = True  # The process may have stood still since the last pass.
+        if is_overdue or (is_new_role and self.is_shut):
             self._links.discard_output()
         self._shut_since = None
         self._overdue_since = None
@@ -141,9 +144,8 @@ class ReplyGate:
             return
         links = self._links
         late = [link for link in links.by_session.values() if self._has_waited_enough(link, now)]
-        for link in links.withheld:
-            # A slow network may never allow the last output of a closed connection.
-            if link.closed and now - link.heard_ms >= link.timeout_ms // PATIENCE_SHARE:
+        for link in links.list_with_output():
+            if link.closed and self._is_too_late(link, now + self._sweep_ms):
                 late.append(link)
         links.abandon(late[:CLOSED_AT_ONCE])
         if len(late) > CLOSED_AT_ONCE:
@@ -156,6 +158,12 @@ class ReplyGate:
         if self._probes is None:
             return SWEEP_MS
         return min(SWEEP_MS, self._probes.interval_ms)
+
+    def _is_too_late(self, closed: ClientLink, next_sweep_at: int) -> bool:
+        """The lease of a closed connection is released, so no probe renews it."""
+        if not closed.timeout_ms or closed.is_own:
+            return False
+        return next_sweep_at - closed.heard_ms >= closed.timeout_ms // PATIENCE_SHARE
 
     def _has_waited_enough(self, link: ClientLink, now: int) -> bool:
         patience_ms = link.timeout_ms // PATIENCE_SHARE

@@ -129,7 +129,7 @@ class Clients:
             if self.relay is not None:
                 for session in self.relay.sessions:
                     self.relay.close_active(session)
-        self.gate.on_all_closed(is_new_role=is_new_role)
+        self.gate.on_all_closed(backend.now, is_new_role=is_new_role)
         self.moved.clear()
         self._former.extend(self.links.drop_all())
         if self.audit is not None:
@@ -197,7 +197,9 @@ class Clients:
         return session in self._state.sessions and session not in self.moved
 
     def _update_shortest_timeout(self, probes: Probes) -> None:
-        timeouts = [link.timeout_ms for link in self.links.by_session.values() if not link.is_own]
+        # The last output of a closed connection needs a probe too.
+        links = [*self.links.by_session.values(), *self.links.list_with_output()]
+        timeouts = [link.timeout_ms for link in links if link.timeout_ms and not link.is_own]
         if self.relay is not None:
             for session in self.relay.sessions:
                 timeout_ms = self._state.sessions.timeout_of(session)
