@@ -15,7 +15,7 @@ from zkpy.replica.status import Status, Tables
 
 ZOOKEEPER_VERSION: Final = "3.9.5"
 """The release whose protocol zkpy serves; clients choose their requests by it."""
-RELEASED: Final = "2026-12-29 00:00 UTC"
+RELEASED: Final = "2026-12-30 00:00 UTC"
 """ZooKeeper shows the time of its build here; this is the date of this version."""
 
 
