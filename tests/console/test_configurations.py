@@ -5,6 +5,7 @@ import base64
 from tests.console.test_rights import ANN, ANNS, create
 from tests.console.test_stores import ask
 from tests.server.all_ports import serving
+from zkpy.console.tree import Reader
 from zkpy.formats.configurations import KEEP, Document, Report, decode, encode
 from zkpy.wire.codes import OpCode
 from zkpy.wire.records import OPEN_ACL, SetACLRequest, SetDataRequest
@@ -91,3 +92,28 @@ async def test_the_list_of_uses_warns_of_a_refusal(tmp_path):
             await client.request(OpCode.SET_DATA, SetDataRequest(path, data, -1))
             (use,) = (await ask(clients, "uses", below="/", login=ANN))["uses"]
             assert use["level"] == level and words in use["says"]
+
+
+async def test_the_list_of_uses_reads_only_reports_with_a_problem(tmp_path, monkeypatch):
+    read_paths = []
+    data_of = Reader.data_of
+
+    async def record_read(reader, path):
+        read_paths.append(path)
+        return await data_of(reader, path)
+
+    monkeypatch.setattr(Reader, "data_of", record_read)
+    async with serving(tmp_path) as clients:
+        client = await plant(clients)
+        await create(client, "/c/subscribers", ANNS)
+        for number in range(20):
+            path = f"/c/subscribers/{number}"
+            report = Report("web", 1, 1, "")
+            if number == 7:
+                report = Report('"problem":""', 0, 1, '"problem":""')
+            await create(client, path, ANNS)
+            await client.request(OpCode.SET_DATA, SetDataRequest(path, encode(report), 0))
+        (use,) = (await ask(clients, "uses", below="/", login=ANN))["uses"]
+    assert "refused by 1 " in use["says"]
+    # The search for other uses samples a few children of each znode.
+    assert len([path for path in read_paths if path.startswith("/c/subscribers/")]) < 10

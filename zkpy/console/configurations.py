@@ -81,7 +81,8 @@ async def warn_of_refusals(reader: Reader, path: str, use: Purpose | None) -> Pu
             raise
         return None
     version = found.stat.version
-    subscribers = await _list_subscribers(reader, prefix_of(path) + SUBSCRIBERS, version)
+    folder = prefix_of(path) + SUBSCRIBERS
+    subscribers = await _list_subscribers(reader, folder, version, only_problems=True)
     is_overwritten = await _is_overwritten(reader, path, version)
     return _add_warning(use, path, subscribers, is_overwritten=is_overwritten)
 
@@ -150,13 +151,18 @@ def _readers_of(reader: Reader, path: str) -> set[tuple[str, str]]:
     return {(entry.scheme, entry.id) for entry in entries if not entry.id.endswith(":x")}
 
 
-async def _list_subscribers(reader: Reader, folder: str, revision: int) -> list[dict[str, Any]]:
+async def _list_subscribers(
+    reader: Reader, folder: str, revision: int, *, only_problems: bool = False
+) -> list[dict[str, Any]]:
     rows = []
     for name in list(islice(reader.names(folder), AT_ONCE)):
         path = f"{folder}/{name}"
+        await reader.rest()
+        # A request for each report of each configuration would delay the list of uses by seconds.
+        if only_problems and formats.NO_PROBLEM in (reader.tables.tree.nodes.get(path) or b""):
+            continue
         if report := formats.decode_report((await reader.data_of(path))[:SHOWN_BYTES]):
             rows.append(attrs.asdict(report) | {"state": report.state(revision), "path": path})
-        await reader.rest()
     return sorted(rows, key=lambda row: (_STATES.index(row["state"]), row["name"]))
 
 

@@ -32,6 +32,8 @@ FORMAT: Final = 1
 HISTORY: Final = "history"
 SUBSCRIBERS: Final = "subscribers"
 TEXT_KEY: Final = "zkpy:text"
+NO_PROBLEM: Final = b'"problem":""'
+"""Only a report without a problem has these bytes, because JSON escapes the quotes in a text."""
 MAX_BYTES: Final = 500_000
 """The largest size of a document. A publish carries the document twice, in one request of less than
 1 MiB (a server's default for jute.maxbuffer)."""
