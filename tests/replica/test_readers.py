@@ -11,7 +11,7 @@ from zkpy.base.limits import Limits
 from zkpy.replica.keys.roles import LearnerKeys
 from zkpy.replica.read_only import ReadOnlyBackend
 from zkpy.replica.readers.client_migration import pack_client, unpack_client
-from zkpy.replica.readers.reader import ALIVE, PAGE_SIZE, PROBED, READY, SENT, Reader
+from zkpy.replica.readers.reader import ALIVE, PAGE_SIZE, PROBED, READY, SENT, SILENCED, Reader
 from zkpy.replica.readers.relay import EVERY, open_relay
 from zkpy.replica.sessions.local import LocalSessionRules
 from zkpy.replica.sessions.probes import Probes
@@ -412,6 +412,37 @@ def test_answers_wait_while_the_main_process_stands_still(crew):
     assert crew.readers[0].replica.deadline() > crew.main.now
     crew.run()
     assert client.reply(xid).error == 0
+
+
+def test_withheld_answers_wait_for_the_frames_before_a_sign_of_life(crew):
+    seat = crew.readers[0]
+    client = seat.connect()
+    crew.page[ALIVE] = SILENCED
+    xid = client.send(OpCode.GET_DATA, GetDataRequest("/", False))
+    assert not seat.step()
+    crew.main.connect()
+    crew.run_main()
+    assert seat.replica.ready().clients == []
+    crew.run()
+    assert client.reply(xid).error == 0
+
+
+def test_a_reader_reads_the_clock_again_after_it_has_caught_up():
+    crew = Crew(1, changes_per_pass=2)
+    (seat,) = crew.readers
+    client = seat.connect()
+    writer = crew.main.connect()
+    for number in range(20):
+        writer.create(f"/{number}")
+    crew.run_main()
+    seat.step()
+    crew.main.now += Limits().sync_ticks * Limits().tick_ms + 1
+    crew.page[ALIVE] = seat.now
+    seat.replica.handle_timer(seat.now)
+    client.send(OpCode.PING, xid=XID_PING)
+    assert seat.replica.ready().clients == []
+    assert not seat.replica.is_behind and seat.replica.deadline() <= seat.now
+    assert seat.replica.ready().clients
 
 
 def test_sessions_last_while_a_reader_hears_of_them(crew):

@@ -333,7 +333,6 @@ class ReadingMember(Member):
 
     def _share(self) -> None:
         """As `zkpy.server.readers.supervisor` does after each pass."""
-        self.page[ALIVE] = find_alive(self.replica, self.clock.now_ms())
         self.page[READY] = self.replica.backend.keys.ready
         relay = self._relay
         renewed, relay.needs_fork = relay.needs_fork, False
@@ -349,6 +348,7 @@ class ReadingMember(Member):
                 if to in (EVERY, reader.number):
                     reader.stream.append(frame)
                     self.world.after(self.draw_delay(), reader.receive)
+        self.page[ALIVE] = find_alive(self.replica, self.clock.now_ms())
         self.page[PROBED] = find_confirmed(self.replica)
         if renewed:
             self._spawn_all()
