@@ -8,7 +8,7 @@ import attrs
 import pytest
 from click.testing import CliRunner
 from kazoo.exceptions import NoAuthError
-from kazoo.security import OPEN_ACL_UNSAFE, READ_ACL_UNSAFE, make_digest_acl
+from kazoo.security import OPEN_ACL_UNSAFE, READ_ACL_UNSAFE, make_acl, make_digest_acl
 
 from tests.waiting import until
 from zkpy.base.errors import ConfigError
@@ -82,11 +82,39 @@ def test_a_dump_that_an_acl_restricts_fails_and_cannot_be_loaded(run, client, ro
     assert "cut short" in run("load", "-", file=dumped.stdout, code=1).stderr
 
 
-def test_an_acl_in_the_ensemble_stops_a_load(run, client, root):
-    client.create(root, acl=READ_ACL_UNSAFE)
-    file = [{"path": root}, {"path": f"{root}/a"}, {"path": f"{root}/b"}]
-    done = run("load", "-", "--keep-existing", file=file, code=1)
-    assert f"{root}/a: an ACL forbids this" in done.stderr
+@pytest.mark.parametrize(
+    ("acl", "change"),
+    [(ANN + READ_ACL_UNSAFE, "data"), (ANN + READ_ACL_UNSAFE, "child"), (ANN, "child")],
+)
+def test_an_acl_in_the_ensemble_stops_a_load_before_it_writes(run, client, root, acl, change):
+    client.create(root)
+    client.create(f"{root}/b", acl=acl)
+    file = json.loads(run("dump", root, AS_ANN).stdout)
+    file.append({"path": f"{root}/a", "data": "x" * pipeline.BATCH_BYTES})
+    if change == "data":
+        file[1]["data"] = "other"
+    else:
+        file.append({"path": f"{root}/b/child"})
+    client.add_auth("digest", "ann:secret")
+    before = client.exists(f"{root}/b")
+    refusal = run("load", "-", "--overwrite", file=file, code=1).stderr
+    assert client.exists(f"{root}/a") is None
+    assert f"({root}/b): an ACL forbids this" in refusal
+    run("load", "-", "--overwrite", "--dry-run", AS_ANN, file=file)
+    assert client.exists(f"{root}/b") == before
+    run("load", "-", "--overwrite", AS_ANN, file=file)
+
+
+def test_a_load_needs_no_right_to_read_a_parent(run, client, root):
+    client.create(root, acl=[make_acl("world", "anyone", create=True)])
+    run("load", "-", file=[{"path": root}, {"path": f"{root}/a"}], code=3)
+    assert client.exists(f"{root}/a")
+
+
+def test_a_version_needs_no_identity_if_anyone_may_write(run, root):
+    file = [{"path": root, "data": "x", "acl": ["world:anyone:rw"], "version": 3}]
+    run("load", "-", file=file)
+    assert json.loads(run("dump", root).stdout) == file
 
 
 def test_a_chroot_has_its_own_zookeeper_znode(run, client, root, server):

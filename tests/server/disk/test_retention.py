@@ -106,6 +106,21 @@ async def test_old_files_go_when_a_write_finds_no_room(keep_house, settings, sta
     assert (within_reach() == 100) is stay
 
 
+@pytest.mark.parametrize(("cause", "lines"), [("age", 0), ("volume", 1), ("quota", 1)])
+async def test_the_log_tells_of_a_shortened_reach(keep_house, monkeypatch, caplog, cause, lines):
+    caplog.set_level("INFO", "zkpy.server")
+    house, within_reach = keep_house()
+    if cause == "age":
+        monkeypatch.setattr(retention, "REACH_S", -HOUR_S)
+    elif cause == "volume":
+        monkeypatch.setattr(retention, "measure_volume", lambda _: (0, GB))
+    else:
+        house.set_low_space(low=True)
+    assert within_reach() <= 30
+    house._purge(Purge.ALL)
+    assert caplog.text.count("an undo cannot go back a whole day") == lines
+
+
 async def test_old_files_go_once_a_leader_has_replaced_the_data(keep_house, tmp_path):
     house, _ = keep_house()
     identity = replace(read_identity(OsFileSystem(), f"{tmp_path}/data"), generation=2)

@@ -62,9 +62,8 @@ def has_hidden_hash(acl: Iterable[ACL]) -> bool:
     return any(entry.id.scheme == "digest" and entry == _hide_hash(entry) for entry in acl)
 
 
-def _is_public(acl: Iterable[ACL]) -> bool:
-    """Whether all clients may read the znode."""
-    return any(entry.id == ANYONE_ID_UNSAFE and entry.perms & Permissions.READ for entry in acl)
+def _anyone_may(right: int, acl: Iterable[ACL]) -> bool:
+    return any(entry.id == ANYONE_ID_UNSAFE and entry.perms & right for entry in acl)
 
 
 def list_paths(listed: list[str], noun: str = "znode") -> str:
@@ -95,7 +94,7 @@ class Step:
     withheld: tuple[ACL, ...] = ()
     """The entries of `acl` that could disclose the data that the load replaces."""
     is_protected: bool = False
-    """Whether the znode exists, and has an ACL that is not open."""
+    """Whether the znode exists, and may refuse the load's writes."""
     found_version: int = 0
     found_sequence: int = 0
     found_size: int = 0
@@ -120,7 +119,9 @@ class Step:
             return False
         if self.acl == OPEN_ACL:
             return bool(self.withheld)
-        return bool(self.missing_children or self.skipped_numbers or self.data_writes)
+        if self.withheld or self.missing_children or self.skipped_numbers:
+            return True
+        return self.data_writes > 0 and not _anyone_may(Permissions.WRITE, self.acl)
 
     @property
     def first_acl(self) -> list[ACL]:
@@ -205,6 +206,7 @@ class Plan:
             for path in untouchable:
                 steps[path].keep("is ephemeral, or an ACL hides it from the identity of --auth")
                 steps[path].found_sequence = 1 << 31  # No numbers are skipped below it.
+                steps[path].is_protected = True
             parents = [steps[path] for path in level if not steps[path].is_missing]
             level = [child.path for parent in parents for child in parent.children]
         return [step for step in self.steps if step.sets_data or step.sets_acl]
@@ -220,7 +222,7 @@ class Plan:
             wanted = set(map(_hide_hash, wanted))
         step.is_unfinished = UNFINISHED in found.acl and wanted <= set(found.acl)
         step.sets_acl = not step.is_unfinished and set(found.acl) != wanted
-        if step.sets_data and step.sets_acl and not _is_public(found.acl):
+        if step.sets_data and step.sets_acl and not _anyone_may(Permissions.READ, found.acl):
             step.withheld = tuple(entry for entry in step.acl if entry not in found.acl)
 
     def keep_existing(self, differing: list[Step]) -> None:
@@ -265,6 +267,21 @@ class Plan:
             step.version = 0
         return shortfall
 
+    def _find_forbidden_writes(self, client: Client) -> list[str]:
+        """Return the existing znodes whose ACL forbids their new data or their missing children."""
+        trials = []
+        for step in self.steps:
+            if not step.is_protected or step.sets_acl:
+                continue
+            path = rooted(client, step.path)
+            if step.sets_data:
+                trials.append(_trial(step, path, [SetData(path, b"", -1)]))
+            if step.missing_children:
+                # The second create always fails.  `_trial` would need the right to read.
+                create, _ = _skip_number(path)
+                trials.append(Operation(step.path, [create, create], size=0))
+        return sorted(pipeline.find_forbidden(client, trials))
+
     def drop_forbidden_raises(self, client: Client) -> list[str]:
         """Leave out the raises that an existing ACL forbids, and return their paths."""
         protected = {
@@ -303,6 +320,11 @@ class Plan:
                     f"{step.path} is too large: it needs a request of {size} bytes. If the "
                     "servers' jute.maxbuffer permits that, pass its value as --max-buffer"
                 )
+        if forbidden := self._find_forbidden_writes(client):
+            raise ConfigError(
+                f"{list_paths(forbidden)}: an ACL forbids this load to write data or create "
+                "children there, so nothing was written. Name an identity with --auth"
+            )
 
     def operations(self, client: Client, request_bytes: int) -> Iterator[Operation]:
         for step in pipeline.with_progress(self.steps, f"of {len(self.steps):,} znodes loaded"):

@@ -7,6 +7,7 @@ that neither the log nor the event loop waits for them.
 import asyncio
 import enum
 import logging
+import math
 import time
 from collections.abc import Callable, Collection
 from typing import Final, Protocol
@@ -136,7 +137,7 @@ class Housekeeping:
         if directories is None:
             return
         try:
-            _, surplus = self._divide_old_starts()
+            _, surplus = self._divide_old_starts(self._measure_starts())
             self.usage.find_earliest_point(*directories)
         except (OSError, StorageError) as why:  # A purge may have removed a file meanwhile.
             log.debug("cannot measure the files for an undo: %s", why)
@@ -150,20 +151,28 @@ class Housekeeping:
         self._surplus = surplus
 
     def _purge(self, job: Purge) -> None:
+        retained = self._config.snapshots_retained
+        starts = self._measure_starts()
         kept: list[int] = []
         if job is Purge.SURPLUS:
-            try:
-                kept, _ = self._divide_old_starts()
-            except FileNotFoundError:  # The log's thread has cut the log meanwhile.
-                return
-        self._disk.purge(self._config.snapshots_retained, kept)
+            kept, _ = self._divide_old_starts(starts)
+        self._disk.purge(retained, kept)
+        wanted = retention.choose(starts, retained, math.inf, time.time())
+        if wanted and wanted[0] not in kept and self._measure_starts()[:1] != starts[:1]:
+            log.info(
+                "removed old files for lack of room, so an undo cannot go back a whole day; "
+                "`zkpy status` shows the earliest point"
+            )
 
-    def _divide_old_starts(self) -> tuple[list[int], list[int]]:
-        """Return the zxids to keep and those to remove.  Raises OSError."""
+    def _measure_starts(self) -> list[retention.Start]:
+        """The list is empty unless this server keeps files for an undo.  Raises OSError."""
         directories = self._disk.directories()
         if directories is None or not self._keeps_a_day:
-            return [], []
-        starts = retention.measure_starts(*directories)
+            return []
+        return retention.measure_starts(*directories)
+
+    def _divide_old_starts(self, starts: list[retention.Start]) -> tuple[list[int], list[int]]:
+        """Return the zxids to keep and those to remove."""
         retained = self._config.snapshots_retained
         if len(starts) <= retained:
             return [], []

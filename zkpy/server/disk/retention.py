@@ -8,6 +8,7 @@ only if it is smaller than the log that it saves.  A server that starts reads no
 import os
 from bisect import bisect_left
 from collections.abc import Sequence
+from contextlib import suppress
 from itertools import pairwise
 from typing import Final
 
@@ -46,7 +47,8 @@ def measure_starts(snapshots: str, logs: str) -> list[Start]:
     log_bytes = dict.fromkeys(zxids, 0)
     for base, last in pairwise(bases):
         if earlier := bisect_left(zxids, last):
-            log_bytes[zxids[earlier - 1]] += os.path.getsize(join(logs, segment_name(base)))
+            with suppress(FileNotFoundError):  # The log's thread has cut the log meanwhile.
+                log_bytes[zxids[earlier - 1]] += os.path.getsize(join(logs, segment_name(base)))
     starts = []
     for zxid in zxids:
         if zxid == NONE:
