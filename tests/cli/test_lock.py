@@ -18,6 +18,7 @@ from tests.waiting import LIMIT_S, until
 from zkpy.cli import process_group
 from zkpy.cli.main import zkpy
 from zkpy.cli.watchdog import signal_group
+from zkpy.recipes.config import ConfigPublisher
 from zkpy.recipes.locks import Lock, Semaphore
 from zkpy.testing.proxy import FaultProxy
 
@@ -307,6 +308,33 @@ def test_ctrl_c_stops_the_calling_script(terminal, rival, command, sign, redirec
     terminal.expect(sign)
     assert terminal.finish(b"\x03") == -signal.SIGINT
     assert rival.contenders() == []
+
+
+@pytest.mark.parametrize("wrapper", ["run", "register --name=web --port={port} -s {hosts}"])
+@pytest.mark.parametrize(("trap", "code"), [("", -signal.SIGINT), ("trap 'exit 5' INT;", 6)])
+def test_other_wrappers_leave_ctrl_c_to_their_command(terminal, zookeeper, wrapper, trap, code):
+    words = wrapper.format(port=zookeeper.port, hosts=zookeeper.hosts)
+    terminal.run(f'"$1" -m zkpy {words} -- sh -c {shlex.quote(trap + LOOP)}; exit $(($? + 1))')
+    terminal.expect("ready")
+    assert terminal.finish(b"\x03") == code
+
+
+def test_ctrl_c_during_the_imports_stops_the_calling_script(terminal, tmp_path):
+    endless = "import time\nprint('ready')\nwhile True: time.sleep(0.05)"
+    (tmp_path / "kazoo.py").write_text(endless)
+    terminal.run(f'PYTHONPATH={tmp_path}:$PYTHONPATH "$@" -- true; exit 0')
+    terminal.expect("ready")
+    assert terminal.finish(b"\x03") == -signal.SIGINT
+
+
+@pytest.mark.parametrize(("source", "redirect"), [("</dev/tty", ""), ("", ">/dev/null")])
+def test_config_watch_shares_the_terminal_too(terminal, zookeeper, tmp_path, source, redirect):
+    ConfigPublisher(zookeeper.client(), "/shop", dict).publish({})
+    watch = f'"$1" -m zkpy config watch /shop -s {zookeeper.hosts} --file {tmp_path}/shop'
+    terminal.run(f"{watch} -- sh -c 'read password {source}' {redirect}")
+    os.write(terminal.keyboard, b"secret\n")
+    terminal.expect("using revision 1")
+    assert terminal.finish(b"\x03") == 0
 
 
 def test_an_exit_code_of_130_is_no_ctrl_c(terminal):

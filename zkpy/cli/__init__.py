@@ -11,10 +11,10 @@ The table of commands is in `main`.  These modules are no commands of their own:
     of config     config_compare, config_watch, values_file
     of log        log_selection
     of dump, load subtrees
-    of lock       process_group, terminal, watchdog
+    of lock       process_group, watchdog
     of status     configured_servers
     shared        child, client, formatting, numbers, options, parameters, recipe_client,
-                  refusals, srvr
+                  refusals, srvr, terminal
     children      embedded_server and controlled_server, the processes that `zkpy.embedded` and
                   `zkpy.testing` start
 """

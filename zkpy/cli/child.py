@@ -16,6 +16,7 @@ import click
 EXIT_NOT_STARTED: Final = 125
 """The exit code if this program failed, and not the command, as with env(1) and docker."""
 EXIT_NOT_FOUND: Final = 127
+EXIT_SIGINT: Final = 128 + signal.SIGINT
 ENDING: Final = (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT)
 OTHERS: Final = (signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2, signal.SIGWINCH)
 """The signals that a command passes on: the first group asks a program to end."""
@@ -31,6 +32,13 @@ def tell(text: str) -> None:
 def refuse(why: str, code: int = EXIT_NOT_STARTED) -> NoReturn:
     tell(why)
     sys.exit(code)
+
+
+def end_by_sigint() -> NoReturn:
+    """bash stops a script only if it got SIGINT, and its child has died of that signal."""
+    signal.signal(signal.SIGINT, signal.SIG_DFL)
+    signal.raise_signal(signal.SIGINT)
+    sys.exit(EXIT_SIGINT)  # Process 1 of a container survives the signal.
 
 
 def check_command(name: str) -> None:

@@ -14,6 +14,7 @@ import click
 from kazoo.client import KazooClient
 
 from zkpy.cli.child import ENDING, exit_code, take_next, tell, wait_for
+from zkpy.cli.terminal import can_lend_terminal
 from zkpy.formats.configurations import text_of
 from zkpy.recipes.config import ConfigSubscriber
 from zkpy.recipes.config.store import replace_file
@@ -24,6 +25,9 @@ GRACE_S: Final = 5.0
 HEALTHY_PAUSES_S: Final = (5.0, 10.0, 20.0, 40.0)
 """The pauses between tries while the command works with the old file.  Each try may restart the
 program twice, and systemd refuses a sixth start within ten seconds."""
+FAILING_PAUSES_S: Final = tuple(2.0**power for power in range(16))
+"""The pauses while the command fails with the old file, too: 18 hours in all.  The program may be
+down, or a faulty script may restart a healthy one."""
 
 
 def format_values(values: dict[str, Any]) -> bytes:
@@ -54,10 +58,11 @@ class Watcher(ConfigSubscriber[dict[str, Any]]):
         self._command = command
         self._timeout_s = timeout_s
         self._child: subprocess.Popen[bytes] | None = None
+        self._child_has_group = False
         self._news = queue.SimpleQueue[dict[str, Any] | None]()
         """Values to print.  None ends the run."""
         self._works_with_old_file = False
-        self._healthy_pauses = iter(HEALTHY_PAUSES_S)
+        self._reset_retries()
 
     def run(self) -> None:
         """Follow the configuration until a signal ends this process."""
@@ -75,13 +80,17 @@ class Watcher(ConfigSubscriber[dict[str, Any]]):
     def _reset_retries(self) -> None:
         super()._reset_retries()
         self._healthy_pauses = iter(HEALTHY_PAUSES_S)
+        self._failing_pauses = iter(FAILING_PAUSES_S)
 
     def _next_pause(self) -> float | None:
-        if not self._works_with_old_file:
+        if not self._command:
             return super()._next_pause()
-        pause_s = next(self._healthy_pauses, None)
+        if self._works_with_old_file:
+            pause_s = next(self._healthy_pauses, None)
+        else:
+            pause_s = next(self._failing_pauses, None)
         if pause_s is None:
-            tell("the command works only with the old file, which stays until the next publish")
+            tell("giving up on this revision: to try again, publish it again or restart the watch")
         return pause_s
 
     def _deliver(self, values: dict[str, Any]) -> None:
@@ -123,7 +132,11 @@ class Watcher(ConfigSubscriber[dict[str, Any]]):
 
     def _run_command(self) -> None:
         name, timeout_s = self._command[0], self._timeout_s
-        self._child = child = subprocess.Popen(self._command, process_group=0)
+        # sudo asks for a password only in a terminal's foreground.  A group in its background is
+        # stopped when it reads, so a new group needs a new session.
+        self._child_has_group = not can_lend_terminal()
+        child = subprocess.Popen(self._command, start_new_session=self._child_has_group)
+        self._child = child
         waiter = threading.Thread(target=wait_for, args=[child], daemon=True)
         waiter.start()
         waiter.join(timeout_s)
@@ -142,7 +155,10 @@ class Watcher(ConfigSubscriber[dict[str, Any]]):
         if (child := self._child) is not None:
             # macOS answers with EPERM if the group has only zombies.
             with contextlib.suppress(ProcessLookupError, PermissionError):
-                os.killpg(child.pid, number)
+                if self._child_has_group:
+                    os.killpg(child.pid, number)
+                elif child.returncode is None:
+                    os.kill(child.pid, number)
 
 
 def _read(file: Path) -> bytes | None:

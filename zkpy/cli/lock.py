@@ -23,6 +23,7 @@ from kazoo.exceptions import KazooException
 
 from zkpy.cli.child import (
     ENDING,
+    EXIT_SIGINT,
     OTHERS,
     check_command,
     exit_code,
@@ -239,7 +240,7 @@ class LockedRun:
             code = self._run_watched(command)
         finally:
             self._take_terminal_back()
-        if code == exit_code(-signal.SIGINT):
+        if code == EXIT_SIGINT:
             self._must_end_by_sigint = signal.SIGINT in self._signals
         elif not self._group_got_sigint:
             while self._signals.isdisjoint(ENDING) and now() < min(keep_until, self._deadline()):

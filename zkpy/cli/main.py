@@ -14,6 +14,7 @@ import click
 from zkpy import __version__
 from zkpy.base.errors import ConfigError, StorageError
 from zkpy.base.words import describe_error
+from zkpy.cli.child import end_by_sigint
 from zkpy.cli.formatting import escape_unprintable, suggest
 
 GROUPS: Final = {
@@ -69,6 +70,12 @@ class LazyGroup(click.Group):
             ctx.exit(1)
         except click.NoSuchOption as why:
             raise suggest_key(why) from None
+        except KeyboardInterrupt:
+            # click exits with 1, after which a script goes on as if its program had run.
+            is_importing = ctx.invoked_subcommand is None
+            if is_importing or ctx.invoked_subcommand in ("lock", "register", "run"):
+                end_by_sigint()
+            raise
 
 
 def suggest_key(why: click.NoSuchOption) -> click.UsageError:

@@ -26,7 +26,18 @@ from kazoo.exceptions import KazooException
 from kazoo.hosts import collect_hosts
 
 from zkpy.base.hosts import check_host, is_any_address
-from zkpy.cli.child import ENDING, OTHERS, check_command, pass_on, refuse, take_next, tell, wait_for
+from zkpy.cli.child import (
+    ENDING,
+    EXIT_SIGINT,
+    OTHERS,
+    check_command,
+    end_by_sigint,
+    pass_on,
+    refuse,
+    take_next,
+    tell,
+    wait_for,
+)
 from zkpy.cli.formatting import append_to_files
 from zkpy.cli.numbers import Number, Whole
 from zkpy.cli.recipe_client import Connection, connection_options
@@ -341,6 +352,7 @@ class Run:
     """Numbers of signals; None: the program has ended."""
     _code: int = 0
     """The program's exit code."""
+    _caught_signals: set[int] = attrs.Factory(set)
 
     def run(self) -> int:
         """Run the program, and return its exit code."""
@@ -361,9 +373,12 @@ class Run:
             if not is_from_terminal(number):
                 pass_on(number, child)
         self.announcement.close()
+        if self._code == EXIT_SIGINT and signal.SIGINT in self._caught_signals:
+            end_by_sigint()
         return self._code
 
     def _note(self, number: int, frame: FrameType | None) -> None:
+        self._caught_signals.add(number)
         self._news.put(number)
 
     def _wait_for(self, child: "subprocess.Popen[bytes]") -> None:

@@ -11,7 +11,7 @@ from typing import Final
 import click
 
 from zkpy.base.words import describe_error
-from zkpy.cli.child import check_command, pass_on, refuse, wait_for
+from zkpy.cli.child import EXIT_SIGINT, check_command, end_by_sigint, pass_on, refuse, wait_for
 from zkpy.testing.java import stand_in
 from zkpy.testing.realserver import HOST, ServerNotServing, free_ports
 from zkpy.testing.server import Server
@@ -43,6 +43,7 @@ def run(log: str | None, command: tuple[str, ...]) -> None:
     if log is not None and not os.access(os.path.dirname(log) or ".", os.W_OK):
         refuse(f"--log {log}: cannot write there")
     check_command(command[0])
+    caught_signals: set[int] = set()
     with tempfile.TemporaryDirectory(prefix="zkpy-run-") as scratch:
         consul_port, admin_port = free_ports(2)
         admin = f"admin.enableServer=true\nadmin.serverPort={admin_port}"
@@ -54,6 +55,7 @@ def run(log: str | None, command: tuple[str, ...]) -> None:
                 command_env["ZKPY_ADMIN_SERVER"] = f"{HOST}:{admin_port}"
                 for name in ("ZKPY_CA", "ZKPY_CERT", "ZKPY_KEY"):  # This server has no TLS.
                     command_env.pop(name, None)
+                signal.signal(signal.SIGINT, lambda number, frame: caught_signals.add(number))
                 code = run_command(command, command_env)
                 ended = server.process is None or server.process.poll() is not None
         except (OSError, ServerNotServing) as why:
@@ -64,6 +66,8 @@ def run(log: str | None, command: tuple[str, ...]) -> None:
         if ended:
             last = server.log.read_text(errors="replace").splitlines()[-20:]
             click.echo("\n".join(["zkpy: the server ended before the command:", *last]), err=True)
+    if code == EXIT_SIGINT and signal.SIGINT in caught_signals:
+        end_by_sigint()
     sys.exit(code)
 
 
@@ -87,7 +91,6 @@ def run_command(command: tuple[str, ...], env: dict[str, str]) -> int:
     """Run the command, and return its exit code.
 
     Ctrl-C reaches the command by itself.  SIGTERM is passed on."""
-    signal.signal(signal.SIGINT, lambda number, frame: None)
     child = subprocess.Popen(command, env=env)
 
     signal.signal(signal.SIGTERM, lambda number, frame: pass_on(number, child))

@@ -183,7 +183,7 @@ def test_watch_without_a_file_prints_each_revision(watch, publisher):
 def watcher(run, client, root, monkeypatch):
     """Makes a watcher with short pauses, whose command appends the file to `loaded`."""
     monkeypatch.setattr("zkpy.cli.config_watch.HEALTHY_PAUSES_S", (0.01,))
-    monkeypatch.setattr("zkpy.recipes.config.subscriber._FIRST_PAUSE_S", 0.01)
+    monkeypatch.setattr("zkpy.cli.config_watch.FAILING_PAUSES_S", (0.01,) * 3)
 
     def make(script, timeout_s=LIMIT_S):
         command = ("sh", "-c", f"cat file >>loaded; {script}")
@@ -211,6 +211,17 @@ def test_watch_goes_on_while_the_command_fails_with_both_files(watcher, publishe
     with watcher("grep -q bababab loaded") as watching:
         watching.wait(timeout=LIMIT_S)
     assert Path("loaded").read_text() == "bababab"
+
+
+def test_watch_gives_up_on_a_command_that_always_fails(watcher, publisher, monkeypatch):
+    told = []
+    monkeypatch.setattr("zkpy.cli.config_watch.tell", told.append)
+    Path("file").write_text("a")
+    publisher.publish({"zkpy:text": "b"})
+    with watcher("grep -q cac loaded") as watching:
+        until(lambda: any("giving up" in line for line in told))
+        watching.wait(revision=publisher.publish({"zkpy:text": "c"}), timeout=LIMIT_S)
+    assert Path("loaded").read_text() == "ba" * 4 + "cac"
 
 
 def test_a_command_that_was_cut_short_runs_at_the_next_start(watcher, publisher):
