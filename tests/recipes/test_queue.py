@@ -550,8 +550,9 @@ def test_owner_is_told_of_its_loss_at_once(connect, proxy, root):
     proxy.cut()
     until(lambda: states == [HoldState.HELD, HoldState.SUSPENDED, HoldState.HELD])
     proxy.expire()
-    until(lambda: item.state is HoldState.LOST)
+    until(lambda: HoldState.LOST in states)  # The state changes before the callback runs.
     assert states[3:] == [HoldState.SUSPENDED, HoldState.LOST]
+    assert item.state is HoldState.LOST
     with pytest.raises(ItemLostError), item:
         pass
     assert queue.take(LIMIT_S).token == 2
