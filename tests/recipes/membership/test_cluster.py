@@ -135,7 +135,7 @@ def test_member_returns_after_an_expired_session(watched, join, proxy):
     proxy.refuse()
     proxy.expire()
     watched.wait(lambda members: members["a"].status is Status.SUSPECT)
-    assert not member.present
+    until(lambda: not member.present)  # The observer may hear of a forced expiry first.
     proxy.admit()
     watched.alive("a")
     member.wait(LIMIT_S)
