@@ -18,7 +18,7 @@ from zkpy.cli.ensemble import free_admin_ports
 from zkpy.embedded import EmbeddedServer
 from zkpy.recipes.config import store
 from zkpy.recipes.config.document import Node
-from zkpy.recipes.shared import session
+from zkpy.recipes.shared import clock
 from zkpy.server import sockets
 from zkpy.server.disk.space import measure_free
 from zkpy.start.data import fit_volume
@@ -42,7 +42,7 @@ def failing_with(code):
 def test_a_session_counts_the_sleep_of_a_mac(monkeypatch):
     monkeypatch.delattr(time, "CLOCK_BOOTTIME", raising=False)
     monkeypatch.setattr(time, "clock_gettime", {time.CLOCK_MONOTONIC: 500}.get)
-    assert import_afresh(session).now() == 500
+    assert import_afresh(clock).now() == 500
 
 
 def test_a_network_folder_of_a_mac_gets_a_plain_sync(monkeypatch):

@@ -3,7 +3,9 @@
 session     `Session`: whether a client's session is certain to be alive
 trust       the rules for that
 window      how much may be in flight, so that a heartbeat is not late
-dialing     which server a client tries next, and for how long
+dialing     which server a client tries next, and when
+attempts    attempts to connect that overlap
+clock       a clock that counts the machine's sleep
 hooks       kazoo's private parts
 wait        `Wait`: a call that waits for answers within a timeout
 max_buffer  the size of the largest request

@@ -4,8 +4,8 @@ A machine without power neither answers nor refuses.  kazoo waits a whole sessio
 may try it first again after a new shuffle, and doubles its pauses while the session runs out.  So
 the recipes and the commands keep one rule:
 
-- An attempt gets a share of the timeout.  If there is no session to save, the share of an address
-  doubles each time that it was too late, since the only server that works may be a slow one.
+- An attempt gets a share of the timeout.  It then goes on beside the next one (`attempts.py`).
+- Only one server at a time is asked to resume a session, since each request moves the session.
 - The server that has failed last is tried last.
 - Pauses are short until the outage has lasted for a timeout.
 
@@ -15,13 +15,12 @@ Times are in seconds.
 import math
 from typing import Final
 
+from zkpy.recipes.shared.trust import PATIENCE
+
 Address = tuple[str, int]
 
 SHORT_PAUSE: Final = 1 / 40
 """The part of the timeout between two rounds of attempts."""
-GROWTH: Final = 1.5
-"""If several servers are too late, the link may be slow, so each one makes the share of the others
-this much longer.  Two silent servers of three still leave time for the third."""
 
 
 class Dialing:
@@ -33,9 +32,6 @@ class Dialing:
         self._address_count = address_count
         self._last_used: dict[Address, float] = {}
         """When each address last gave a connection, or let an attempt time out."""
-        self._timed_out: dict[Address, float] = {}
-        """The addresses that were too late in this outage, each with the factor for its share."""
-        self._has_session = False
         self._outage_began = math.inf
 
     def on_start(self, timeout: float | None) -> None:
@@ -49,48 +45,45 @@ class Dialing:
     def on_round(self, addresses: list[Address]) -> None:
         self._address_count = len(addresses)
         self._last_used = {address: self.rank(address) for address in addresses}
-        self._timed_out = {
-            address: factor for address, factor in self._timed_out.items() if address in addresses
-        }
 
     def on_attempt(self, now: float) -> None:
         self._outage_began = min(self._outage_began, now)
 
     def on_timeout(self, address: Address, now: float) -> None:
         self._last_used[address] = now
-        self._timed_out[address] = 2 * self._timed_out.get(address, 1.0)
 
     def on_connection(self, address: Address, now: float) -> None:
         self._last_used[address] = now
-        self._has_session = True
         self._end_outage()
 
     def on_close(self) -> None:
-        self._has_session = False
         self._end_outage()
 
     def _end_outage(self) -> None:
-        self._timed_out.clear()
         self._outage_began = self._start_timeout = math.inf
 
     def rank(self, address: Address) -> float:
         """The address with the lowest rank is tried first."""
         return self._last_used.get(address, -math.inf)
 
-    def share(self, address: Address, now: float) -> float:
-        """The time for a handshake.  The caller also keeps kazoo's own limit."""
-        if self._address_count <= 1:
-            return math.inf
-        share = min(self._timeout, self._start_timeout) / self._address_count
-        share *= GROWTH ** len(self._timed_out.keys() - {address})
-        if not self._has_session or self._is_long_outage(now):
-            share *= self._timed_out.get(address, 1.0)
-        return share
+    @property
+    def has_choice(self) -> bool:
+        return self._address_count > 1
+
+    @property
+    def share(self) -> float:
+        """The time for a handshake, before the next address is tried."""
+        return min(self._timeout, self._start_timeout) / max(1, self._address_count)
+
+    @property
+    def patience(self) -> float:
+        """The time for an answer.  A slower server would fail the heartbeats too."""
+        return max(self.share, PATIENCE * self._timeout)
 
     def longest_pause(self, now: float) -> float:
-        if self._is_long_outage(now):
+        if self.is_long_outage(now):
             return math.inf
         return SHORT_PAUSE * self._timeout
 
-    def _is_long_outage(self, now: float) -> bool:
+    def is_long_outage(self, now: float) -> bool:
         return now > self._outage_began + self._timeout

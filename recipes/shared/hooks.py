@@ -48,6 +48,7 @@ from kazoo.protocol.states import KeeperState
 from kazoo.retry import KazooRetry
 from kazoo.security import OPEN_ACL_UNSAFE
 
+from zkpy.recipes.shared.attempts import Attempt, Attempts
 from zkpy.recipes.shared.dialing import Address, Dialing
 from zkpy.recipes.shared.interrupts import Latch, make_safe
 from zkpy.recipes.shared.window import Window
@@ -110,9 +111,9 @@ class HandlerView:
 
 def dialing_of(client: KazooClient) -> Dialing:
     """From the first call on, the client keeps the rule for dialling.  It may be running."""
-    if not hasattr(client, "_zkpy_dialing"):
+    if not hasattr(client, "_zkpy_dial_hooks"):
         DialHooks(client)
-    dialing: Dialing = client._zkpy_dialing
+    dialing: Dialing = client._zkpy_dial_hooks.dialing
     return dialing
 
 
@@ -121,88 +122,141 @@ class DialHooks:
 
     def __init__(self, client: KazooClient) -> None:
         self._client = client
-        self._dialing = Dialing(client._session_timeout / 1000, len(client.hosts))
-        self._has_resolved = False
+        self.dialing = Dialing(client._session_timeout / 1000, len(client.hosts))
+        self._round: list[Address] = []
+        self._attempts = Attempts(client.handler)
+        self.winner: Attempt | None = None
+        """The attempt whose socket kazoo has.  It may have gone to an earlier address."""
+        self._is_last_round = False
         connection = self._connection = client._connection
         its_socket = connection._socket  # kazoo's thread sets it to None before each attempt.
         if its_socket is not None:
             with contextlib.suppress(OSError):  # The connection has ended.
-                self._dialing.on_connection(its_socket.getpeername()[:2], time.monotonic())
+                self.dialing.on_connection(its_socket.getpeername()[:2], time.monotonic())
         self._kazoos_handler = connection.handler
         self._kazoos_resolve = connection._expand_client_hosts
         self._kazoos_attempt = connection._connect_attempt
         self._kazoos_invoke = connection._invoke
+        self._kazoos_log_in = connection._authenticate_with_sasl
+        connection._authenticate_with_sasl = self._log_in
+        connection._invoke = self._invoke
         connection.handler = HandlerView(connection.handler)
         connection.handler.create_connection = self._create_connection
         connection._expand_client_hosts = self._resolve
         connection._connect_attempt = self._attempt
-        connection._invoke = self._invoke
-        client._zkpy_dialing = self._dialing
+        client._zkpy_dial_hooks = self
 
     def _resolve(self) -> list[tuple[str, str, int]]:
         """The name, IP address and port for each attempt of a round."""
         servers: list[tuple[str, str, int]] = self._kazoos_resolve()
         while not servers and self._pause_for_names():
             servers = self._kazoos_resolve()
-        self._begin_round(servers)
         # A fixed order is a circle, in which the server that has failed comes last anyway.
         if self._client.randomize_hosts:
-            servers.sort(key=lambda server: self._dialing.rank(server[1:]))
+            servers.sort(key=lambda server: self.dialing.rank(server[1:]))
+        self._begin_round(servers)
         return servers
 
     def _begin_round(self, servers: list[tuple[str, str, int]]) -> None:
-        self._has_resolved = True
-        self._dialing.on_round([server[1:] for server in servers])
+        self._round = [server[1:] for server in servers]
+        self.dialing.on_round(self._round)
 
     def _pause_for_names(self) -> bool:
         """Make a short pause, or return False to leave the pause to kazoo.  The name of a container
         is gone while it restarts, and kazoo then makes no attempt."""
-        self._dialing.on_attempt(time.monotonic())
-        pause = self._dialing.longest_pause(time.monotonic())
+        self.dialing.on_attempt(time.monotonic())
+        pause = self.dialing.longest_pause(time.monotonic())
         if pause == math.inf or not has_default_pauses(self._connection.retry_sleeper):
             return False
         return not self._client._stopped.wait(pause)
 
     def _attempt(self, host: str, ip: str, port: int, retry: KazooRetry) -> object:
         """Return when the attempt has failed, or its connection has ended."""
-        if not self._has_resolved and len(self._client.hosts) == 1:
+        if not self._round and len(self._client.hosts) == 1:
             # The round began before the hooks, and one name has all addresses.
             self._begin_round(self._kazoos_resolve())
-        self._dialing.on_attempt(time.monotonic())
+        self.dialing.on_attempt(time.monotonic())
+        self._is_last_round = retry._attempts + 1 == retry.max_tries
+        self.winner = None
         outcome = self._kazoos_attempt(host, ip, port, retry)
         if has_default_pauses(retry):
-            retry._cur_delay = min(retry._cur_delay, self._dialing.longest_pause(time.monotonic()))
+            retry._cur_delay = min(retry._cur_delay, self.dialing.longest_pause(time.monotonic()))
         return outcome
 
     def _create_connection(self, address: Address, **options: Any) -> Any:
-        share = self._dialing.share(address, time.monotonic())
-        # TCP needs one round trip, and no work of the server.  But kazoo has one limit for TCP and
-        # the handshake of TLS.
-        if not options.get("use_ssl"):
-            share /= 2
-        # kazoo sets no limit at all when a read-only client looks for a better server.
-        options["timeout"] = min(share, self._client._session_timeout / 1000)
-        try:
-            return self._kazoos_handler.create_connection(address=address, **options)
-        except TimeoutError:
-            self._dialing.on_timeout(address, time.monotonic())
-            raise
+        connect = partial(self._kazoos_handler.create_connection, address=address, **options)
+        if not options:
+            # kazoo sets no limit at all when a read-only client looks for a better server.
+            return connect(timeout=self.dialing.share / 2)
+        if not self.dialing.has_choice:
+            return connect()
+        self._attempts.abandon_unused(self.dialing.patience)
+        ask = None if self._client._session_id else self._ask_for_session
+        attempt = self._attempts.begin(options["hostname"], connect, ask)
+        # One half of the share is for TCP and TLS, and the other for the server's answer.
+        winner = self._attempts.take(attempt, self.dialing.share / 2)
+        if winner is None and attempt.socket is not None:
+            winner = self._attempts.take(attempt, self.dialing.share / 2)
+        if winner is None and self._is_last_chance(address):
+            winner = self._attempts.take_last(options["timeout"])
+        self.winner = winner
+        if winner is not None:
+            return winner.socket
+        error = attempt.error or self._kazoos_handler.timeout_exception("no answer yet")
+        if isinstance(error, TimeoutError | self._kazoos_handler.timeout_exception):
+            self.dialing.on_timeout(address, time.monotonic())
+        raise error
+
+    def _is_last_chance(self, address: Address) -> bool:
+        """Whether kazoo gives up after this address, or may make a long pause."""
+        if self._round[-1:] != [address]:
+            return False
+        return self._is_last_round or self.dialing.is_long_outage(time.monotonic())
+
+    def _ask_for_session(self, its_socket: socket.socket) -> Any:
+        """Do in an attempt's thread what kazoo's `_connect` does.  An unused session expires."""
+        client = self._client
+        connection = ConnectionHandler(client, None, client.logger)
+        connection.handler = self._connection.handler
+        connection._socket = its_socket
+        its_socket.setblocking(False)
+        timeout_ms = client._session_timeout
+        request = Connect(0, client.last_zxid, timeout_ms, 0, bytes(16), client.read_only)
+        return connection._invoke(timeout_ms / 1000 / len(client.hosts), request)
 
     def _invoke(self, timeout: float, request: object, xid: int | None = None) -> Any:
         if not isinstance(request, Connect):
             return self._kazoos_invoke(timeout, request, xid)
         with self._connection._socket_error_handling():
             address = self._connection._socket.getpeername()[:2]
-        share = self._dialing.share(address, time.monotonic())
-        try:
-            answer, zxid = self._kazoos_invoke(min(timeout, share), request)
-        except self._kazoos_handler.timeout_exception:
-            self._dialing.on_timeout(address, time.monotonic())
-            raise
+        if self.winner is not None and self.winner.answer is not None:
+            answer, zxid = self.winner.answer
+        else:
+            answer, zxid = self._send_handshake(address, timeout, request)
+        self._attempts.abandon_all()
         if answer.time_out > 0:
-            self._dialing.on_grant(answer.time_out / 1000)
-            self._dialing.on_connection(address, time.monotonic())
+            self.dialing.on_grant(answer.time_out / 1000)
+            self.dialing.on_connection(address, time.monotonic())
         return answer, zxid
+
+    def _send_handshake(self, address: Address, timeout: float, request: Connect) -> Any:
+        if self.dialing.has_choice and not self.dialing.is_long_outage(time.monotonic()):
+            timeout = min(timeout, self.dialing.patience)
+        try:
+            return self._kazoos_invoke(timeout, request)
+        except self._kazoos_handler.timeout_exception:
+            self.dialing.on_timeout(address, time.monotonic())
+            raise
+
+    def _log_in(self, host: str, timeout: float) -> None:
+        """A ticket of Kerberos must name the server that has answered."""
+        if self.winner is not None:
+            host = self.winner.host
+        self._kazoos_log_in(host, timeout)
+
+    def on_close(self) -> None:
+        self._attempts.abandon_all()
+        self.dialing.on_close()
 
 
 def has_default_pauses(retry: KazooRetry) -> bool:
@@ -231,6 +285,7 @@ class Hooks(ABC):
         connection = self._connection = client._connection
         connection._zkpy_is_forked = is_forked(client)
         self.dialing = dialing_of(client)
+        self._dial_hooks: DialHooks = client._zkpy_dial_hooks
         if has_plain_threads(client):
             client.handler.async_result = partial(safe_result, client.handler)
             make_queue_safe(client)
@@ -254,6 +309,10 @@ class Hooks(ABC):
     @abstractmethod
     def on_dial(self) -> None:
         """kazoo begins an attempt to connect."""
+
+    @abstractmethod
+    def on_new_session(self, asked_at: float) -> None:
+        """The handshake was sent at that time, which may lie before `on_dial`."""
 
     @abstractmethod
     def on_turn(self, timeout: float) -> None:
@@ -339,7 +398,11 @@ class Hooks(ABC):
         self.on_dial()
         # Before the handshake, since kazoo's listeners may send.
         self.ring()
-        return self._kazoos_connect(*address)
+        timeouts = self._kazoos_connect(*address)
+        winner = self._dial_hooks.winner
+        if winner is not None and winner.asked_at is not None:
+            self.on_new_session(winner.asked_at)
+        return timeouts
 
     def _send(self, read_timeout: float, connect_timeout: float) -> None:
         self._is_urgent = False
@@ -393,7 +456,7 @@ class Hooks(ABC):
 
     def _change(self, state: str) -> None:
         if state == KeeperState.CLOSED:
-            self.dialing.on_close()
+            self._dial_hooks.on_close()
         with self.on_change(state):
             self._kazoos_change(state)
 

@@ -9,9 +9,7 @@ The trust is kept up only while the Session has a listener, so code that relies 
 
 import contextlib
 import logging
-import sys
 import threading
-import time
 from collections.abc import Callable, Iterator
 from typing import Any, Final
 
@@ -19,6 +17,7 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import ConnectionDropped
 from kazoo.protocol.states import KeeperState
 
+from zkpy.recipes.shared.clock import now
 from zkpy.recipes.shared.hooks import (
     Hooks,
     halt_if_forked,
@@ -38,17 +37,7 @@ log = logging.getLogger(__name__)
 HEARTBEAT: Final = "/zookeeper/heartbeat"
 """The path of the heartbeats' syncs.  No such znode exists."""
 ENDS: Final = (KeeperState.EXPIRED_SESSION, KeeperState.AUTH_FAILED, KeeperState.CLOSED)
-CLOCK: Final = getattr(time, "CLOCK_BOOTTIME", getattr(time, "CLOCK_MONOTONIC", None))
-"""Linux has the first clock.  On macOS the second one counts sleep, and `time.monotonic` does not.
-Windows has neither, and its `time.monotonic` counts sleep."""
 _MUTEX: Final = module_lock()
-
-
-def now() -> float:
-    """A monotonic clock that also counts the time for which the machine was asleep."""
-    if sys.platform != "win32" and CLOCK is not None:
-        return time.clock_gettime(CLOCK)
-    return time.monotonic()
 
 
 class Session(Hooks):
@@ -141,6 +130,9 @@ class Session(Hooks):
     def on_dial(self) -> None:
         self._trust.dial(now())
         self._start_timer()
+
+    def on_new_session(self, asked_at: float) -> None:
+        self._trust.dial(asked_at)
 
     def on_turn(self, timeout: float) -> None:
         if self._timer is None:

@@ -172,3 +172,14 @@ def test_a_member_that_waits_in_vain_leaves_its_barrier_on_a_full_server(victim,
     while not victim.refused:
         assert not DoubleBarrier(victim, "/barrier", 2).enter(0)
         until(lambda: not find_claims(witness))
+
+
+def test_a_member_has_left_its_barrier_only_when_its_znode_is_gone(victim, witness):
+    barrier = DoubleBarrier(victim, "/barrier", 1)
+    assert barrier.enter(LIMIT_S)
+    victim.refuses = lambda request: True
+    assert not barrier.leave(0.05)
+    until(lambda: len(victim.refused) >= REFUSALS)
+    victim.admit()
+    assert barrier.leave(LIMIT_S)
+    assert not witness.get_children("/barrier")

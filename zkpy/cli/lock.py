@@ -41,7 +41,8 @@ from zkpy.cli.refusals import explain
 from zkpy.cli.terminal import TerminalLoan, can_lend_terminal, is_in_foreground
 from zkpy.cli.watchdog import EXIT_EXPIRED, Watchdog, signal_group
 from zkpy.recipes.locks import HoldState, Lock, LockError, Semaphore
-from zkpy.recipes.shared.session import CLOCK, Session, now
+from zkpy.recipes.shared.clock import CLOCK, now
+from zkpy.recipes.shared.session import Session
 
 T = TypeVar("T")
 

@@ -23,6 +23,7 @@ def clock(monkeypatch):
     for name in STANDS_IN_FOR:
         monkeypatch.setattr(f"zkpy.recipes.shared.{name}", clock)
     monkeypatch.setattr("kazoo.protocol.connection.time", clock)
+    monkeypatch.setattr("zkpy.recipes.shared.attempts.now", clock.monotonic)
     monkeypatch.setattr("zkpy.recipes.shared.session.now", clock.monotonic)
     monkeypatch.setattr("zkpy.recipes.shared.loop.Signal", partial(Signal, clock.Event))
     return clock

@@ -9,12 +9,35 @@ import pytest
 from kazoo.client import KazooClient
 from kazoo.retry import KazooRetry
 
-from tests.recipes.simulated.network import Handler, T
+from tests.recipes.simulated.network import Handler, Link, T
 from zkpy.recipes.locks import Lock
 from zkpy.recipes.shared.session import Session, State
 
 IPS = [f"127.0.0.{number}" for number in range(1, 6)]
 NAME = "ensemble.invalid"
+
+
+class SlowLink(Link):
+    """The server takes `answer_s` for the handshake."""
+
+    def __init__(self, network, address, answer_s):
+        super().__init__(network, address)
+        self._answer_s = answer_s
+
+    def send(self, message):
+        if not self._is_new:
+            self._network.link = self
+            return super().send(message)
+        if self._answer_s < math.inf:
+            clock = self._network.clock
+            clock.at(clock.time + self._answer_s, self._answer, bytes(message))
+        return len(message)
+
+    def _answer(self, handshake):
+        if not self.is_cut:
+            self._network.is_silent = False
+            self._network.held.clear()
+            self.forward(handshake)
 
 
 class Machines(Handler):
@@ -24,7 +47,8 @@ class Machines(Handler):
         super().__init__(network)
         self.ips = IPS[:3]
         self.connect_s = dict.fromkeys(IPS, 0)
-        self.frozen = set()
+        self.answer_s = dict.fromkeys(IPS, 0)
+        self.links = []
         self.refusing = set()
         self.has_names = True
         self.attempts = []
@@ -42,7 +66,7 @@ class Machines(Handler):
 
     def freeze(self, ip):
         """Its kernel still accepts connections."""
-        self.frozen.add(ip)
+        self.answer_s[ip] = math.inf
 
     def resolve(self, host, port, *ignored):
         if not self.has_names:
@@ -56,10 +80,10 @@ class Machines(Handler):
         self.sleep_func(min(timeout, self.connect_s[ip]))
         if timeout < self.connect_s[ip]:
             raise TimeoutError
-        if ip in self.refusing:
+        if ip in self.refusing or self._network.refuses:
             raise ConnectionRefusedError
-        self._network.is_silent = ip in self.frozen
-        return super().create_connection(address, timeout, **options)
+        self.links.append(SlowLink(self._network, address, self.answer_s[ip]))
+        return self.links[-1]
 
     def attempts_between(self, begin, end):
         return [time for time, _ in self.attempts if begin <= time < end]
@@ -82,6 +106,7 @@ host_forms = pytest.mark.parametrize("hosts", [None, NAME], ids=["three names", 
 def start_with_hooks(client):
     Session.of(client)
     client.start(10 * T)
+    client.exists("/")
 
 
 @contextlib.contextmanager
@@ -173,14 +198,72 @@ def test_start_gets_past_two_silent_addresses_in_its_own_time(silence, hosts, us
     assert client.start_async().wait(T / 4)
 
 
-@pytest.mark.parametrize(
-    ("count", "handshake_s", "attempts"), [(1, 0.99 * T, 1), (3, 0.33 * T, 1), (3, 0.99 * T, 4)]
-)
-def test_slow_handshake_of_tls_succeeds(count, handshake_s, attempts, machines):
+@pytest.mark.parametrize("count", [1, 2, 3, 5])
+@pytest.mark.parametrize("timeout", [T / 6, T])
+@pytest.mark.parametrize(("connect", "answer"), [(0.8, 0), (0.4, 0.4), (0, 0.8)])
+@pytest.mark.parametrize("others", ["are slow", "refuse"])
+def test_slow_start_keeps_its_timeout(count, timeout, connect, answer, others, machines, clock):
     machines.ips = IPS[:count]
-    machines.connect_s = dict.fromkeys(IPS, handshake_s)
-    start_with_hooks(machines.make_client(use_ssl=True))
-    assert len(machines.attempts) == attempts
+    for ip in machines.ips:
+        if ip != IPS[0] and others == "refuse":
+            machines.refusing.add(ip)
+        else:
+            machines.connect_s[ip] = connect * timeout
+            machines.answer_s[ip] = answer * timeout
+    client = machines.make_client(NAME)
+    Session.of(client).dialing.on_start(timeout)
+    assert client.start_async().wait(timeout)
+    clock.sleep(2 * T)
+    assert [link for link in machines.links if not link.is_cut] == machines.links[:1]
+
+
+@host_forms
+@pytest.mark.parametrize("count", [3, 5])
+def test_holder_outlasts_a_slow_handshake_of_tls(hosts, count, machines, net, clock):
+    machines.ips = IPS[:count]
+    with holding(machines.make_client(hosts, use_ssl=True), clock):
+        machines.connect_s = dict.fromkeys(IPS, 0.4 * T)
+        net.cut()
+
+
+def test_holder_outlasts_a_slow_answer_behind_one_name(machines, net, clock):
+    machines.ips = IPS
+    with holding(machines.make_client(NAME), clock):
+        machines.answer_s = dict.fromkeys(IPS, 0.32 * T)
+        net.cut()
+
+
+def test_trust_and_login_are_those_of_the_attempt_that_has_won(machines, clock):
+    machines.answer_s = dict.fromkeys(IPS, 0.3 * T)
+    client = machines.make_client(sasl_options={})
+    logins = []
+    client._connection._authenticate_with_sasl = lambda host, timeout: logins.append(host)
+    session = Session.of(client)
+    session.dialing.on_start(T / 3)
+    began = clock.now
+    start_with_hooks(client)
+    assert len(machines.attempts) == 3
+    assert logins == [IPS[0]]
+    assert session.trusted_until == pytest.approx(began + 0.95 * T)
+
+
+def test_holder_reconnects_without_a_new_thread(machines, net, clock):
+    def refuse(run):
+        raise RuntimeError
+
+    with holding(machines.make_client(), clock):
+        machines.spawn = refuse
+        net.cut()
+
+
+def test_stop_closes_the_sockets_of_late_attempts(machines, clock):
+    machines.connect_s = dict.fromkeys(IPS, 0.9 * T)
+    client = machines.make_client()
+    Session.of(client)
+    client.start_async().wait(T / 4)
+    client.stop()
+    clock.sleep(T)
+    assert [link.is_cut for link in machines.links] == [True, True]
 
 
 @pytest.mark.parametrize("timeout", [0, -1])
@@ -191,24 +274,22 @@ def test_start_that_only_tries_has_time_to_connect(timeout, machines):
     assert client.start_async().wait(0.1)
 
 
-@pytest.mark.parametrize(
-    ("count", "handshake_s", "use_ssl", "attempts"),
-    [
-        (2, 0.55 * T, True, 2),
-        (3, 0.6 * T, True, 2),
-        (5, 0.45 * T, True, 3),
-        (5, 0.99 * T, True, 4),
-        (5, 0.99 * T, False, 5),
-    ],
-)
-def test_slow_server_is_reached_if_the_others_refuse(
-    count, handshake_s, use_ssl, attempts, machines
-):
-    machines.ips = IPS[:count]
-    machines.connect_s[IPS[0]] = handshake_s
+@pytest.mark.parametrize("retry", [{"max_tries": 1}, {"delay": 2 * T}])
+def test_slow_server_is_reached_with_the_programs_own_policy(retry, machines):
+    machines.connect_s[IPS[0]] = 0.9 * T
     machines.refusing = set(IPS[1:])
-    start_with_hooks(machines.make_client(NAME, use_ssl=use_ssl))
-    assert [ip for _, ip in machines.attempts].count(IPS[0]) == attempts
+    start_with_hooks(machines.make_client(retry=retry))
+    assert [link for link in machines.links if not link.is_cut] == machines.links[-1:]
+
+
+@silences
+@host_forms
+def test_start_of_the_guide_gets_past_two_silent_addresses_without_hooks(silence, hosts, machines):
+    silence(machines, IPS[0])
+    silence(machines, IPS[1])
+    client = machines.make_client(hosts, {"max_delay": 5})
+    client.start(3 * T)
+    assert client.exists("/")
 
 
 def test_slow_server_is_reached_again_after_a_lost_connection(machines, net, clock):
@@ -218,7 +299,7 @@ def test_slow_server_is_reached_again_after_a_lost_connection(machines, net, clo
     machines.connect_s[IPS[0]] = 0.45 * T
     machines.refusing = set(IPS[1:])
     net.cut()
-    clock.sleep(3 * T)
+    clock.sleep(T / 2)
     assert client.connected
 
 

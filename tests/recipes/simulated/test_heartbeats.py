@@ -607,7 +607,7 @@ def test_client_that_is_never_started_has_no_timer(clock, net):
 
 def test_time_for_which_the_machine_slept_counts(monkeypatch):
     clocks = types.SimpleNamespace(clock_gettime={7: 500}.get, monotonic=lambda: 100)
-    monkeypatch.setattr("zkpy.recipes.shared.session.time", clocks)
+    monkeypatch.setattr("zkpy.recipes.shared.clock.time", clocks)
     for boot_time, expected in ((7, 500), (None, 100)):
-        monkeypatch.setattr("zkpy.recipes.shared.session.CLOCK", boot_time)
+        monkeypatch.setattr("zkpy.recipes.shared.clock.CLOCK", boot_time)
         assert now() == expected
