@@ -56,7 +56,9 @@ AREAS = (
         tests/simulator/test_kept_clients.py tests/simulator/test_kept_clients_in_trouble.py
         tests/simulator/test_failover.py tests/simulator/test_local_sessions.py
         tests/replica/test_standalone.py tests/replica/test_steps.py tests/replica/test_new_roles.py
-        tests/replica/test_readers.py tests/replica/zookeeper/test_local_sessions.py""",
+        tests/replica/test_readers.py tests/replica/zookeeper/test_local_sessions.py
+        tests/replica/test_own_clients.py tests/replica/test_moved_sessions.py
+        tests/replica/leader/test_work_limit.py tests/replica/zookeeper/test_many_events.py""",
     ),
     Area("shared", "zkpy/recipes/shared", RECIPES),
     Area(

@@ -6,6 +6,7 @@ from hypothesis import strategies as st
 from zkpy.replica.sessions.expiry_queue import (
     DUE_AT_ONCE,
     INHERITED_AT_ONCE,
+    SEEN_AT_ONCE,
     ExpiryQueue,
 )
 
@@ -31,6 +32,30 @@ def test_live_sessions_do_not_use_up_the_share_of_those_that_expire():
     for session in range(1, last + 1):
         expiry.track(session, TICK, 1, 0)
     assert expiry.take_due(2 * TICK, lambda session: 0 if session == last else 2 * TICK) == [last]
+
+
+def test_one_call_looks_at_a_limited_number_of_live_sessions():
+    expiry = tracking_many()
+    assert expiry.take_due(5000, lambda session: 5000) == []
+    assert len(expiry.by_deadline()[10_000]) == SEEN_AT_ONCE
+    assert expiry.deadline() == 5000
+
+
+def test_deadline_is_that_of_the_earliest_session():
+    expiry = ExpiryQueue(TICK)
+    for session, timeout_ms in enumerate([5500, 1500, 9500]):
+        expiry.track(session, timeout_ms, 1, 0)
+    assert expiry.deadline() == 2000
+
+
+def test_a_short_session_expires_in_time_after_many_others_have_closed():
+    expiry = ExpiryQueue(TICK)
+    expiry.track(ANN, 60_000, 1, 0)
+    expiry.track(BOB, 500, 1, 0)
+    for session in range(100, 110):
+        expiry.track(session, session * TICK, 1, 0)
+        expiry.forget(session)
+    assert due(expiry, 1000) == [BOB]
 
 
 def test_deadline_is_rounded_up_to_the_next_tick():
@@ -201,6 +226,17 @@ def inheriting(count):
     expiry = ExpiryQueue(TICK)
     expiry.inherit(list(timeouts), timeouts.get, 0)
     return expiry, timeouts
+
+
+def test_few_sessions_are_inherited_without_a_further_pass():
+    expiry, _ = inheriting(2)
+    assert expiry.deadline() == 2000
+
+
+def test_postponing_shortens_no_timeout():
+    expiry, _ = inheriting(1)
+    expiry.postpone(500)
+    assert expiry.time_left(ANN, 0) == 1500
 
 
 def test_many_sessions_are_inherited_in_parts_and_each_has_its_full_timeout():

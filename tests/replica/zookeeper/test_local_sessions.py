@@ -9,8 +9,10 @@ from zkpy.base.effects import EntryKind
 from zkpy.base.membership import Configuration, parse_server
 from zkpy.replica.read_only import ReadOnlyBackend
 from zkpy.replica.role import READ_ONLY_AFTER_MS
+from zkpy.replica.sessions.expiry_queue import INHERITED_AT_ONCE
 from zkpy.replica.sessions.local import LocalSessionRules
 from zkpy.replica.status import Tables
+from zkpy.state.sessions import password_of
 from zkpy.wire import forwarding, operations, records, txn
 from zkpy.wire.codes import CreateMode, ErrorCode, OpCode
 from zkpy.wire.records import OPEN_ACL
@@ -79,6 +81,7 @@ def test_the_operator_sees_where_a_local_session_is_and_its_watches(world, clien
 def test_local_sessions_have_different_passwords(world):
     first, second = world.connect().granted, world.connect().granted
     assert first.password != second.password
+    assert first.password != password_of(first.session_id), "the id must not reveal it"
     assert first.password is not None and len(first.password) == 16
 
 
@@ -172,8 +175,14 @@ def test_a_silent_local_session_expires(world, client):
     assert (False, expired) in world.take_notices()
 
 
-def test_a_local_session_does_not_expire_early(world, client):
+@pytest.mark.parametrize("is_resumed", [False, True])
+@pytest.mark.parametrize("is_upgraded", [False, True])
+def test_a_local_session_does_not_expire_early(world, client, is_upgraded, is_resumed):
     """This includes sessions last heard from on a closed connection."""
+    if is_upgraded:
+        client.create("/e", flags=EPHEMERAL)
+    if is_resumed:
+        client = again(world, client)
     world.advance(7_000)
     client.get("/")
     world.replica.client_down(client.link, world.now)
@@ -207,6 +216,15 @@ def test_local_sessions_survive_a_change_of_role(world, client):
     assert local_sessions(world) == 1
     world.advance(9_000)
     assert again(world, client).granted.timeout_ms == 10_000
+
+
+def test_a_local_session_can_end_before_the_new_role_has_inherited_it(world):
+    *_, last = [world.connect() for _ in range(INHERITED_AT_ONCE + 1)]
+    world.replica.clients.enter(world.replica.backend, serving=True)
+    close(again(world, last))
+    world.advance(TICK_MS)
+    assert local_sessions(world) == INHERITED_AT_ONCE
+    assert last.granted.session_id not in world.replica.clients.local
 
 
 # --- ephemerals
@@ -399,6 +417,16 @@ def test_read_only_members_do_not_expire_unknown_sessions(rules, password, told)
     answers = [each for each in claiming.events if isinstance(each, records.ConnectResponse)]
     assert [each.timeout_ms for each in answers] == told
     assert claiming.closed
+
+
+def test_read_only_members_resume_sessions_that_were_upgraded_in_an_earlier_role(world, client):
+    client.create("/e", flags=EPHEMERAL)
+    replica, granted = world.replica, client.granted
+    replica.clients.enter(replica.backend, serving=True)
+    backend = ReadOnlyBackend(replica.state, replica.clients, world.now)
+    replica.clients.enter(backend, serving=False, read_only=True)
+    back = world.connect(session_id=granted.session_id, password=granted.password, read_only=True)
+    assert back.granted.session_id == granted.session_id
 
 
 def test_read_only_members_serve_reads_of_local_sessions():
