@@ -6,14 +6,19 @@ on while the client tries the next address.  The first one that succeeds is used
 
 import math
 from collections.abc import Callable
-from typing import Any
+from typing import Any, Final
 
 from zkpy.recipes.shared.clock import now
+from zkpy.recipes.shared.dialing import Address
+
+PENDING_MAX: Final = 2
+"""Attempts to one address at a time.  Each counts towards a stalled server's `maxClientCnxns`."""
 
 
 class Attempt:
-    def __init__(self, host: str) -> None:
+    def __init__(self, host: str, address: Address) -> None:
         self.host = host
+        self.address = address
         self.socket: Any = None
         self.asked_at: float | None = None
         """When it asked for a new session, if it did."""
@@ -54,10 +59,19 @@ class Attempts:
         self._news = handler.event_object()
 
     def begin(
-        self, host: str, connect: Callable[[], Any], ask: Callable[[Any], Any] | None
+        self,
+        host: str,
+        address: Address,
+        connect: Callable[[], Any],
+        ask: Callable[[Any], Any] | None,
     ) -> Attempt:
         """`connect` returns a socket, on which `ask` gets a new session."""
-        attempt = Attempt(host)
+        pending = [
+            each for each in self._attempts if each.address == address and not each.has_ended
+        ]
+        if len(pending) >= PENDING_MAX:
+            return pending[-1]
+        attempt = Attempt(host, address)
 
         def run() -> None:
             attempt.run(connect, ask)

@@ -80,6 +80,11 @@ class Dialing:
         """The time for an answer.  A slower server would fail the heartbeats too."""
         return max(self.share, PATIENCE * self._timeout)
 
+    @property
+    def longest_unused(self) -> float:
+        """How long a late attempt's connection stays good, while the client makes a pause."""
+        return self._timeout / 2
+
     def longest_pause(self, now: float) -> float:
         if self.is_long_outage(now):
             return math.inf

@@ -127,7 +127,8 @@ class DialHooks:
         self._attempts = Attempts(client.handler)
         self.winner: Attempt | None = None
         """The attempt whose socket kazoo has.  It may have gone to an earlier address."""
-        self._is_last_round = False
+        self._retry: KazooRetry = client._connection.retry_sleeper
+        """kazoo's thread works with a copy, which each attempt puts here."""
         connection = self._connection = client._connection
         its_socket = connection._socket  # kazoo's thread sets it to None before each attempt.
         if its_socket is not None:
@@ -176,7 +177,7 @@ class DialHooks:
             # The round began before the hooks, and one name has all addresses.
             self._begin_round(self._kazoos_resolve())
         self.dialing.on_attempt(time.monotonic())
-        self._is_last_round = retry._attempts + 1 == retry.max_tries
+        self._retry = retry
         self.winner = None
         outcome = self._kazoos_attempt(host, ip, port, retry)
         if has_default_pauses(retry):
@@ -190,9 +191,9 @@ class DialHooks:
             return connect(timeout=self.dialing.share / 2)
         if not self.dialing.has_choice:
             return connect()
-        self._attempts.abandon_unused(self.dialing.patience)
+        self._attempts.abandon_unused(self.dialing.longest_unused)
         ask = None if self._client._session_id else self._ask_for_session
-        attempt = self._attempts.begin(options["hostname"], connect, ask)
+        attempt = self._attempts.begin(options["hostname"], address, connect, ask)
         # One half of the share is for TCP and TLS, and the other for the server's answer.
         winner = self._attempts.take(attempt, self.dialing.share / 2)
         if winner is None and attempt.socket is not None:
@@ -211,7 +212,17 @@ class DialHooks:
         """Whether kazoo gives up after this address, or may make a long pause."""
         if self._round[-1:] != [address]:
             return False
-        return self._is_last_round or self.dialing.is_long_outage(time.monotonic())
+        retry = self._retry
+        if retry._attempts + 1 == retry.max_tries:
+            return True
+        longest_pause = retry._cur_delay * (1 + retry.max_jitter)
+        if (
+            retry._cur_stoptime is not None
+            and time.monotonic() + longest_pause >= retry._cur_stoptime
+        ):
+            return True
+        is_long_outage = self.dialing.is_long_outage(time.monotonic())
+        return is_long_outage and retry._cur_delay > self.dialing.longest_unused
 
     def _ask_for_session(self, its_socket: socket.socket) -> Any:
         """Do in an attempt's thread what kazoo's `_connect` does.  An unused session expires."""

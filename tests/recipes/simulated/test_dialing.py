@@ -94,6 +94,7 @@ def machines(net, monkeypatch):
     """A shuffle keeps the order of `ips`, and pauses have no jitter."""
     machines = Machines(net)
     monkeypatch.setattr("socket.getaddrinfo", machines.resolve)
+    monkeypatch.setattr("kazoo.retry.time", net.clock)
     monkeypatch.setattr("random.shuffle", lambda servers: None)
     monkeypatch.setattr("random.uniform", lambda low, high: 1)
     return machines
@@ -274,7 +275,7 @@ def test_start_that_only_tries_has_time_to_connect(timeout, machines):
     assert client.start_async().wait(0.1)
 
 
-@pytest.mark.parametrize("retry", [{"max_tries": 1}, {"delay": 2 * T}])
+@pytest.mark.parametrize("retry", [{"max_tries": 1}, {"delay": 2 * T}, {"deadline": 0.01}])
 def test_slow_server_is_reached_with_the_programs_own_policy(retry, machines):
     machines.connect_s[IPS[0]] = 0.9 * T
     machines.refusing = set(IPS[1:])
@@ -301,6 +302,25 @@ def test_slow_server_is_reached_again_after_a_lost_connection(machines, net, clo
     net.cut()
     clock.sleep(T / 2)
     assert client.connected
+
+
+def test_dead_machine_does_not_hold_up_the_rounds_of_a_long_outage(machines, net, clock):
+    """The next leader keeps the session for one timeout."""
+    start_with_hooks(machines.make_client(retry={"max_delay": 5}))
+    machines.switch_off(IPS[0])
+    net.cut(refuses=True)
+    clock.sleep(10 * T)
+    times = [time for time, ip in machines.attempts if ip == IPS[1]]
+    assert max(later - earlier for earlier, later in itertools.pairwise(times)) < 0.7 * T
+
+
+def test_stalled_server_gets_at_most_two_attempts_at_once(machines, net, clock):
+    start_with_hooks(machines.make_client())
+    machines.attempts.clear()
+    machines.switch_off(IPS[1])
+    net.cut(refuses=True)
+    clock.sleep(0.9 * T)
+    assert [ip for _, ip in machines.attempts].count(IPS[1]) == 2
 
 
 def test_pauses_grow_in_a_long_outage_and_are_short_in_the_next(machines, net, clock):
