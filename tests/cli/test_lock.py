@@ -327,11 +327,12 @@ def test_ctrl_c_during_the_imports_stops_the_calling_script(terminal, tmp_path):
     assert terminal.finish(b"\x03") == -signal.SIGINT
 
 
-@pytest.mark.parametrize(("source", "redirect"), [("</dev/tty", ""), ("", ">/dev/null")])
+@pytest.mark.parametrize("redirect", ["", ">/dev/null", "| tee /dev/null; exit ${PIPESTATUS[0]}"])
+@pytest.mark.parametrize("source", ["", "</dev/tty"])
 def test_config_watch_shares_the_terminal_too(terminal, zookeeper, tmp_path, source, redirect):
     ConfigPublisher(zookeeper.client(), "/shop", dict).publish({})
     watch = f'"$1" -m zkpy config watch /shop -s {zookeeper.hosts} --file {tmp_path}/shop'
-    terminal.run(f"{watch} -- sh -c 'read password {source}' {redirect}")
+    terminal.run(f"trap : INT; {watch} -- sh -c 'read password {source}' {redirect}")
     os.write(terminal.keyboard, b"secret\n")
     terminal.expect("using revision 1")
     assert terminal.finish(b"\x03") == 0

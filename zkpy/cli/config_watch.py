@@ -14,7 +14,7 @@ import click
 from kazoo.client import KazooClient
 
 from zkpy.cli.child import ENDING, exit_code, take_next, tell, wait_for
-from zkpy.cli.terminal import can_lend_terminal
+from zkpy.cli.terminal import is_in_foreground
 from zkpy.formats.configurations import text_of
 from zkpy.recipes.config import ConfigSubscriber
 from zkpy.recipes.config.store import replace_file
@@ -134,7 +134,7 @@ class Watcher(ConfigSubscriber[dict[str, Any]]):
         name, timeout_s = self._command[0], self._timeout_s
         # sudo asks for a password only in a terminal's foreground.  A group in its background is
         # stopped when it reads, so a new group needs a new session.
-        self._child_has_group = not can_lend_terminal()
+        self._child_has_group = not is_in_foreground()
         child = subprocess.Popen(self._command, start_new_session=self._child_has_group)
         self._child = child
         waiter = threading.Thread(target=wait_for, args=[child], daemon=True)

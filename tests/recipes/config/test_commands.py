@@ -184,6 +184,7 @@ def watcher(run, client, root, monkeypatch):
     """Makes a watcher with short pauses, whose command appends the file to `loaded`."""
     monkeypatch.setattr("zkpy.cli.config_watch.HEALTHY_PAUSES_S", (0.01,))
     monkeypatch.setattr("zkpy.cli.config_watch.FAILING_PAUSES_S", (0.01,) * 3)
+    monkeypatch.setattr("zkpy.cli.config_watch.is_in_foreground", lambda: False)
 
     def make(script, timeout_s=LIMIT_S):
         command = ("sh", "-c", f"cat file >>loaded; {script}")
