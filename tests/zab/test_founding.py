@@ -22,7 +22,7 @@ from zkpy.base.effects import EntryKind, Identity
 from zkpy.wire.peer import NO_CLUSTER, Ack, Joined, LeaderInfo, Role, Standing
 from zkpy.zab.bootstrap import Permit
 from zkpy.zab.origin import id_with, origin_for, origin_of
-from zkpy.zab.quorum import VoterSet
+from zkpy.zab.quorum import Members, Voter, VoterSet
 
 TOLD = replace(OPTIONS, permit=Permit.TOLD, founding_wait_ms=2500)
 BLANK = {"epoch": 0, "standing": Standing.BLANK, "cluster": NO_CLUSTER}
@@ -115,6 +115,16 @@ def test_a_member_founds_nothing_with_blank_callers():
         call(driver, sid, **BLANK)
     driver.pass_time(2 * TOLD.founding_wait_ms)
     assert driver.zab.epoch == 0 and driver.zab.cluster_id == CLUSTER
+
+
+def test_all_voters_found_anew_if_groups_leave_no_side_a_quorum():
+    """1 and 2 have recorded the first attempt, but 3 crashed before it could."""
+    voters = VoterSet(Members({1: Voter(group=1), 2: Voter(group=2), 3: Voter(group=2)}))
+    options = replace(OPTIONS, voters=voters)
+    driver = founder(3, identity=unfinished(CLUSTER, voters), options=options)
+    call(driver, 2, epoch=0, standing=Standing.FOUNDING)
+    (info,) = of_kind(LeaderInfo, driver.save(3))
+    assert info.founding and info.cluster_id != CLUSTER
 
 
 def test_callers_of_the_leaders_own_attempt_do_not_complete_a_new_founding():

@@ -47,16 +47,17 @@ class Founding:
         Callers from this member's own earlier attempt are no part of the quorum, since they may
         have its voter set, and then refuse.  Losing schedule otherwise: 1 and 3 have that set, and
         4 gives the attempt up with 2 and 3; neither attempt has three of the four voters any more.
+        They do count once all voters have called, because groups may leave neither side a quorum.
         """
         local = self._local
         if not local.may_found:
             return False
         callers = {sid for sid, progress in self._learners.items() if progress.standing in FOUNDERS}
+        if local.voters.unanimous(callers | {local.me}):
+            return True
         willing = (callers - kin) | {local.me}
         if not local.voters.won(willing):
             return False
-        if local.voters.unanimous(callers | {local.me}):
-            return True
         has_waited = self.due is None or now >= self.due
         return local.permit > Permit.NONE and has_waited
 
