@@ -96,8 +96,9 @@ def _advise_on_myid(config: Config, known: int) -> str:
     if not config.is_ensemble:
         return f"write {known} into myid, or name another dataDir"
     return (
-        f"if it was copied from there, move all but myid out of this directory: the ensemble sends "
-        f"this server everything. If it is the data of this machine, write {known} into myid"
+        "if it was copied from there, empty this directory by moving all but myid elsewhere: the "
+        "ensemble sends this server everything. "
+        f"If it is the data of this machine, write {known} into myid"
     )
 
 
