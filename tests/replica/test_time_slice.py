@@ -117,8 +117,7 @@ def test_a_reader_process_applies_slow_entries_in_several_passes():
     (seat,) = crew.readers
     send_together(crew.main.connect(), [WRITE] * COUNT)
     crew.run_main()
-    seat.replica.handle_timer(crew.main.now)
-    seat.replica.ready()
+    seat.step()
     assert seat.replica.state.zxid < crew.main.replica.zxid
     for _ in range(COUNT):
         seat.replica.ready()
