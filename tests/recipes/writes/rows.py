@@ -5,7 +5,7 @@ from contextlib import suppress
 from functools import partial
 
 import attrs
-from kazoo.exceptions import CancelledError, ConnectionLoss, SessionExpiredError
+from kazoo.exceptions import CancelledError, ConnectionLoss, NodeExistsError, SessionExpiredError
 from kazoo.security import OPEN_ACL_UNSAFE
 
 from tests.recipes.writes.scene import row
@@ -439,9 +439,11 @@ def be_an_instance(scene):
         assert mine.deregister(LIMIT_S)
 
     def replace():
-        if not scene.other.exists("/r/s/i"):
+        try:
             scene.other.create("/r/s/i", b"{}", ephemeral=True, makepath=True)
-            born.append(scene.other.exists("/r/s/i"))
+        except NodeExistsError:  # `exists` could miss a create that is still being written.
+            return
+        born.append(scene.other.exists("/r/s/i"))
 
     scene.play(call, refused=(registry.SomebodyElseError,), replace=replace)
     assert scene.other.exists("/r/s/i") == (born[0] if born else None)
