@@ -170,7 +170,7 @@ class Worker(Running):
         if is_forked(self.client):
             self._loop.stop()
             return  # The znodes belong to the parent process.
-        if self._leaving and not self._leaving.done() and self._leaver_waits_for_caller():
+        if self._leaver_waits_for_caller():
             return  # A callback of an earlier stop calls this, and that stop does all the work.
         is_hurried = getattr(self._hurried, "depth", 0)
         zk, its_wait = Znodes(self.client), Wait(self.client)

@@ -18,6 +18,7 @@ from zkpy.recipes.kafka.formats import Broker, Subscription, encode_broker
 from zkpy.recipes.kafka.paths import TopicPartition
 from zkpy.recipes.kafka.topics import create_topic
 from zkpy.recipes.kafka.worker import Worker
+from zkpy.recipes.shared.aio import start
 from zkpy.recipes.shared.running import LEAVE_S
 from zkpy.testing.proxy import LIMIT_S, Fault, FaultProxy, Link
 
@@ -271,6 +272,27 @@ def test_callback_may_stop_beside_another_stop(scene, make, first_s, spawn):
     spawn(made.stop, first_s).result(LIMIT_S)
     until(lambda: all(calls) and not scene.left())
     assert len(calls) <= 2
+
+
+@pytest.mark.parametrize("scene", ["consumer"], indirect=True)
+def test_callback_may_stop_as_soon_as_the_thread_of_a_stop_runs(scene, monkeypatch):
+    """The new thread gets to `on_revoked` before the thread that has started it goes on."""
+    stopped = threading.Event()
+
+    def start_and_wait(run):
+        future = start(run)
+        stopped.wait(LIMIT_S)
+        return future
+
+    def stop(partitions):
+        made.stop(None)
+        stopped.set()
+
+    scene.made.stop(None)
+    monkeypatch.setattr("zkpy.recipes.kafka.worker.start", start_and_wait)
+    made = make_consumer(scene.client, on_assigned=stop, on_revoked=stop)
+    made.start()
+    until(lambda: stopped.is_set() and not scene.left())
 
 
 @pytest.mark.parametrize(("scene", "make"), WITH_CALLBACKS, indirect=["scene"])
