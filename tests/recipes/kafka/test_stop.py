@@ -224,6 +224,10 @@ def stop_meeting(fault, scene, spawn):
 
 
 def test_stop_does_not_wait_for_a_pending_request(scene, spawn):
+    # The fault must not meet the end of the first step.  A consumer sets the watch on its claim
+    # after it owns the partition, and does not repeat that request without a connection.
+    until(lambda: not scene.made._loop._is_due())
+    scene.client.sync("/")
     fault = scene.proxy.arm(Fault(1, do=Link.refuse))
     if isinstance(scene.made, Controller):
         scene.made.note(paths.BROKER_IDS)
