@@ -10,7 +10,8 @@ import logging
 
 import attrs
 
-from zkpy.base.membership import ServerSpec, parse_server
+from zkpy.base.hosts import ANY_ADDRESS
+from zkpy.base.membership import ClientAddress, ServerSpec, parse_server
 from zkpy.config import Config
 from zkpy.config.member_lines import is_wildcard
 from zkpy.start import markers
@@ -68,8 +69,12 @@ def _line_in_file(config: Config) -> ServerSpec | None:
         return None
     if config.own is None:
         return None
-    # `with_moved_ports` leaves the text as the file has it.
-    return parse_server(config.own.server_id, config.own.text)
+    # `with_moved_ports` leaves the text and `given` as the file has them.
+    line = parse_server(config.own.server_id, config.own.text)
+    client_port = config.given.value("clientPort")
+    if line.client is None and client_port:
+        return attrs.evolve(line, client=ClientAddress(ANY_ADDRESS, client_port))
+    return line
 
 
 def _hosts(line: ServerSpec) -> set[str]:

@@ -42,12 +42,16 @@ def test_a_new_client_port_takes_effect_without_a_restart(tmp_path):
         servers.end()
 
 
-def test_a_restart_keeps_new_ports_until_the_operator_edits_the_line(tmp_path):
+@pytest.mark.parametrize("line_has_client", [True, False])
+def test_a_restart_keeps_new_ports_until_the_operator_edits_the_line(tmp_path, line_has_client):
     servers = Servers(tmp_path, 1)
     member = servers.all[1]
     quorum, election, *moved, edited = free_ports(5)
     old = member.client_port
-    member.write_files(f"{CHANGING}{servers.line(1)}\n")
+    own_line = servers.line(1)
+    if not line_has_client:  # Only clientPort names the port.
+        own_line = own_line.partition(";")[0]
+    member.write_files(f"{CHANGING}{own_line}\n")
 
     def restart(port):
         member.end(signal.SIGTERM)
