@@ -222,6 +222,7 @@ def test_a_dump_never_has_new_data_with_an_old_acl(run, client, root, monkeypatc
     [
         ({"path": "/a"}, "/a twice"),
         ({"path": "/a/b/c"}, 'add {"path": "/a/b"}'),
+        ({"path": "/a/b/c"}, "exists, add its line from a new dump"),
         ({"path": "/a/b", "data": 1}, "put quotes"),
         ({"path": "/a/b", "data": "x" * (1 << 20)}, "--max-buffer"),
     ],

@@ -171,7 +171,11 @@ class Plan:
             if step.path in known:
                 raise ConfigError(f"the file has {step.path} twice")
             if (parent := posixpath.dirname(step.path)) not in known:
-                raise ConfigError(f'{step.path} lacks its parent: add {{"path": "{parent}"}}')
+                raise ConfigError(
+                    f"{step.path} lacks its parent. If the parent exists, add its line from a new "
+                    "dump, so that --overwrite keeps its data and its ACL. Otherwise add "
+                    f'{{"path": "{parent}"}}, which is empty and open to all'
+                )
             known[parent].children.append(step)
             known[step.path] = step
             step.path = posixpath.join(known[parent].path, posixpath.basename(step.path))
