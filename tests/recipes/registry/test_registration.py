@@ -417,18 +417,36 @@ def test_unusable_instances_are_refused():
 # --- faults ------------------------------------------------------------------------------------
 
 
+def may_expire_when_present(fault, registration):
+    """A scout goes on working when its instance is present.  Only the writes of the instance are
+    sure to come before that."""
+    if fault.do is None or fault.seen is None:
+        return False
+    is_write = fault.seen.operation in ("create", "set")
+    return not (is_write and fault.seen.path == registration.path)
+
+
 def test_registration_survives_a_fault_at_every_request(fault_at, connect, victims):
     """The instance is registered once, changed, and gone in the end, whichever answer is lost."""
     witness = connect()
 
     def play(fault):
         with victims(fault) as (victim, base, _):
-            registration = ServiceRegistration(victim, base, ORDERS)
+            registration, first = ServiceRegistration(victim, base, ORDERS), session_of(victim)
+
+            def look():
+                found = find(witness, base, "orders").instances
+                if may_expire_when_present(fault, registration):
+                    until(lambda: session_of(victim) not in (None, first))
+                    registration.wait(LIMIT_S)
+                    found = find(witness, base, "orders").instances
+                return found
+
             registration.register(LIMIT_S)
-            assert witness.get_children(f"{base}/orders") == ["a"]
+            assert list(look()) == ["a"]
             registration.update(ORDERS.with_metadata(zone="x"))
             registration.wait(LIMIT_S)
-            assert shown(witness, base).metadata == {"zone": "x"}
+            assert look()["a"].metadata == {"zone": "x"}
             assert registration.deregister(LIMIT_S)
             until(lambda: witness.get_children(f"{base}/orders") == [])
             assert registration.rival is None
