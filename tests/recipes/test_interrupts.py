@@ -4,6 +4,7 @@ Python runs a handler when a function begins and when a function in C returns.  
 is called at the same places, and its exception takes the same way."""
 
 import gc
+import logging
 import sys
 import threading
 import time
@@ -33,6 +34,9 @@ def interruptions(call):
     seen, hit = set(), []
 
     def interrupt(frame, event, argument):
+        # An exception inside `logging` can leave its lock held, which blocks all later tests.
+        if frame.f_back.f_code.co_filename == logging.__file__:
+            return
         place = id(frame.f_code), frame.f_lasti, id(frame.f_back.f_code), frame.f_back.f_lasti
         if event in ("call", "c_return") and place not in seen:
             seen.add(place)
