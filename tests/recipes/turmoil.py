@@ -455,7 +455,12 @@ class Brokers(Scenario):
     def _look(self):
         """Check that the third broker keeps its registration and its epoch."""
         found = Znodes(self.clients[2]).read(self.stays.path)
-        assert found.czxid == self.stays.epoch
+        epoch = self.stays.epoch
+        if epoch is None:
+            # An outage that outlasts the trust hides the epoch until the session is confirmed.
+            assert self.stays.losses > 0
+            epoch = until(lambda: self.stays.epoch)
+        assert epoch == found.czxid
         assert self.epochs[2] in (0, found.czxid)
         self.epochs[2] = found.czxid
 
