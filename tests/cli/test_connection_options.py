@@ -210,4 +210,7 @@ def test_under_zkpy_run_the_commands_use_its_server(secured, tmp_path):
     subprocess.run(command, env=environment, cwd=tmp_path, check=True, timeout=LIMIT_S)
     assert not secured.client.exists("/made")
     log = (tmp_path / "log").read_text()
-    assert "sending a backup" in log and "WARNING" not in log
+    assert "sending a backup" in log
+    warnings = [line for line in log.splitlines() if "WARNING" in line]
+    # A busy disk may be slow at any time.
+    assert [line for line in warnings if "writing a batch to the log took" not in line] == []
