@@ -3,13 +3,14 @@
 import random
 import statistics
 
+import attrs
 import pytest
 
 from tests.simulator.stages import begin, leader_of, play, run, settle
 from tests.simulator.test_failover import USUAL, epoch_of, time_to_replace
 from tests.simulator.test_kept_clients import connections_of
 from zkpy.replica.status import status_of
-from zkpy.simulator.simulation import Choice, draw_plan, run_seed
+from zkpy.simulator.simulation import Choice, Simulation, draw_plan, run_seed
 from zkpy.simulator.world import MS, SECOND, exponential
 from zkpy.zab.member import ZabOptions
 from zkpy.zab.quorum import VoterSet
@@ -66,6 +67,21 @@ def test_a_seed_with_slow_links_finds_members_that_hear_only_whole_messages(monk
     assert run_seed(seed, choice)[0].violation is None
     monkeypatch.setattr(Zab, "hear_bytes", lambda zab, sid, now: None)
     assert run_seed(seed, choice)[0].violation.rule == "A16"
+
+
+def test_a_slow_sync_from_before_the_slow_links_is_no_violation():
+    """The leader resigns because of its disk, and not because of the large write."""
+    plan = draw_plan(1, Choice(members=3, observers=0, faults=False, reconfig=False, seconds=1))
+    setup = attrs.evolve(plan.setup, tick_ms=100, sync_ticks=2, fsync=1000, steady=True)
+    simulation = Simulation(attrs.evolve(plan, setup=setup))
+    simulation._found()
+    leader = simulation.ensemble.leader()
+    leader.slow_disk = 1000
+    for client in (*simulation.clients, simulation._probe):
+        client.stop()
+    simulation.world.run_until(simulation.world.now + 50 * MS)
+    assert leader.replica.zab.log.saved < leader.replica.zab.log.last
+    simulation._write_over_slow_links()
 
 
 def test_arriving_bytes_confirm_neither_the_leadership_nor_a_session():

@@ -428,6 +428,7 @@ class Simulation:
         setup = self.plan.setup
         for member in self.ensemble.members.values():
             member.slow_disk = 0  # a leader may resign because of its disk
+        self._await("slow syncs end", self._all_saved)
         # The writer knows one server.  If its session moved, the write would be refused (C12).
         server = self.world.stream("slow write").choice(setup.ids)
         writer = self._client(len(self.clients) + 3, self._probe.mix, [server])
@@ -507,6 +508,10 @@ class Simulation:
         return all(state.zxid == last for state in states) and (
             len({state.digest for state in states}) == 1
         )
+
+    def _all_saved(self) -> bool:
+        logs = [member.replica.zab.log for member in self.ensemble.members.values()]
+        return all(log.saved == log.last for log in logs)
 
     def _no_sessions(self) -> bool:
         replicas = [member.replica for member in self.ensemble.members.values()]
