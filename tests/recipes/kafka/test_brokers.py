@@ -6,6 +6,7 @@ import attrs
 import pytest
 
 from tests.recipes.kafka.conftest import sweep
+from tests.waiting import until
 from zkpy.recipes.kafka import paths
 from zkpy.recipes.kafka.brokers import BrokerRegistration, list_brokers, read_brokers
 from zkpy.recipes.kafka.formats import Broker, decode_broker
@@ -50,7 +51,8 @@ def test_registration_survives_a_fault_at_each_request(fault_at, place, make_pro
     def register(client):
         registration = BrokerRegistration(client, BROKER)
         registration.start()
-        check_registered(registration, witness)
+        # A further step may meet the fault, and the broker then registers with a new epoch.
+        until(lambda: is_registered(registration, witness))
         registration.stop()
         client.stop()
         witness.until(PATH, lambda node: node is None)
@@ -63,8 +65,12 @@ def check_registered(registration, witness, after=-1):
     """Registered by the live session, with no request in progress."""
     found = witness.until(PATH, lambda node: node is not None and node.czxid > after)
     assert registration.wait(LIMIT_S, after=found.czxid - 1)
+    assert is_registered(registration, witness)
+
+
+def is_registered(registration, witness):
     found = witness.read(PATH)
-    assert found is not None and found.czxid == registration.epoch
+    return found is not None and found.czxid == registration.epoch
 
 
 def test_new_registration_has_a_new_epoch(place, proxy, witness):
