@@ -4,7 +4,7 @@ import pytest
 from kazoo.client import KazooClient
 from kazoo.exceptions import ConnectionLoss
 
-from zkpy.recipes.locks import Lock, LockLostError
+from zkpy.recipes.locks import Lock, LockLostError, LockSuspendedError
 from zkpy.testing import Server
 from zkpy.testing.base import RETRIES
 
@@ -42,6 +42,8 @@ def check(server, add):
             try:
                 add(client, 5)
                 expected = [b"5"]
+            except LockSuspendedError:
+                expected = [b"0"]
             except (ConnectionLoss, LockLostError):
                 expected = [b"0", b"5"]
             assert other.get("/total")[0] in expected
