@@ -116,8 +116,9 @@ def played(request):
         pytest.skip("Apache ZooKeeper is missing: apt-get install maven")
     fixture, turmoil = TURMOILS[request.param]
     stage = request.getfixturevalue(fixture)
+    has_outages = turmoil is restart_twice
     with contextlib.ExitStack() as stack:
-        scenarios = {each: make(stage, each, name, stack) for each in SCENARIOS}
+        scenarios = {each: make(stage, each, name, stack, has_outages) for each in SCENARIOS}
         for each in scenarios.values():
             each.start()
 
@@ -136,7 +137,7 @@ def played(request):
         yield scenarios
 
 
-def make(stage, scenario, name, stack):
+def make(stage, scenario, name, stack, has_outages):
     root = f"/turmoil-{next(_roots)}"
 
     def start(chroot=root):
@@ -149,7 +150,7 @@ def make(stage, scenario, name, stack):
     first = start("")
     first.create(root)
     data = [each.directory / f"data-{each.number}" for each in stage.servers if name == "zkpy"]
-    return SCENARIOS[scenario](Arena(lambda: synced(start()), root, data))
+    return SCENARIOS[scenario](Arena(lambda: synced(start()), root, data, has_outages))
 
 
 def synced(client):

@@ -77,6 +77,8 @@ class Arena:
     root: str
     data: Sequence[Path]
     """The data directories of servers whose logs can be read."""
+    has_outages: bool
+    """Whether there are times without any server."""
 
 
 class Scenario:
@@ -456,7 +458,7 @@ class Brokers(Scenario):
         """Check that the third broker keeps its registration and its epoch."""
         found = Znodes(self.clients[2]).read(self.stays.path)
         epoch = self.stays.epoch
-        if epoch is None:
+        if epoch is None and self.arena.has_outages:
             # An outage that outlasts the trust hides the epoch until the session is confirmed.
             assert self.stays.losses > 0
             epoch = until(lambda: self.stays.epoch)
